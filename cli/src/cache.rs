@@ -14,7 +14,8 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use predis_policy::{Model, PolicyKind, Pool};
+use predis_model::shadows::Shadows;
+use predis_policy::{Lesson, Model, PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
 use predis_shard::{Context, Cost, Effect, Evicted, Journal, KeyHasher, Out, Shard};
 use predis_types::limits::MAX_BULK_BYTES;
@@ -70,6 +71,8 @@ pub(crate) struct Cache {
     set: &'static CommandSpec,
     answer: BytesMut,
     tally: Tally,
+    shadows: Option<Shadows>,
+    takeovers: u64,
 }
 
 impl Cache {
@@ -89,6 +92,8 @@ impl Cache {
             set: command(b"set"),
             answer: BytesMut::new(),
             tally: Tally::default(),
+            shadows: None,
+            takeovers: 0,
         }
     }
 
@@ -97,13 +102,36 @@ impl Cache {
         self.pool.begin_with(model, fixed);
     }
 
+    /// Has shadow caches run beside it, and their guard change its policy, as on a node.
+    pub(crate) fn add_shadows(&mut self) {
+        self.shadows = Some(Shadows::new(self.pool.kind(), &self.pool));
+    }
+
+    /// Its shadows, and how often another policy has taken over.
+    pub(crate) fn shadows(&self) -> Option<(&Shadows, u64)> {
+        self.shadows.as_ref().map(|shadows| (shadows, self.takeovers))
+    }
+
+    fn learn(&mut self, now_ms: u64) {
+        let Some(shadows) = &mut self.shadows else { return self.pool.learn() };
+        shadows.follow(&self.pool, usize::MAX, now_ms);
+        let kind = shadows.stand_in().unwrap_or(shadows.policy());
+        if kind != self.pool.kind() {
+            let next = Pool::new(kind, self.shards.len(), self.pool.budget());
+            let before = std::mem::replace(&mut self.pool, next);
+            let cx = context(&self.pool, now_ms, self.tally.requests);
+            self.shards.iter_mut().for_each(|shard| shard.set_policy(&cx, &before));
+            self.takeovers += 1;
+        }
+    }
+
     /// Has its policy count everything that comes, for [`Cache::lesson`].
     pub(crate) fn study(&self) {
         self.pool.study();
     }
 
-    /// What the requests have taught, and in how many intervals between uses.
-    pub(crate) fn lesson(&self) -> Option<(Model, f32)> {
+    /// What the requests have taught.
+    pub(crate) fn lesson(&self) -> Option<Lesson> {
         self.pool.lesson()
     }
 
@@ -114,7 +142,7 @@ impl Cache {
 
     /// One request: reads the key and, when it is not there, stores it. The policy's tick is its number.
     pub(crate) fn request(&mut self, request: &Request) {
-        self.pool.learn();
+        self.learn(request.time_ms);
         let tick = self.tally.requests;
         self.tally.requests += 1;
         self.tally.bytes += u128::from(request.size_bytes);

@@ -15,6 +15,7 @@ mod home;
 mod latencies;
 mod local;
 mod logging;
+mod model_file;
 mod output;
 mod replay;
 mod server;

@@ -1,11 +1,31 @@
 //! The key that models are signed with: an Ed25519 key in a file of its own, made when it is first needed.
 
-use crate::{certs, failure::Failure};
+use crate::{certs, failure::Failure, home};
 use anyhow::{Context, anyhow};
 use rcgen::{KeyPair, PKCS_ED25519};
 use rustls_pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
-use std::{fs, io::Write, os::unix::fs::DirBuilderExt, path::Path};
+use std::{
+    fs,
+    io::Write,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
 use zeroize::Zeroizing;
+
+/// Who signs.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct KeyArgs {
+    /// The Ed25519 key that signs models, as PEM; made if there is none [default: signing.key beside the contexts of `predis ctl`].
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+}
+
+impl KeyArgs {
+    /// The key, as PKCS#8.
+    pub(crate) fn read(&self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        key(&self.key.clone().map_or_else(|| home::file("signing.key"), Ok)?)
+    }
+}
 
 /// The key in a file, as PKCS#8; a new one where there is no file yet.
 pub(crate) fn key(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {

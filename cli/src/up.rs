@@ -13,7 +13,7 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
-use predis_learn::Plan;
+use predis_learn::{Terms, Trainer};
 use predis_node::{Founding, Start, system::SystemClock};
 use std::{
     path::{Path, PathBuf},
@@ -90,8 +90,10 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
 /// Has the cluster learn from its traffic, where a tenant's policy is `learned`.
 fn begin_training(args: &UpArgs, main: &Runtime, root: &Path) -> Result<(), Failure> {
     let key = signing::key(&root.join("signing.key"))?;
-    let trainer = trainer::on_this_machine(grpc(args, 1), key.to_vec(), Plan::new(Default::default()), Arc::new(SystemClock))?;
-    main.spawn(predis_learn::watch(trainer, trainer::EVERY));
+    let members = trainer::open_members(grpc(args, 1))?;
+    main.spawn(
+        Trainer::new(members, key.to_vec(), Arc::new(SystemClock), Terms::default()).run(trainer::EVERY),
+    );
     Ok(())
 }
 

@@ -1,14 +1,21 @@
 //! Has a cluster learn from its traffic, and proves what it has learned before it counts.
 //!
 //! ```text
-//!   run      what nodes say -->                 plan: pure --> steps --> the admin API
-//!            lessons of all nodes --> a model, signed --^
+//!   trainer   what nodes say --> plan: pure --> steps --> the admin API
+//!   lessons   the counts of all nodes --> a model
 //! ```
 //! Reaches a cluster as anyone does, by the admin API. A trainer that is gone costs the cache nothing: nodes go on learning
 //! by themselves.
 
+mod error;
+mod lessons;
+mod members;
 mod plan;
-mod run;
+mod time;
+mod trainer;
 
-pub use plan::{Look, Plan, Shadow, Step, Terms};
-pub use run::{Reach, TrainError, Trainer, lessons, watch};
+pub use error::LearnError;
+pub use lessons::lessons;
+pub use members::{Members, Nodes, Reach};
+pub use plan::{Step, Terms};
+pub use trainer::Trainer;

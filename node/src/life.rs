@@ -195,6 +195,8 @@ impl Lives {
         agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
         agents.spawn(agent::expire(serving.clone()));
         agents.spawn(agent::budget(serving.clone()));
+        agents.spawn(agent::learn(serving.clone()));
+        agents.spawn(agent::end_trials(serving.clone()));
         let (over, life) = watch::channel(false);
         let mut accepting = JoinSet::new();
         accepting.spawn(front.clone().serve(Door::Resp, Box::new(self.resp.clone()), life.clone()));

@@ -13,6 +13,7 @@ mod context;
 mod contexts;
 mod drain;
 mod events;
+mod experiments;
 mod follow;
 mod majority;
 mod models;
@@ -21,11 +22,12 @@ mod partitions;
 mod port;
 mod recover;
 mod session;
+mod shadows;
 mod status;
 pub(crate) mod table;
 mod target;
 mod tenants;
-mod time;
+pub(crate) mod time;
 mod token;
 mod topology;
 pub(crate) mod trainer;
@@ -76,7 +78,7 @@ enum CtlCommand {
     #[command(subcommand)]
     Models(models::ModelsCommand),
     #[command(subcommand)]
-    Experiments(models::ExperimentsCommand),
+    Experiments(experiments::ExperimentsCommand),
     Audit(audit::AuditArgs),
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -124,7 +126,7 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
         CtlCommand::Users(command) => users::run(session, command).await?,
         CtlCommand::Config(command) => config::run(session, command).await?,
         CtlCommand::Models(command) => models::run(session, command).await?,
-        CtlCommand::Experiments(command) => models::run_experiments(session, command).await?,
+        CtlCommand::Experiments(command) => experiments::run(session, command).await?,
         CtlCommand::Audit(args) => audit::run(session, args).await?,
         CtlCommand::Backup(command) => return backup::run(session, command).await,
         CtlCommand::Topology(args) => {

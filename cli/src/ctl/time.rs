@@ -5,14 +5,19 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const DAY_S: u64 = 86_400;
 
 /// The time now, in milliseconds since the Unix epoch.
-pub(super) fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     let passed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(passed.as_millis()).unwrap_or(u64::MAX)
+    millis(passed)
+}
+
+/// A duration in milliseconds.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The time so long from now, in milliseconds since the Unix epoch.
 pub(super) fn from_now_ms(after: Duration) -> u64 {
-    now_ms().saturating_add(u64::try_from(after.as_millis()).unwrap_or(u64::MAX))
+    now_ms().saturating_add(millis(after))
 }
 
 /// A time in UTC, to the second. Howard Hinnant, "chrono-compatible low-level date algorithms", civil_from_days.
@@ -34,7 +39,7 @@ pub(super) fn utc(ms: u64) -> String {
 ///
 /// # Errors
 /// The rule, for anything else.
-pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let rule = || "must be a whole number and one of s, m, h, d, such as 30s, 10m, 1h or 7d".to_owned();
     let unit = text.chars().last().ok_or_else(rule)?;
     let seconds: u64 = match unit {

@@ -4,19 +4,19 @@
 
 use super::{
     contexts::Context,
-    models::KeyArgs,
+    experiments::share,
     target::{Target, TargetArgs},
+    time::{millis, parse_duration},
 };
-use crate::{failure::Failure, logging, stop::Signals};
+use crate::{failure::Failure, logging, signing::KeyArgs, stop::Signals};
 use clap::Args;
 use predis_client::AdminChannel;
-use predis_learn::{Plan, Reach, Trainer};
+use predis_learn::{Members, Reach, Terms, Trainer};
 use predis_node::system::SystemClock;
-use predis_types::Clock;
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 /// How often nodes are asked what their shadow caches say.
-pub(crate) const EVERY: Duration = Duration::from_secs(10);
+pub(crate) const EVERY: Duration = Duration::from_secs(2);
 
 /// Have a cluster learn from its traffic: make models of what nodes have learned, try them, promote those that are better.
 ///
@@ -24,12 +24,41 @@ pub(crate) const EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug, Args)]
 pub(crate) struct TrainerArgs {
     #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    key: KeyArgs,
+    /// How often a candidate is made although the traffic has not changed.
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    every: Duration,
+    /// By how many points of hit ratio a model must be better.
+    #[arg(long, value_name = "POINTS", default_value = "0.1", value_parser = points)]
+    least_gain: f64,
+    /// The share of the keys that it decides for on trial, from 0.01% to 50%.
+    #[arg(long, value_name = "N%", default_value = "10%", value_parser = share)]
+    share: u32,
+    /// How long it may take to show that it is better, in shadows and again on trial.
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    longest: Duration,
+}
+
+/// Which cluster a process works on.
+#[derive(Debug, Args)]
+pub(super) struct ClusterArgs {
+    #[command(flatten)]
     target: TargetArgs,
     /// The context to use instead of the one in use.
     #[arg(long, value_name = "NAME", env = "PREDIS_CONTEXT")]
     context: Option<String>,
-    #[command(flatten)]
-    key: KeyArgs,
+}
+
+impl ClusterArgs {
+    pub(super) fn members(&self) -> Result<Members, Failure> {
+        Ok(members(Arc::new(Target::read(self.target.settle(self.context.as_deref())?)?)))
+    }
+}
+
+fn points(text: &str) -> Result<f64, &'static str> {
+    text.parse().ok().filter(|points| (0.0..=100.0).contains(points)).ok_or("must be a number from 0 to 100")
 }
 
 impl Reach for Target {
@@ -41,34 +70,35 @@ impl Reach for Target {
     }
 }
 
-/// A trainer that asks the node of a target.
-pub(super) fn on(target: Arc<Target>, key: Vec<u8>, plan: Plan) -> Trainer {
+/// The members that the node of a target knows.
+pub(super) fn members(target: Arc<Target>) -> Members {
     let addr = target.addr.clone();
-    Trainer::new(target, addr, key, Arc::new(SystemClock), plan)
+    Members::new(target, addr)
 }
 
-/// A trainer of a cluster on this machine that lets everybody in.
-pub(crate) fn on_this_machine(
-    addr: String,
-    key: Vec<u8>,
-    plan: Plan,
-    clock: Arc<dyn Clock>,
-) -> Result<Trainer, Failure> {
-    let target = Target::read(Context { addr: addr.clone(), ..Context::default() })?;
-    Ok(Trainer::new(Arc::new(target), addr, key, clock, plan))
+/// Those of a cluster that lets everybody in.
+pub(crate) fn open_members(addr: String) -> Result<Members, Failure> {
+    Ok(members(Arc::new(Target::read(Context { addr, ..Context::default() })?)))
 }
 
 /// Trains until a signal.
 pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
-    let target = Target::read(args.target.settle(args.context.as_deref())?)?;
-    let trainer = on(Arc::new(target), args.key.read()?, Plan::new(Default::default()));
+    let terms = Terms {
+        least_gain: args.least_gain / 100.0,
+        share: args.share,
+        longest_ms: millis(args.longest),
+        every_ms: millis(args.every),
+        ..Terms::default()
+    };
+    let trainer =
+        Trainer::new(args.cluster.members()?, args.key.read()?.to_vec(), Arc::new(SystemClock), terms);
     let runtime = crate::threads::start("trainer").map_err(Failure::failed)?;
     runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;
         tracing::info!("training");
         tokio::select! {
-            () = predis_learn::watch(trainer, EVERY) => {}
+            () = trainer.run(EVERY) => {}
             signal = signals.next() => tracing::info!(signal, "stopped"),
         }
         Ok(())

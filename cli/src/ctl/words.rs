@@ -19,6 +19,11 @@ pub(super) fn policy(text: &str) -> Result<String, Infallible> {
     Ok(known.map_or_else(|_| text.to_owned(), |kind| kind.name().to_owned()))
 }
 
+/// The number in `10%` or `0,5 %`.
+pub(super) fn percent(text: &str) -> Option<f64> {
+    text.trim().strip_suffix('%')?.trim().replace(',', ".").parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,7 +20,7 @@ const HEADLESS_RATE: u64 = 2_000;
 /// See a cluster work, lose a node and recover, beside what plain caches would have scored.
 ///
 /// Starts three nodes in this process and asks them for the objects of a catalogue whose popularity drifts, with
-/// scans and a daily wave in between, or for those of a trace. After a quarter of the time half of the requests are for
+/// scans and a daily wave in between, or for those of a trace. After three eighths of the time half of the requests are for
 /// something new, and the cluster learns. At half time one node is killed.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DemoArgs {

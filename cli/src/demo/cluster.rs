@@ -246,7 +246,7 @@ impl Watch {
 
     /// Has every node learn from what was asked for since.
     pub(super) fn learn(&self) {
-        self.running().for_each(|running| running.serving.shards.memory.learn());
+        self.running().for_each(|running| running.serving.shards.memory.learn(Default::default()));
     }
 
     /// Whether every node goes by the models that the cluster has agreed on.
@@ -255,7 +255,7 @@ impl Watch {
         newest.is_none_or(|newest| {
             self.running().all(|running| {
                 let agreed = running.serving.library.of_tenant(&newest.state, TENANT);
-                running.serving.shards.memory.models(TENANT).is_some_and(|models| *models == agreed)
+                running.serving.shards.memory.in_force(TENANT).is_some_and(|now| *now.models == agreed)
             })
         })
     }

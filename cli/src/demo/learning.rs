@@ -10,9 +10,9 @@ use super::{
     cluster::Watch,
     journal::{Journal, Weight},
 };
-use crate::{ctl::trainer, failure::Failure};
+use crate::{ctl::trainer::open_members, failure::Failure};
 use predis_client::connect_admin;
-use predis_learn::{Plan, Step, Terms, Trainer};
+use predis_learn::{Step, Terms, Trainer};
 use predis_model::document::{Draft, short, sign};
 use predis_policy::Model;
 use predis_proto::admin::{AddModelRequest, models_client::ModelsClient};
@@ -43,13 +43,14 @@ pub(super) struct Learned {
     pub(super) words: String,
 }
 
-/// By what the demo judges a candidate: as a trainer does, but that the death of a node is nobody's fault.
-pub(super) fn terms() -> Terms {
-    Terms { probation_ms: 0, ..Terms::default() }
+/// The demo's trainer. The run is short, and shares its cores with the load: it pauses less, and latency says nothing.
+pub(super) fn trainer(watch: &Watch, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
+    let terms = Terms { pause_ms: 10_000, heeds_health: false, ..Terms::default() };
+    Ok(Trainer::new(open_members(watch.admin_addr())?, key(seed), clock, terms))
 }
 
 /// The key that signs the demo's models, the same in every demo: nobody else takes them.
-pub(super) fn key(seed: u64) -> Vec<u8> {
+fn key(seed: u64) -> Vec<u8> {
     let head = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
     [&head[..], &seed.to_le_bytes().repeat(4)].concat()
 }
@@ -78,19 +79,14 @@ pub(super) fn note(journal: &Journal, steps: &[Step]) {
 
 /// A model that is wrong in everything: what comes back soon goes first.
 pub(super) fn sabotage(seed: u64) -> Result<String, Failure> {
-    let mut bytes = Model::start().to_bytes();
-    let half = bytes.len() / 2;
-    bytes[..half].reverse();
-    bytes[half..].reverse();
-    let model = Model::from_bytes(&bytes).unwrap_or_else(|| Model::clone(&Model::start()));
     let draft = Draft { source: "sabotage".to_owned(), intervals: 1, ..Draft::default() };
-    sign(&draft, &model, &key(seed)).map_err(Failure::failed)
+    sign(&draft, &Model::wrong(), &key(seed)).map_err(Failure::failed)
 }
 
 /// Makes a model known to the cluster, as anybody would who may.
 async fn add(addr: &str, document: String, journal: &Journal) -> Result<(), Failure> {
     let channel = connect_admin(addr, None, None, LIMIT).await.map_err(Failure::failed)?;
-    let request = AddModelRequest { tenant: String::new(), document };
+    let request = AddModelRequest { tenant: String::new(), document, token: 0 };
     let added = ModelsClient::new(channel).add(request).await.map_err(Failure::failed)?.into_inner();
     journal.note(Weight::Bad, format!("somebody adds a bad model, {}", short(&added.id)));
     Ok(())
@@ -127,8 +123,9 @@ impl Driven {
     /// Begins.
     pub(super) fn new(watch: Arc<Watch>, journal: Arc<Journal>, seed: u64) -> Result<Driven, Failure> {
         let clock = Arc::new(ManualClock::new(0));
-        let trainer = trainer::on_this_machine(watch.admin_addr(), key(seed), Plan::new(terms()), clock.clone())?;
+        let trainer = trainer(&watch, seed, clock.clone())?;
         watch.drive_learning();
+        watch.learn();
         Ok(Driven { trainer, clock, watch, journal, learned: Vec::new() })
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use predis_types::{SplitMix64, mix64};
 
 /// The part of the run after which the workload changes.
-const CHANGES_AFTER: u64 = 4;
+const CHANGES_AFTER: (u64, u64) = (3, 8);
 
 /// How many requests there are for each report.
 const REQUESTS_PER_REPORT: u64 = 20;
@@ -47,7 +47,7 @@ impl<I: Iterator<Item = Request>> Season<I> {
     }
 
     fn changes_at(&self) -> u64 {
-        self.requests / CHANGES_AFTER
+        self.requests * CHANGES_AFTER.0 / CHANGES_AFTER.1
     }
 
     fn other(&mut self) -> (&'static str, u64) {
@@ -91,9 +91,9 @@ mod tests {
             requests.iter().filter(|key| key.starts_with(kind.as_bytes())).count()
         };
         let keys: Vec<Bytes> = keys().collect();
-        let (before, after) = keys.split_at(10_000);
-        assert_eq!((count("report", before), count("article", before)), (5_000, 0));
-        assert_eq!((count("report", after), count("article", after)), (0, 15_000));
+        let (before, after) = keys.split_at(15_000);
+        assert_eq!((count("report", before), count("article", before)), (7_500, 0));
+        assert_eq!((count("report", after), count("article", after)), (0, 12_500));
         let mut last: BTreeMap<&Bytes, usize> = BTreeMap::new();
         let mut gaps = Vec::new();
         for (at, key) in keys.iter().enumerate().filter(|(_, key)| key.starts_with(b"article")) {

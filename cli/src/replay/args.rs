@@ -48,6 +48,15 @@ pub(crate) struct ReplayArgs {
     #[arg(long, requires = "model")]
     pub(crate) online: bool,
 
+    /// Run shadow caches beside each policy, as a node does, and print what they say. Their guard may have a plain policy stand in
+    /// for learned.
+    #[arg(long, requires = "cache_size", conflicts_with = "model")]
+    pub(crate) shadows: bool,
+
+    /// Draw the hit ratio of each policy over the course of the trace into this SVG file.
+    #[arg(long, value_name = "FILE", requires = "cache_size")]
+    pub(crate) timeline: Option<PathBuf>,
+
     /// Print JSON instead of a table.
     #[arg(long)]
     pub(crate) json: bool,

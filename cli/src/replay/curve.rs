@@ -15,11 +15,11 @@ const SIZES: [u64; 13] =
 pub(super) struct Curve {
     /// The policy's name.
     pub(super) name: &'static str,
-    /// The cache size in percent of the footprint, and the share of requests that missed.
+    /// Its points, from left to right.
     pub(super) points: Vec<(f64, f64)>,
 }
 
-/// All policies' curves.
+/// All policies' curves: the cache size in percent of the footprint, and the share of requests that missed.
 pub(super) fn curves(args: &ReplayArgs, survey: &Survey) -> Result<Vec<Curve>, ReplayError> {
     let footprint = survey.footprint.unwrap_or(0);
     let empty = |contender: super::Contender| Curve { name: contender.name(), points: Vec::new() };

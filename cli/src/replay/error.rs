@@ -24,14 +24,8 @@ pub(crate) enum ReplayError {
     /// Nobody would go by the model.
     #[error("--model is for the policy learned, which --policy does not name")]
     NobodyLearns,
-    /// The file, named first, is no model.
-    #[error("{0}: {1}")]
-    NoModel(String, predis_model::Unusable),
-    /// The file, named first, cannot be read.
-    #[error("cannot read {0}")]
-    Unread(String, #[source] std::io::Error),
     /// The trace asks for nothing again.
-    #[error("{0} teaches nothing: no key is asked for twice")]
+    #[error("{0} teaches nothing: too few keys are asked for again")]
     TeachesNothing(String),
     /// The curves cannot be drawn.
     #[error("cannot draw the curves: {0}")]
@@ -46,13 +40,11 @@ impl From<ReplayError> for Failure {
         match error {
             ReplayError::StandardInputOnce(_)
             | ReplayError::NothingFits { .. }
-            | ReplayError::NobodyLearns
-            | ReplayError::NoModel(..) => Failure::usage(error),
+            | ReplayError::NobodyLearns => Failure::usage(error),
             ReplayError::Trace(error) => Failure::failed(error),
-            ReplayError::Undrawn(_)
-            | ReplayError::Unwritten(..)
-            | ReplayError::Unread(..)
-            | ReplayError::TeachesNothing(_) => Failure::failed(error),
+            ReplayError::Undrawn(_) | ReplayError::Unwritten(..) | ReplayError::TeachesNothing(_) => {
+                Failure::failed(error)
+            }
         }
     }
 }

@@ -16,17 +16,16 @@ mod error;
 mod plot;
 mod report;
 mod survey;
+mod timeline;
 mod train;
 
 use std::borrow::Cow;
-use std::fs::File;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use predis_model::document::{Document, MAX_BYTES};
 use predis_policy::{Model, PolicyKind};
 
 use args::Contender;
@@ -36,9 +35,11 @@ use cache_size::CacheSize;
 use error::ReplayError;
 use report::{PolicyReport, Report};
 use survey::{Survey, survey};
+use timeline::Timeline;
 
 use crate::cache::{Cache, Tally};
 use crate::failure::Failure;
+use crate::model_file;
 use crate::trace::{Request, Trace};
 pub(crate) use train::{TrainArgs, train};
 
@@ -56,26 +57,18 @@ pub(crate) fn run(args: &ReplayArgs) -> Result<(), Failure> {
         written.context("cannot write the result").map_err(Failure::failed)?;
     }
     if let Some(path) = &args.plot {
-        let svg = plot::draw(args, &curve::curves(args, &survey)?)?;
-        std::fs::write(path, svg)
-            .map_err(|error| ReplayError::Unwritten(path.display().to_string(), error))?;
+        plot::over_sizes(path, args, &curve::curves(args, &survey)?)?;
     }
     Ok(())
 }
 
 /// The model that the policy learned is to go by, if one is named.
-fn model(args: &ReplayArgs) -> Result<Option<Arc<Model>>, ReplayError> {
+fn model(args: &ReplayArgs) -> Result<Option<Arc<Model>>, Failure> {
     let Some(path) = &args.model else { return Ok(None) };
     if !args.contenders().contains(&Contender::Policy(PolicyKind::Learned)) {
-        return Err(ReplayError::NobodyLearns);
+        return Err(ReplayError::NobodyLearns.into());
     }
-    let name = path.display().to_string();
-    let mut bytes = Vec::new();
-    // One byte more shows that there is more.
-    let read = File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
-    read.map_err(|error| ReplayError::Unread(name.clone(), error))?;
-    let document = Document::read(&String::from_utf8_lossy(&bytes));
-    document.map(|document| Some(document.model)).map_err(|error| ReplayError::NoModel(name, error))
+    Ok(Some(model_file::read(path)?.1.model))
 }
 
 /// How much that is, in the unit asked for.
@@ -92,6 +85,10 @@ fn absolute(args: &ReplayArgs, size: CacheSize, survey: &Survey) -> Result<u64, 
 fn replay(args: &ReplayArgs, size: CacheSize, survey: &Survey) -> Result<Report, ReplayError> {
     let cache_size = absolute(args, size, survey)?;
     let (runs, requests) = pass(args, cache_size, survey, "replaying")?;
+    if let Some(path) = &args.timeline {
+        let curves: Vec<_> = runs.iter().map(|run| run.timeline.curve(run.name)).collect();
+        plot::over_time(path, args, &curves)?;
+    }
     Ok(Report {
         trace: args.trace.display().to_string(),
         requests,
@@ -127,13 +124,17 @@ struct Run<'a> {
     name: &'static str,
     judge: Judge<'a>,
     took: Duration,
+    timeline: Timeline,
 }
 
 impl<'a> Run<'a> {
     fn new(contender: Contender, args: &ReplayArgs, size: u64, survey: &'a Survey) -> Self {
         let judge = match contender {
             Contender::Policy(kind) => {
-                let cache = Cache::new(kind, args.by.cost(), size, args.partitions);
+                let mut cache = Cache::new(kind, args.by.cost(), size, args.partitions);
+                if args.shadows {
+                    cache.add_shadows();
+                }
                 if let Some(model) = &survey.model {
                     cache.begin_with(model.clone(), !args.online);
                 }
@@ -141,14 +142,22 @@ impl<'a> Run<'a> {
             }
             Contender::Belady => Judge::Belady(Belady::new(args.by.cost(), size), &survey.future),
         };
-        Run { name: contender.name(), judge, took: Duration::ZERO }
+        Run { name: contender.name(), judge, took: Duration::ZERO, timeline: Timeline::default() }
     }
 
     fn take(&mut self, batch: &[Request]) {
         let began = Instant::now();
-        match &mut self.judge {
-            Judge::Policy(cache) => batch.iter().for_each(|request| cache.request(request)),
-            Judge::Belady(cache, future) => batch.iter().for_each(|request| cache.request(request, future)),
+        let mut rest = batch;
+        while !rest.is_empty() {
+            let part;
+            (part, rest) = rest.split_at(rest.len().min(self.timeline.left(&self.tally())));
+            match &mut self.judge {
+                Judge::Policy(cache) => part.iter().for_each(|request| cache.request(request)),
+                Judge::Belady(cache, future) => {
+                    part.iter().for_each(|request| cache.request(request, future))
+                }
+            }
+            self.timeline.note(&self.tally());
         }
         self.took += began.elapsed();
     }
@@ -161,7 +170,8 @@ impl<'a> Run<'a> {
     }
 
     fn report(&self) -> PolicyReport {
-        PolicyReport::new(self.name, &self.tally(), self.took)
+        let shadows = if let Judge::Policy(cache) = &self.judge { cache.shadows() } else { None };
+        PolicyReport::new(self.name, &self.tally(), self.took).with(shadows)
     }
 }
 

@@ -1,6 +1,12 @@
-//! Miss-ratio curves as a picture. Does not know where they come from.
+//! Curves of policies as a picture. Does not know where they come from.
 
-use plotters::coord::Shift;
+use std::path::Path;
+
+use indicatif::HumanCount;
+use plotters::coord::{
+    Shift,
+    ranged1d::{AsRangedCoord, ValueFormatter},
+};
 use plotters::prelude::*;
 
 use super::args::ReplayArgs;
@@ -31,39 +37,72 @@ fn line(at: usize) -> ShapeStyle {
     COLOURS[at % COLOURS.len()].stroke_width(width)
 }
 
-/// The curves as SVG.
-pub(super) fn draw(args: &ReplayArgs, curves: &[Curve]) -> Result<String, ReplayError> {
-    let mut svg = String::new();
-    let area = SVGBackend::with_string(&mut svg, SIZE).into_drawing_area();
-    let drawn = draw_on(&area, args, curves).and_then(|()| Ok(area.present()?));
-    drop(area);
-    drawn.map(|()| svg).map_err(|error| ReplayError::Undrawn(error.to_string()))
+/// Draws miss ratios over cache sizes into an SVG file.
+pub(super) fn over_sizes(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Result<(), ReplayError> {
+    let smallest = points(curves).map(|point| point.0).fold(99.0, f64::min);
+    let x = format!("cache size, in percent of all {} that the trace asks for", args.by.name());
+    let words = Words {
+        title: "Miss ratios",
+        x: &x,
+        y: "share of requests that missed",
+        mark: |percent| format!("{percent}%"),
+    };
+    draw(path, |area| draw_on(area, args, curves, (smallest..100.0).log_scale(), &words))
 }
 
-fn draw_on(area: &Area<'_>, args: &ReplayArgs, curves: &[Curve]) -> Drawn {
+/// Draws hit ratios over requests into an SVG file.
+pub(super) fn over_time(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Result<(), ReplayError> {
+    let last = points(curves).map(|point| point.0).fold(1.0, f64::max);
+    let mark = |requests: &f64| HumanCount(*requests as u64).to_string();
+    let words = Words { title: "Hit ratios", x: "requests", y: "share of requests that hit", mark };
+    draw(path, |area| draw_on(area, args, curves, 0.0..last, &words))
+}
+
+/// What a picture and its axes are called, and how places from left to right are marked.
+struct Words<'a> {
+    title: &'a str,
+    x: &'a str,
+    y: &'a str,
+    mark: fn(&f64) -> String,
+}
+
+fn points(curves: &[Curve]) -> impl Iterator<Item = &(f64, f64)> {
+    curves.iter().flat_map(|curve| &curve.points)
+}
+
+fn draw(path: &Path, draw_on: impl FnOnce(&Area<'_>) -> Drawn) -> Result<(), ReplayError> {
+    let mut svg = String::new();
+    let area = SVGBackend::with_string(&mut svg, SIZE).into_drawing_area();
+    let drawn = draw_on(&area).and_then(|()| Ok(area.present()?));
+    drop(area);
+    drawn.map_err(|error| ReplayError::Undrawn(error.to_string()))?;
+    std::fs::write(path, svg).map_err(|error| ReplayError::Unwritten(path.display().to_string(), error))
+}
+
+fn draw_on<X>(area: &Area<'_>, args: &ReplayArgs, curves: &[Curve], x: X, words: &Words<'_>) -> Drawn
+where
+    X: AsRangedCoord<Value = f64, CoordDescType: ValueFormatter<f64>>,
+{
     area.fill(&WHITE)?;
     let (left, right) = area.split_horizontally(CURVES_WIDTH);
-    let points = || curves.iter().flat_map(|curve| &curve.points);
-    let smallest = points().map(|point| point.0).fold(100.0, f64::min);
-    let highest = points().map(|point| point.1).fold(0.0, f64::max);
+    let highest = points(curves).map(|point| point.1).fold(0.0, f64::max);
     // To the next tenth, so that the highest curve does not touch the frame.
     let top = ((highest * 10.0).floor() + 1.0) / 10.0;
     let trace = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy();
     let mut chart = ChartBuilder::on(&left)
-        .caption(format!("Miss ratios of {trace}"), ("sans-serif", 20))
+        .caption(format!("{} of {trace}", words.title), ("sans-serif", 20))
         .margin(16)
         .x_label_area_size(48)
         .y_label_area_size(64)
-        .build_cartesian_2d((smallest.min(99.0)..100.0).log_scale(), 0.0..top)?;
-    let size = format!("cache size, in percent of all {} that the trace asks for", args.by.name());
+        .build_cartesian_2d(x, 0.0..top)?;
     chart
         .configure_mesh()
-        .x_desc(size)
-        .y_desc("share of requests that missed")
+        .x_desc(words.x)
+        .y_desc(words.y)
         .max_light_lines(1)
         .label_style(("sans-serif", 14))
-        .x_label_formatter(&|percent| format!("{percent}%"))
-        .y_label_formatter(&|ratio| format!("{ratio:.1}"))
+        .x_label_formatter(&words.mark)
+        .y_label_formatter(&|ratio| format!("{ratio:.2}"))
         .draw()?;
     for (at, curve) in curves.iter().enumerate() {
         chart.draw_series(LineSeries::new(curve.points.iter().copied(), line(at)))?;

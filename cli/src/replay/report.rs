@@ -1,8 +1,10 @@
 //! What a replay found, as JSON or as a table. The order and the names of the JSON's fields are stable.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use predis_model::shadows::Shadows;
 use serde::Serialize;
 
 use super::args::SizeUnit;
@@ -40,6 +42,18 @@ pub(crate) struct PolicyReport {
     refused: u64,
     seconds: f64,
     requests_per_second: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shadows: Option<ShadowReport>,
+}
+
+/// What the shadow caches beside a policy said.
+#[derive(Clone, Debug, Serialize)]
+struct ShadowReport {
+    share_of_keys: f64,
+    entries: usize,
+    hit_ratios: BTreeMap<&'static str, f64>,
+    drifts: u64,
+    takeovers: u64,
 }
 
 impl PolicyReport {
@@ -57,7 +71,26 @@ impl PolicyReport {
             refused: tally.refused,
             seconds,
             requests_per_second: if seconds > 0.0 { tally.requests as f64 / seconds } else { 0.0 },
+            shadows: None,
         }
+    }
+
+    /// The same with what its shadows say, and how often another policy took over.
+    pub(crate) fn with(self, shadows: Option<(&Shadows, u64)>) -> Self {
+        let ratio =
+            |more_hits: f64| (self.hit_ratio + more_hits / self.requests.max(1) as f64).clamp(0.0, 1.0);
+        let shadows = shadows.map(|(shadows, takeovers)| ShadowReport {
+            share_of_keys: shadows.share(),
+            entries: shadows.entries(),
+            hit_ratios: shadows
+                .scores()
+                .iter()
+                .map(|score| (score.who.name(), ratio(score.more_hits)))
+                .collect(),
+            drifts: shadows.drift().1,
+            takeovers,
+        });
+        PolicyReport { shadows, ..self }
     }
 }
 
@@ -96,6 +129,15 @@ impl fmt::Display for Report {
                 row.seconds,
                 row.requests_per_second,
             )?;
+            if let Some(ShadowReport { entries, hit_ratios, drifts, takeovers, .. }) = &row.shadows {
+                let ratios: Vec<String> =
+                    hit_ratios.iter().map(|(name, ratio)| format!("{name} {ratio:.4}")).collect();
+                writeln!(
+                    f,
+                    "  shadows of {entries} entries: {}; drifts: {drifts}, takeovers: {takeovers}",
+                    ratios.join(", ")
+                )?;
+            }
         }
         Ok(())
     }

@@ -3,12 +3,11 @@
 //! Does not know how it learns.
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use indicatif::HumanCount;
 use predis_model::document::{Document, Draft, short, sign};
-use predis_policy::PolicyKind;
+use predis_policy::{Lesson, PolicyKind};
 use predis_types::PartitionCount;
 use serde_json::json;
 
@@ -19,7 +18,7 @@ use super::survey::survey;
 use super::{absolute, for_each_batch};
 use crate::cache::Cache;
 use crate::failure::Failure;
-use crate::{home, output, signing};
+use crate::{ctl::time::now_ms, model_file, output, signing::KeyArgs};
 
 /// Teach a model with a trace, for the eviction policy learned.
 ///
@@ -39,10 +38,8 @@ pub(crate) struct TrainArgs {
     /// What the cache size counts.
     #[arg(long, value_enum, default_value_t)]
     by: SizeUnit,
-    /// The Ed25519 key that signs the model, as PEM; made if there is none [default: signing.key beside the contexts of
-    /// `predis ctl`].
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
+    #[command(flatten)]
+    key: KeyArgs,
     /// Print JSON instead of a sentence.
     #[arg(long)]
     json: bool,
@@ -50,8 +47,7 @@ pub(crate) struct TrainArgs {
 
 /// Studies the trace and writes the model.
 pub(crate) fn train(args: &TrainArgs) -> Result<(), Failure> {
-    let path = args.key.clone().map_or_else(|| home::file("signing.key"), Ok)?;
-    let key = signing::key(&path)?;
+    let key = args.key.read()?;
     let replay = ReplayArgs {
         trace: args.trace.clone(),
         cache_size: Some(args.cache_size),
@@ -62,6 +58,8 @@ pub(crate) fn train(args: &TrainArgs) -> Result<(), Failure> {
         online: false,
         json: args.json,
         plot: None,
+        shadows: false,
+        timeline: None,
     };
     let size = absolute(&replay, args.cache_size, &survey(&replay)?)?;
     let mut cache = Cache::new(PolicyKind::Learned, args.by.cost(), size, replay.partitions);
@@ -70,19 +68,12 @@ pub(crate) fn train(args: &TrainArgs) -> Result<(), Failure> {
         batch.iter().for_each(|request| cache.request(request));
     })?;
     let name = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy().into_owned();
-    let (model, intervals) = cache.lesson().ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let draft = Draft {
-        source: name,
-        made_at_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
-        intervals: intervals as u64,
-        parent: None,
-    };
+    let Lesson { model, intervals, .. } =
+        cache.lesson().ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
+    let draft = Draft { source: name, made_at_ms: now_ms(), intervals: intervals as u64, parent: None };
     let text = sign(&draft, &model, &key).map_err(Failure::usage)?;
     let out = args.out.display().to_string();
-    std::fs::write(&args.out, format!("{text}\n"))
-        .map_err(|error| ReplayError::Unwritten(out.clone(), error))?;
-    let Document { id, signer, draft, .. } = Document::read(&text).map_err(Failure::failed)?;
+    let Document { id, signer, draft, .. } = model_file::write(&args.out, &text)?;
     if args.json {
         let intervals = draft.intervals;
         return output::print(json!({

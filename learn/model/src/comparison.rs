@@ -183,13 +183,14 @@ mod tests {
     #[test]
     fn of_ten_thousand_comparisons_of_equals_few_find_a_difference() {
         let [better, worse, _] = trials(10_000, 1_440, 0.0);
-        eprintln!("{better} {worse}");
+        println!("false verdicts in 10,000 trials of equals: {}", better + worse);
         assert!(better + worse <= 500, "{better} and {worse}");
     }
 
     #[test]
     fn half_a_point_is_found_within_a_day() {
         let [better, worse, open] = trials(500, 1_440, 0.005);
+        println!("half a point found within a day, of 500 trials: {better}");
         assert!(better >= 475 && worse == 0, "{better}, {worse}, {open}");
     }
 

@@ -1,20 +1,26 @@
 //! Whether the traffic is still what it was, by several tests at once.
 //!
 //! ```text
-//!   requests --> how long ago the key was used, its size, whether it hit --> windows of 1000
-//!   each window beside the first ones: Kolmogorov-Smirnov, population stability; hits over time: ADWIN, the ratio itself
-//!                                        '--> votes --> drift, if enough of them agree twice in a row
+//!   reads --> windows of 1000, each beside the first ones
+//!     features      how long ago the key was used, its size     Kolmogorov-Smirnov, population stability
+//!     predictions   what the model expects of the key           the mean, in octaves
+//!     outcomes      whether it hit                              ADWIN, the fall of the hit ratio
+//!   --> votes --> drift, if enough of them agree three times in a row
 //! ```
-//! With so many requests any change is significant: a test votes if the change is large, too, and larger than windows used to
-//! differ. Does not know what follows from a drift.
+//! With so many reads any change is significant: a test votes if the change is large, too, and larger than windows differ
+//! anyway. Does not know what follows from a drift.
 
 mod adwin;
 mod ks;
 mod psi;
+#[cfg(test)]
+mod tests;
+mod thresholds;
 
 pub use adwin::Adwin;
 pub use ks::{KolmogorovSmirnov, MAX_SAMPLES, distance, kolmogorov_smirnov};
 pub use psi::{LEAST_SAMPLES, TooFewSamples, population_stability};
+pub use thresholds::Thresholds;
 
 /// How many requests a window has.
 pub const WINDOW: usize = 1_000;
@@ -23,50 +29,31 @@ pub const WINDOW: usize = 1_000;
 const FIRST: usize = 4;
 
 /// So many more show how much windows differ anyway.
-const CALM: u32 = 8;
+const CALM: u32 = 5;
+
+/// In so many windows in a row the tests must agree.
+const IN_A_ROW: u32 = 3;
+
+/// That ADWIN found a change counts for so many windows: it sees one once.
+const REMEMBERED: u32 = 4;
 
 /// Ages fall into bins by their octave.
-const BINS: usize = 24;
+const BINS: usize = 40;
 
-/// From which change on a test votes.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Thresholds {
-    /// The Kolmogorov-Smirnov distance, from 0 to 1.
-    pub distance: f64,
-    /// The population stability index; above 0.25 a change is commonly taken to be large.
-    pub stability: f64,
-    /// By how much the hit ratio is lower.
-    pub loss: f64,
-    /// How many tests must agree, from 1 to 4.
-    pub votes: usize,
-}
+/// The chance below which a distance is significant: 5 % over a million tests (Bonferroni).
+const SIGNIFICANT: f64 = 5e-8;
 
-impl Default for Thresholds {
-    fn default() -> Thresholds {
-        Thresholds { distance: 0.12, stability: 0.25, loss: 0.05, votes: 2 }
-    }
-}
-
-impl Thresholds {
-    /// What is wrong with them, if anything is.
-    ///
-    /// # Errors
-    /// Names the field, the value and the rule.
-    pub fn check(&self) -> Result<(), String> {
-        let between = |name: &str, value: f64, most: f64| {
-            let fits = value > 0.0 && value <= most;
-            if fits {
-                Ok(())
-            } else {
-                Err(format!("{name}: must be above 0 and at most {most}, got {value}"))
-            }
-        };
-        between("distance", self.distance, 1.0)?;
-        between("stability", self.stability, 100.0)?;
-        between("loss", self.loss, 1.0)?;
-        let fits = (1..=4).contains(&self.votes);
-        if fits { Ok(()) } else { Err(format!("votes: must be 1 to 4, got {}", self.votes)) }
-    }
+/// One read.
+#[derive(Clone, Copy, Debug)]
+pub struct Read {
+    /// How many requests before its key was last used, if an LRU cache still knows.
+    pub age: Option<f64>,
+    /// What the key takes of the budget.
+    pub size: u64,
+    /// The hits that a model expects of it for each request that it stays.
+    pub prediction: Option<f64>,
+    /// Whether it hit.
+    pub hit: bool,
 }
 
 /// What the tests say of a window.
@@ -78,9 +65,11 @@ pub struct Scores {
     pub sizes: f64,
     /// The population stability index of the ages.
     pub stability: f64,
+    /// By how many octaves the mean prediction has moved.
+    pub predictions: f64,
     /// By how much the hit ratio is below that of the first windows.
     pub loss: f64,
-    /// Whether ADWIN found that the hit ratio has changed since the window before.
+    /// Whether ADWIN found lately that the hit ratio has changed.
     pub has_turned: bool,
 }
 
@@ -100,10 +89,18 @@ impl Usual {
         self.squares += off * (score - self.mean);
     }
 
+    fn deviation(&self) -> f64 {
+        (self.squares / (self.count - 1.0).max(1.0)).sqrt()
+    }
+
+    /// Adds a score that may be of a change that was not noticed: it counts as one that is a little high at most.
+    fn add_warily(&mut self, score: f64) {
+        self.add(score.min(self.mean + 2.0 * self.deviation()));
+    }
+
     /// Whether it is much more than it used to be.
     fn is_exceeded(&self, score: f64) -> bool {
-        let deviation = (self.squares / (self.count - 1.0).max(1.0)).sqrt();
-        score > self.mean + 4.0 * deviation + 0.25 * self.mean
+        score > self.mean + 3.0 * self.deviation()
     }
 }
 
@@ -113,6 +110,8 @@ struct Window {
     ages: Vec<f64>,
     sizes: Vec<f64>,
     hits: u32,
+    /// How many predictions there were, and the sum of their octaves.
+    predictions: (f64, f64),
 }
 
 impl Window {
@@ -122,13 +121,18 @@ impl Window {
         bins
     }
 
+    fn prediction(&self) -> Option<f64> {
+        let (count, octaves) = self.predictions;
+        (count > 0.0).then(|| octaves / count)
+    }
+
     fn ratio(&self) -> f64 {
         f64::from(self.hits) / self.ages.len().max(1) as f64
     }
 }
 
 /// The age of a key that was not known.
-const NEVER: f64 = 1e9;
+const NEVER: f64 = 1e15;
 
 /// Watches one tenant's requests.
 #[derive(Clone, Debug)]
@@ -137,11 +141,13 @@ pub struct Drift {
     first: Window,
     now: Window,
     adwin: Adwin,
-    usual: [Usual; 3],
+    usual: [Usual; 4],
     calm: u32,
-    before: bool,
+    /// In how many windows in a row the tests agreed.
+    agreed: u32,
     scores: Scores,
-    turned: bool,
+    /// For how many windows more it counts that ADWIN found a change.
+    turned: u32,
 }
 
 impl Drift {
@@ -152,11 +158,11 @@ impl Drift {
             first: Window::default(),
             now: Window::default(),
             adwin: Adwin::new(0.002),
-            usual: [Usual::default(); 3],
+            usual: [Usual::default(); 4],
             calm: 0,
-            before: false,
+            agreed: 0,
             scores: Scores::default(),
-            turned: false,
+            turned: 0,
         }
     }
 
@@ -165,65 +171,75 @@ impl Drift {
         self.scores
     }
 
-    /// A request for a key of this size, which was used so many requests before, if that is known; whether the traffic has
-    /// changed. It is compared with what it is from then on.
-    pub fn see(&mut self, age: Option<u64>, size: u64, hit: bool) -> bool {
+    /// Changes from where on the tests vote.
+    pub fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.thresholds = thresholds;
+    }
+
+    /// Compares with what comes from now on.
+    pub fn begin_anew(&mut self) {
+        *self = Drift { scores: self.scores, ..Drift::new(self.thresholds) };
+    }
+
+    /// Sees a read; whether the traffic has changed. It is compared with what it is from then on.
+    pub fn see(&mut self, read: &Read) -> bool {
         let window = if self.first.ages.len() < FIRST * WINDOW { &mut self.first } else { &mut self.now };
-        window.ages.push(age.map_or(NEVER, |age| age as f64));
-        window.sizes.push(size as f64);
-        window.hits += u32::from(hit);
-        self.turned |= self.adwin.add(f64::from(u8::from(hit)));
+        window.ages.push(read.age.unwrap_or(NEVER));
+        window.sizes.push(read.size as f64);
+        window.hits += u32::from(read.hit);
+        if let Some(prediction) = read.prediction.filter(|prediction| *prediction > 0.0) {
+            window.predictions = (window.predictions.0 + 1.0, window.predictions.1 + prediction.log2());
+        }
+        if self.adwin.add(f64::from(u8::from(read.age.is_some()))) {
+            self.turned = REMEMBERED;
+        }
         if self.now.ages.len() < WINDOW {
             return false;
         }
         let is_drift = self.judge();
         self.now = Window::default();
         if is_drift {
-            let (thresholds, scores) = (self.thresholds, self.scores);
-            *self = Drift { scores, ..Drift::new(thresholds) };
+            self.begin_anew();
         }
         is_drift
     }
 
     fn judge(&mut self) -> bool {
-        let distance = |one: &[f64], other: &[f64]| {
-            // A part of the first ones suffices.
-            let some: Vec<f64> = one.iter().copied().step_by(FIRST).collect();
-            ks::distance(&some, other).unwrap_or_default()
+        let (first, now) = (&self.first, &self.now);
+        // A part of the first ones suffices.
+        let [ages, sizes] =
+            [&first.ages, &first.sizes].map(|all| all.iter().copied().step_by(FIRST).collect::<Vec<_>>());
+        let scores = Scores {
+            ages: distance(&ages, &now.ages).unwrap_or_default(),
+            sizes: distance(&sizes, &now.sizes).unwrap_or_default(),
+            stability: population_stability(&first.bins(), &now.bins()).unwrap_or_default(),
+            predictions: first
+                .prediction()
+                .zip(now.prediction())
+                .map_or(0.0, |(first, now)| (first - now).abs()),
+            loss: first.ratio() - now.ratio(),
+            has_turned: self.turned > 0,
         };
-        self.scores = Scores {
-            ages: distance(&self.first.ages, &self.now.ages),
-            sizes: distance(&self.first.sizes, &self.now.sizes),
-            stability: population_stability(&self.first.bins(), &self.now.bins()).unwrap_or_default(),
-            loss: self.first.ratio() - self.now.ratio(),
-            has_turned: std::mem::take(&mut self.turned),
-        };
-        let Scores { ages, sizes, stability, loss, has_turned } = self.scores;
-        let furthest = ages.max(sizes);
+        (self.scores, self.turned) = (scores, self.turned.saturating_sub(1));
+        let found = [scores.ages.max(scores.sizes), scores.stability, scores.predictions, scores.loss];
         if self.calm < CALM {
             self.calm += 1;
-            self.usual
-                .iter_mut()
-                .zip([furthest, stability, loss])
-                .for_each(|(usual, score)| usual.add(score));
+            self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add(score));
             return false;
         }
-        let Thresholds { distance, stability: most, loss: most_loss, votes } = self.thresholds;
-        let [usual_distance, usual_stability, usual_loss] = self.usual;
-        let tests = [
-            furthest > distance && usual_distance.is_exceeded(furthest),
-            stability > most && usual_stability.is_exceeded(stability),
-            loss > most_loss && usual_loss.is_exceeded(loss),
-            has_turned,
-        ];
-        let is_agreed = tests.iter().filter(|vote| **vote).count() >= votes;
+        let Thresholds { distance, stability, predictions, loss, votes } = self.thresholds;
+        let least = [distance, stability, predictions, loss];
+        let mut tests: [bool; 4] =
+            std::array::from_fn(|at| found[at] > least[at] && self.usual[at].is_exceeded(found[at]));
+        let (one, other) =
+            if scores.ages >= scores.sizes { (&ages, &now.ages) } else { (&sizes, &now.sizes) };
+        tests[0] = tests[0] && kolmogorov_smirnov(one, other).is_some_and(|test| test.p_value < SIGNIFICANT);
+        let is_agreed = tests.into_iter().chain([scores.has_turned]).filter(|vote| *vote).count() >= votes;
         if !is_agreed {
             // What changes slowly is usual in time.
-            self.usual
-                .iter_mut()
-                .zip([furthest, stability, loss])
-                .for_each(|(usual, score)| usual.add(score));
+            self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add_warily(score));
         }
-        std::mem::replace(&mut self.before, is_agreed) && is_agreed
+        self.agreed = if is_agreed { self.agreed + 1 } else { 0 };
+        self.agreed == IN_A_ROW
     }
 }

@@ -3,7 +3,8 @@
 //! ```text
 //! document     a model as it is kept, sent and signed
 //! miniature    a small cache that sees a share of the keys
-//! shadows      several of them side by side: what each policy would have scored, and who should run
+//! shadows      several of them side by side: what each policy would have scored
+//! guard        which of them should run
 //! comparison   which of two is better, however often one looks
 //! drift        whether the traffic is still what it was
 //! ```
@@ -12,8 +13,8 @@
 pub mod comparison;
 pub mod document;
 pub mod drift;
+mod guard;
 mod miniature;
 pub mod shadows;
 
 pub use document::{Document, Draft, Unusable};
-pub use miniature::{Miniature, Sight};

@@ -5,9 +5,8 @@
 //! Does not know who sends it requests.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use predis_policy::{Deed, Entries, Eviction, Evictor, Key, Model, PolicyKind, Pool, Rank, Seen, Shown};
+use predis_policy::{Deed, Entries, Eviction, Evictor, Key, PolicyKind, Pool, Rank, Seen, Shown};
 
 /// How many entries one step of a walk shows.
 const STRIDE: usize = 64;
@@ -19,6 +18,8 @@ struct Held {
     expire_at_ms: Option<u64>,
     /// The number of the request that used it last.
     used_at: u64,
+    /// Whether the real cache missed it then.
+    was_missed: bool,
 }
 
 /// What is in the cache, by hash.
@@ -57,139 +58,121 @@ impl Entries for Table {
     }
 }
 
-/// What came of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sight {
-    /// The key was there, and had been used so many requests before.
-    Hit(u64),
-    /// It was not.
-    Miss,
+/// A read that found its key.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Found {
+    /// How many requests before the key was last used.
+    pub(crate) age: u64,
+    /// What a policy that learns expects of the key from now on.
+    pub(crate) prediction: Option<f32>,
 }
 
 /// The cache.
-pub struct Miniature {
+pub(crate) struct Miniature {
     pool: Pool,
     evictor: Evictor,
     table: Table,
-    /// The number of the last request, and of the one before the first that counts.
+    /// The number of the last request.
     now: u64,
-    since: u64,
-    hits: u64,
+    evictions: u64,
 }
 
 impl Miniature {
     /// An empty cache.
-    pub fn new(kind: PolicyKind, budget: u64) -> Miniature {
-        Miniature {
-            pool: Pool::new(kind, 1, budget),
-            evictor: Evictor::new(kind),
-            table: Table::default(),
-            now: 0,
-            since: 0,
-            hits: 0,
-        }
+    pub(crate) fn new(kind: PolicyKind, budget: u64) -> Miniature {
+        let pool = Pool::new(kind, 1, budget);
+        Miniature { pool, evictor: Evictor::new(kind), table: Table::default(), now: 0, evictions: 0 }
     }
 
-    /// One with the same keys that goes on by itself, by a model if one is given. Neither remembers keys that left.
-    pub fn fork(&self, model: Option<&Arc<Model>>) -> Miniature {
+    /// One with the same keys that goes on by itself. It remembers no keys that left.
+    pub(crate) fn fork(&self) -> Miniature {
         let pool = self.pool.fork();
         let mut evictor = Evictor::new(pool.kind());
         for (hash, held) in &self.table.0 {
             evictor.resume(&pool, *hash, held.rank, held.cost);
         }
         pool.publish(0, &mut evictor);
-        let fork = Miniature {
-            pool,
-            evictor,
-            table: Table(self.table.0.clone()),
-            now: self.now,
-            since: self.now,
-            hits: 0,
-        };
-        if let Some(model) = model {
-            fork.begin_with(model.clone());
-        }
-        fork
+        Miniature { pool, evictor, table: Table(self.table.0.clone()), now: self.now, evictions: 0 }
     }
 
-    /// Has it begin with a model, if its policy learns.
-    pub fn begin_with(&self, model: Arc<Model>) {
-        self.pool.begin_with(model, false);
-    }
-
-    /// How it evicts.
-    pub fn kind(&self) -> PolicyKind {
-        self.pool.kind()
+    /// Its budget and models.
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.pool
     }
 
     /// How many keys it has.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.table.0.len()
     }
 
-    /// Whether it has none.
-    pub fn is_empty(&self) -> bool {
-        self.table.0.is_empty()
+    /// How many keys had to go.
+    pub(crate) fn evictions(&self) -> u64 {
+        self.evictions
     }
 
-    /// How many requests it saw, and how many of these hit.
-    pub fn score(&self) -> (u64, u64) {
-        (self.now - self.since, self.hits)
-    }
-
-    /// Changes its budget.
-    pub fn set_budget(&mut self, budget: u64) {
+    /// Keeps the keys with a hash below `end`, within a budget.
+    pub(crate) fn resize(&mut self, end: u64, budget: u64) {
+        for (hash, held) in self.table.0.split_off(&end) {
+            self.evictor.remove(&self.pool, hash, held.rank, held.cost);
+        }
+        self.pool.publish(0, &mut self.evictor);
         self.pool.set_budget(budget);
         self.make_room(0);
     }
 
-    /// Lets go of the keys with a hash from here on.
-    pub fn keep_below(&mut self, hash: u64) {
-        for (hash, held) in self.table.0.split_off(&hash) {
-            self.evictor.remove(&self.pool, hash, held.rank, held.cost);
-        }
-        self.pool.publish(0, &mut self.evictor);
-    }
-
-    /// What happened to a key happens here, too; what came of it, if it was a request.
-    pub fn see(&mut self, seen: &Seen, now_ms: u64) -> Option<Sight> {
-        let is_over = |held: &Held| held.expire_at_ms.is_some_and(|end| end <= now_ms);
-        if let Some(held) = self.table.0.get(&seen.hash).copied()
-            && (seen.deed == Deed::Left || is_over(&held))
-        {
-            self.evictor.remove(&self.pool, seen.hash, held.rank, held.cost);
-            self.table.0.remove(&seen.hash);
-        }
-        if seen.deed == Deed::Left {
-            return None;
-        }
+    /// Has what happened to a key in the real cache happen here; whether the key was found.
+    ///
+    /// An application stores what it missed. So a key that only the real cache had comes in at once, and one that only this cache
+    /// had is not used a second time by the write that follows.
+    pub(crate) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Found> {
         self.pool.learn();
-        self.now += 1;
-        let sight = self.request(seen);
-        self.hits += u64::from(sight != Sight::Miss);
+        let found = self.apply(hash, seen, now_ms);
         if self.evictor.has_news() {
             self.pool.publish(0, &mut self.evictor);
         }
-        Some(sight)
+        self.make_room(0);
+        found
     }
 
-    fn request(&mut self, seen: &Seen) -> Sight {
-        let &Seen { hash, cost, expire_at_ms, .. } = seen;
-        let now = self.now;
-        if let Some(held) = self.table.0.get_mut(&hash) {
-            held.rank = self.evictor.hit(&self.pool, (hash, &|| cost), held.rank, now);
-            if held.cost != cost {
-                self.evictor.resize(&self.pool, held.rank, (held.cost, cost));
-                held.cost = cost;
+    fn apply(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Found> {
+        let Some(held) = self.table.0.get_mut(&hash) else {
+            self.insert(hash, seen);
+            return None;
+        };
+        // A key that the real cache still has was given more time.
+        let is_over = held.expire_at_ms.take_if(|end| *end <= now_ms).is_some();
+        if seen.deed == Deed::Left || is_over && matches!(seen.deed, Deed::Missed | Deed::Entered) {
+            self.evictor.remove(&self.pool, hash, held.rank, held.cost);
+            self.table.0.remove(&hash);
+            self.pool.publish(0, &mut self.evictor);
+            self.insert(hash, seen);
+            return None;
+        }
+        if seen.deed != Deed::Missed && held.cost != seen.cost {
+            self.evictor.resize(&self.pool, held.rank, (held.cost, seen.cost));
+            held.cost = seen.cost;
+        }
+        let was_missed = std::mem::replace(&mut held.was_missed, seen.deed == Deed::Missed);
+        if seen.deed == Deed::Entered {
+            held.expire_at_ms = seen.expire_at_ms;
+            if was_missed {
+                return None;
             }
-            return Sight::Hit(now - std::mem::replace(&mut held.used_at, now));
         }
-        if cost <= self.pool.budget() {
-            self.make_room(cost);
-            let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, now);
-            self.table.0.insert(hash, Held { rank, cost, expire_at_ms, used_at: now });
+        self.now += 1;
+        held.rank = self.evictor.hit(&self.pool, (hash, &|| held.cost), held.rank, self.now);
+        let age = self.now - std::mem::replace(&mut held.used_at, self.now);
+        Some(Found { age, prediction: self.pool.prediction(held.rank) })
+    }
+
+    fn insert(&mut self, hash: u64, &Seen { deed, cost, expire_at_ms, .. }: &Seen) {
+        if matches!(deed, Deed::Left | Deed::Missed) || cost > self.pool.budget() {
+            return;
         }
-        Sight::Miss
+        self.now += 1;
+        self.make_room(cost);
+        let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, self.now);
+        self.table.0.insert(hash, Held { rank, cost, expire_at_ms, used_at: self.now, was_missed: false });
     }
 
     fn make_room(&mut self, incoming: u64) {
@@ -198,8 +181,26 @@ impl Miniature {
         {
             if let Eviction::Victim(hash) = self.evictor.evict(&self.pool, class, self.now, &mut self.table) {
                 self.table.0.remove(&hash);
+                self.evictions += 1;
             }
             self.pool.publish(0, &mut self.evictor);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_holds_what_the_application_would_have_stored() {
+        let mut cache = Miniature::new(PolicyKind::Lru, 10);
+        let mut finds = |deed, expiry, now_ms| cache.see(1, &Seen::new(1, deed, 1, expiry), now_ms).is_some();
+        assert!(!finds(Deed::Missed, None, 0) && !finds(Deed::Missed, None, 0), "nobody stored it");
+        assert!(!finds(Deed::Hit, None, 0) && finds(Deed::Missed, None, 0));
+        assert!(!finds(Deed::Entered, Some(5), 0), "the write after a miss is the same use");
+        assert!(finds(Deed::Missed, None, 4) && !finds(Deed::Missed, None, 5), "it has expired");
+        assert!(!finds(Deed::Entered, Some(7), 6) && finds(Deed::Hit, None, 9), "it was given more time");
+        assert!(!finds(Deed::Left, None, 9) && !finds(Deed::Missed, None, 9));
     }
 }

@@ -1,135 +1,50 @@
-//! What each of several policies would have scored on one tenant's traffic, and who should run.
+//! What each of several policies would have scored on one tenant's traffic.
 //!
 //! ```text
-//!   a share of the keys --> miniatures: lru, lfu, s3fifo, the policy in force; in a trial also control and candidate
-//!                             |            '--block by block: is a plain one better? --> the stand-in
+//!   a share of the keys --> miniatures: lru, lfu, s3fifo, the tenant's policy; for a candidate also control and candidate
+//!                             |            '--block by block--> guard
 //!                             '--> drift
 //! ```
-//! The share is halved as long as miniatures hold more than they need, or are asked for more than they should cost. Does not
-//! know caches, nodes or who follows its advice.
+//! The share is halved while miniatures hold more than they need or cost more than they should, and doubled when both have been
+//! far off for long. Does not know nodes, or who follows its advice.
+
+mod runner;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
-use predis_policy::{Deed, Model, PolicyKind, Seen};
+use predis_policy::{Deed, Model, PolicyKind, Pool, Seen};
 
-use crate::comparison::{Comparison, Verdict};
-use crate::drift::{Drift, Scores, Thresholds};
-use crate::miniature::{Miniature, Sight};
+use crate::drift::{Drift, Read, Scores, Thresholds};
+use crate::guard::Guard;
+use crate::miniature::Miniature;
+use runner::Runner;
+pub use runner::{Score, Who};
 
-/// The plain policies that are always asked.
-pub const PLAIN: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyKind::S3fifo];
-
-/// Who stands in when learning does not pay.
-const STANDS_IN: PolicyKind = PolicyKind::S3fifo;
+/// The plain policies that are always asked. LRU comes first: ages and sizes of miniatures are those that it has.
+const PLAIN: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyKind::S3fifo];
 
 /// So many entries are enough.
-const ENTRIES: usize = 4_096;
+const ENTRIES: usize = 8_192;
+
+/// A miniature with fewer entries says too little of a larger cache for the guard to go by it.
+const FEWEST: usize = 100;
 
 /// The least share of the keys.
-const LEAST_SHARE: f64 = 1e-5;
+const LEAST_SHARE: f64 = 1e-6;
 
-/// How many requests a block has.
+/// How many reads a block has.
 const BLOCK: u64 = 500;
 
-/// What is left of the recent score after a block.
-const KEPT: f64 = 0.95;
+/// The allowance of so many calls may be used up at once.
+const BURST: usize = 16;
 
-/// After so many blocks a comparison begins anew, so that what was long ago does not count.
-const ROUND: u64 = 120;
+/// The share is doubled after so many calls in a row that used a quarter of their allowance at most.
+const CALM: u32 = 600;
 
-/// How often a comparison may be wrong.
-const ALPHA: f64 = 0.01;
-
-/// By how much the stand-in must be better to take over, and learning to come back.
-const TAKES_OVER: f64 = 0.003;
-const COMES_BACK: f64 = 0.001;
-
-/// What one policy would have scored.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Score {
-    /// Who.
-    pub who: Who,
-    /// The requests that it saw since it began.
-    pub requests: u64,
-    /// Those that hit.
-    pub hits: u64,
-    /// By how much its hit ratio is above that of the tenant's own cache, since it began and of late; `None` before the first
-    /// block.
-    pub gain: Option<[f64; 2]>,
-}
-
-/// Who is asked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
-    /// A policy: a plain one, or that in force.
-    Policy(PolicyKind),
-    /// The policy in force since the trial began, as it would have gone on.
-    Control,
-    /// The same if it had begun anew with the candidate then.
-    Candidate,
-}
-
-impl Who {
-    /// As it is named in metrics and tables.
-    pub fn name(self) -> &'static str {
-        match self {
-            Who::Policy(kind) => kind.name(),
-            Who::Control => "control",
-            Who::Candidate => "candidate",
-        }
-    }
-}
-
-/// Requests, and how many more of them hit than in the tenant's own cache; those of a smaller share of the keys weigh more.
-#[derive(Clone, Copy, Debug, Default)]
-struct Tally {
-    requests: f64,
-    more: f64,
-}
-
-impl Tally {
-    fn fade(&mut self, kept: f64) {
-        *self = Tally { requests: self.requests * kept, more: self.more * kept };
-    }
-
-    fn add(&mut self, requests: u64, more: f64) {
-        *self = Tally { requests: self.requests + requests as f64, more: self.more + more };
-    }
-}
-
-/// One miniature, and how it went.
-struct Runner {
-    who: Who,
-    cache: Miniature,
-    /// Its score when the block began.
-    before: (u64, u64),
-    all: Tally,
-    recent: Tally,
-}
-
-impl Runner {
-    fn new(who: Who, cache: Miniature) -> Runner {
-        Runner { who, cache, before: (0, 0), all: Tally::default(), recent: Tally::default() }
-    }
-
-    /// Ends a block in which the tenant's own cache had so many hits; its requests and hits.
-    fn end_block(&mut self, real_hits: u64) -> (u64, u64) {
-        let (requests, hits) = self.cache.score();
-        let block = (requests - self.before.0, hits - self.before.1);
-        self.before = (requests, hits);
-        self.recent.fade(KEPT);
-        for tally in [&mut self.all, &mut self.recent] {
-            tally.add(block.0, block.1 as f64 - real_hits as f64);
-        }
-        block
-    }
-
-    fn score(&self) -> Score {
-        let (requests, hits) = self.cache.score();
-        let gain = [self.all, self.recent].map(|tally| tally.more / tally.requests.max(1.0));
-        Score { who: self.who, requests, hits, gain: (self.all.requests > 0.0).then_some(gain) }
-    }
-}
+/// A fork has chosen most of what it holds itself after so many reads for each entry.
+const SETTLES: u64 = 2;
 
 /// The shadows of one tenant on one node.
 pub struct Shadows {
@@ -137,93 +52,53 @@ pub struct Shadows {
     budget: u64,
     share: f64,
     runners: Vec<Runner>,
-    /// The stand-in beside the policy in force, begun at different times.
-    rounds: [Comparison; 2],
-    blocks: u64,
-    /// The requests of this block, and how many of them hit in the tenant's own cache.
+    /// While miniatures lack keys that the real cache has: nothing counts until LRU has evicted more than so many.
+    warm_after: Option<u64>,
+    /// What was seen beyond the allowance, and for how many calls there has been little.
+    owed: usize,
+    calm: u32,
     in_block: u64,
-    real_hits: u64,
-    stands_in: bool,
+    /// What the last key took that was there: a miss has no size.
+    size: u64,
+    guard: Guard,
     drift: Drift,
     drifts: u64,
 }
 
 impl Shadows {
-    /// Of a tenant with this policy and budget. They know nothing yet.
-    pub fn new(policy: PolicyKind, budget: u64) -> Shadows {
-        let mut kinds = PLAIN.to_vec();
-        if !kinds.contains(&policy) {
-            kinds.push(policy);
-        }
+    /// Of a tenant with this policy, whose keys are in this pool.
+    pub fn new(policy: PolicyKind, pool: &Pool) -> Shadows {
+        let kinds = PLAIN.into_iter().chain((!PLAIN.contains(&policy)).then_some(policy));
+        let runner = |kind| Runner::new(Who::Policy(kind), Miniature::new(kind, pool.room()), 0);
         Shadows {
             policy,
-            budget,
+            budget: pool.room(),
             share: 1.0,
-            runners: kinds
-                .into_iter()
-                .map(|kind| Runner::new(Who::Policy(kind), Miniature::new(kind, budget)))
-                .collect(),
-            rounds: [Comparison::new(ALPHA), Comparison::new(ALPHA)],
-            blocks: 0,
+            runners: kinds.map(runner).collect(),
+            warm_after: (pool.items() > 0).then_some(0),
+            owed: 0,
+            calm: 0,
             in_block: 0,
-            real_hits: 0,
-            stands_in: false,
+            size: 0,
+            guard: Guard::default(),
             drift: Drift::new(Thresholds::default()),
             drifts: 0,
         }
     }
 
-    /// The policy in force, as the tenant has it.
+    /// The tenant's policy, whoever stands in for it.
     pub fn policy(&self) -> PolicyKind {
         self.policy
     }
 
-    /// Which share of the keys they are to see.
+    /// Which share of the keys they see.
     pub fn share(&self) -> f64 {
         self.share
     }
 
-    /// The tenant has another budget.
-    pub fn set_budget(&mut self, budget: u64) {
-        if budget != self.budget {
-            self.budget = budget;
-            self.take_shares();
-        }
-    }
-
-    fn take_shares(&mut self) {
-        let budget = (self.budget as f64 * self.share) as u64;
-        self.runners.iter_mut().for_each(|runner| runner.cache.set_budget(budget));
-    }
-
-    fn in_force(&self) -> Option<&Runner> {
-        self.runners.iter().find(|runner| runner.who == Who::Policy(self.policy))
-    }
-
-    /// Has the policy in force begin with a model, as the tenant's caches do.
-    pub fn begin_with(&self, model: &Arc<Model>) {
-        self.in_force().iter().for_each(|runner| runner.cache.begin_with(model.clone()));
-    }
-
-    /// Begins a trial of a model against how the policy in force goes on, or ends the last one.
-    pub fn set_candidate(&mut self, model: Option<&Arc<Model>>) {
-        self.runners.retain(|runner| !matches!(runner.who, Who::Control | Who::Candidate));
-        let forks = model.zip(self.in_force()).map(|(model, runner)| {
-            let fork = |who, model| Runner::new(who, runner.cache.fork(model));
-            [fork(Who::Control, None), fork(Who::Candidate, Some(model))]
-        });
-        self.runners.extend(forks.into_iter().flatten());
-    }
-
-    /// The candidate is in force from now on, with what it has learned since.
-    pub fn promote_candidate(&mut self) {
-        let Some(at) = self.runners.iter().position(|runner| runner.who == Who::Candidate) else { return };
-        let tried = self.runners.remove(at).cache;
-        if let Some(runner) = self.runners.iter_mut().find(|runner| runner.who == Who::Policy(self.policy)) {
-            runner.before = tried.score();
-            runner.cache = tried;
-        }
-        self.set_candidate(None);
+    /// How many entries a miniature holds.
+    pub fn entries(&self) -> usize {
+        self.lru().len()
     }
 
     /// What each would have scored.
@@ -231,9 +106,14 @@ impl Shadows {
         self.runners.iter().map(Runner::score).collect()
     }
 
+    /// Counts [`Score::more_hits`] from now on, as the real cache counts its hits.
+    pub fn reset_more_hits(&mut self) {
+        self.runners.iter_mut().for_each(|runner| runner.more_hits = 0.0);
+    }
+
     /// Who should run in place of a policy that learns, because that does not pay now.
     pub fn stand_in(&self) -> Option<PolicyKind> {
-        self.stands_in.then_some(STANDS_IN)
+        self.guard.stand_in()
     }
 
     /// What the tests of drift say, and how often they found one.
@@ -241,152 +121,143 @@ impl Shadows {
         (self.drift.scores(), self.drifts)
     }
 
-    /// What was seen of the keys happens in all of them. So many requests at a time should not be exceeded again.
-    pub fn see(&mut self, seen: &[Seen], at_once: usize, now_ms: u64) {
-        let most_hash = (self.share * u64::MAX as f64) as u64;
-        let mut requests = 0;
-        for sight in seen.iter().filter(|sight| sight.hash <= most_hash) {
-            let mut of_lru = None;
-            for runner in &mut self.runners {
-                let came = runner.cache.see(sight, now_ms);
-                if runner.who == Who::Policy(PolicyKind::Lru) {
-                    of_lru = came;
-                }
+    /// Changes from where on the tests of drift vote.
+    pub fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.drift.set_thresholds(thresholds);
+    }
+
+    /// The pool of the miniature that has the tenant's policy: it is to be given the models that the tenant's pool is given.
+    pub fn pool(&self) -> &Pool {
+        self.runners[self.own()].cache.pool()
+    }
+
+    /// Begins to compare a model with how the tenant's policy goes on, or ends the last comparison.
+    pub fn set_candidate(&mut self, model: Option<&Arc<Model>>) {
+        self.runners.retain(|runner| matches!(runner.who, Who::Policy(_)));
+        let Some(model) = model else { return };
+        let own = &self.runners[self.own()].cache;
+        let [control, candidate] = [Who::Control, Who::Candidate]
+            .map(|who| Runner::new(who, own.fork(), SETTLES * own.len() as u64));
+        candidate.cache.pool().begin_with(model.clone(), false);
+        self.runners.extend([control, candidate]);
+    }
+
+    /// The candidate is in force from now on, with what it has learned since.
+    pub fn promote_candidate(&mut self) {
+        if let Some(candidate) = self.runners.pop_if(|runner| runner.who == Who::Candidate) {
+            let own = self.own();
+            self.runners[own].cache = candidate.cache;
+        }
+        self.set_candidate(None);
+    }
+
+    /// Has the tenant's pool learn, and sees what was done there since the last call: `allowance` requests a call on average.
+    pub fn follow(&mut self, pool: &Pool, allowance: usize, now_ms: u64) {
+        if self.budget != pool.room() {
+            self.budget = pool.room();
+            self.set_share(self.share);
+        }
+        let (drifts, mut count) = (self.drifts, 0);
+        pool.learn_with(|seen| count = self.see(seen, allowance, now_ms));
+        if self.drifts != drifts {
+            pool.note_change();
+        }
+        self.pace(count, allowance);
+        pool.ask_to_see(self.share);
+    }
+
+    fn lru(&self) -> &Miniature {
+        &self.runners[0].cache
+    }
+
+    fn own(&self) -> usize {
+        self.runners.iter().position(|runner| runner.who == Who::Policy(self.policy)).unwrap_or_default()
+    }
+
+    /// Where the hashes end that miniatures have. They count from the highest down.
+    fn end(&self) -> u64 {
+        (self.share * u64::MAX as f64) as u64
+    }
+
+    fn set_share(&mut self, share: f64) {
+        self.share = share;
+        let (end, budget) = (self.end(), (self.budget as f64 * share) as u64);
+        self.runners.iter_mut().for_each(|runner| runner.cache.resize(end, budget));
+    }
+
+    /// Passes on what is in the share; how much that was.
+    fn see(&mut self, seen: &[Seen], allowance: usize, now_ms: u64) -> usize {
+        let (mut count, mut end) = (0, self.end());
+        for sight in seen {
+            if !sight.hash >= end {
+                continue;
             }
-            let Some(of_lru) = of_lru else { continue };
-            requests += 1;
-            let age = if let Sight::Hit(age) = of_lru { Some(age) } else { None };
-            self.drifts += u64::from(self.drift.see(age, sight.cost, of_lru != Sight::Miss));
-            self.in_block += 1;
-            self.real_hits += u64::from(sight.deed == Deed::Used);
-            if self.in_block == BLOCK {
-                self.end_block();
+            self.see_one(sight, now_ms);
+            count += 1;
+            self.owed += 1;
+            let is_much = self.owed > allowance.saturating_mul(BURST) || self.entries() > ENTRIES;
+            if is_much && self.share > LEAST_SHARE {
+                self.set_share(self.share / 2.0);
+                (self.owed, end) = (self.owed / 2, self.end());
             }
         }
-        let is_much = requests > at_once || self.runners.iter().any(|runner| runner.cache.len() > ENTRIES);
-        if is_much && self.share > LEAST_SHARE {
-            self.halve();
+        count
+    }
+
+    /// Doubles the share once the load that halved it is long over.
+    fn pace(&mut self, count: usize, allowance: usize) {
+        self.owed = self.owed.saturating_sub(allowance);
+        self.calm = if count <= allowance / 4 { self.calm.saturating_add(1) } else { 0 };
+        let when_full = self.entries() as f64 * self.lru().pool().budget() as f64
+            / self.lru().pool().used().max(1) as f64;
+        if self.calm >= CALM && self.share < 1.0 && when_full < (ENTRIES / 4) as f64 {
+            self.set_share(self.share * 2.0);
+            (self.calm, self.warm_after) = (0, Some(self.lru().evictions()));
+            self.drift.begin_anew();
         }
     }
 
-    fn halve(&mut self) {
-        self.share /= 2.0;
-        let end = (self.share * u64::MAX as f64) as u64;
-        for runner in &mut self.runners {
-            runner.cache.keep_below(end);
-            [&mut runner.all, &mut runner.recent].into_iter().for_each(|tally| tally.fade(0.5));
+    fn see_one(&mut self, sight: &Seen, now_ms: u64) {
+        let evictions = self.lru().evictions();
+        self.warm_after.take_if(|after| evictions > *after);
+        let counts = matches!(sight.deed, Deed::Hit | Deed::Missed) && self.warm_after.is_none();
+        let hit = sight.deed == Deed::Hit;
+        if sight.deed != Deed::Missed {
+            self.size = sight.cost;
         }
-        self.take_shares();
+        let mut read = Read { age: None, size: self.size, prediction: None, hit };
+        for runner in &mut self.runners {
+            let found = runner.cache.see(!sight.hash, sight, now_ms);
+            if counts {
+                runner.count(found.is_some(), hit, self.share);
+            }
+            // Both are scaled to the whole cache, so that another share is no drift.
+            match (runner.who, found) {
+                (Who::Policy(PolicyKind::Lru), Some(found)) => read.age = Some(found.age as f64 / self.share),
+                (Who::Policy(PolicyKind::Learned), Some(found)) => {
+                    read.prediction = found.prediction.map(|worth| f64::from(worth) * self.share);
+                }
+                _ => {}
+            }
+        }
+        if counts && evictions > 0 {
+            self.drifts += u64::from(self.drift.see(&read));
+        }
+        self.in_block += u64::from(counts);
+        if self.in_block == BLOCK {
+            self.end_block();
+        }
     }
 
     fn end_block(&mut self) {
-        let real_hits = std::mem::take(&mut self.real_hits);
         self.in_block = 0;
-        let (policy, mut in_force, mut stand_in) = (self.policy, (0, 0), (0, 0));
-        for runner in &mut self.runners {
-            let block = runner.end_block(real_hits);
-            if runner.who == Who::Policy(policy) {
-                in_force = block;
-            }
-            if runner.who == Who::Policy(STANDS_IN) {
-                stand_in = block;
-            }
+        let hits = self.runners.iter_mut().filter_map(|runner| match (runner.end_block(), runner.who) {
+            (hits, Who::Policy(kind)) => Some((kind, hits)),
+            _ => None,
+        });
+        let hits: Vec<(PolicyKind, u64)> = hits.collect();
+        if self.entries() >= FEWEST || self.share == 1.0 {
+            self.guard.add(BLOCK, &hits);
         }
-        self.blocks += 1;
-        if policy != PolicyKind::Learned {
-            return;
-        }
-        let (learned, plain) = (in_force.1, stand_in.1);
-        let (one, other) = if self.stands_in { (plain, learned) } else { (learned, plain) };
-        let least = if self.stands_in { COMES_BACK } else { TAKES_OVER };
-        self.rounds.iter_mut().for_each(|round| round.add(in_force.0, one, other));
-        if self.rounds.iter().any(|round| round.verdict(least) == Verdict::Better) {
-            self.stands_in = !self.stands_in;
-            self.rounds = [Comparison::new(ALPHA), Comparison::new(ALPHA)];
-        } else if self.blocks.is_multiple_of(ROUND / 2) {
-            self.rounds.swap(0, 1);
-            self.rounds[1] = Comparison::new(ALPHA);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use predis_types::{Rng, SplitMix64, mix64};
-
-    fn see(shadows: &mut Shadows, keys: impl Iterator<Item = u64>) {
-        let seen: Vec<Seen> = keys.map(|key| Seen::new(mix64(key), Deed::Used, 1, None)).collect();
-        seen.chunks(100).for_each(|seen| shadows.see(seen, 100, 0));
-    }
-
-    fn ratio(shadows: &Shadows, kind: PolicyKind) -> f64 {
-        let scores = shadows.scores();
-        let score = scores.iter().find(|score| score.who == Who::Policy(kind)).unwrap();
-        score.hits as f64 / score.requests as f64
-    }
-
-    #[test]
-    fn a_scan_that_repeats_is_nothing_for_lru() {
-        let mut shadows = Shadows::new(PolicyKind::Learned, 1_000);
-        see(&mut shadows, (0..60_000).map(|request| request % 1_500));
-        assert!(ratio(&shadows, PolicyKind::Lru) < 0.01);
-        assert!(ratio(&shadows, PolicyKind::Learned) > 0.3);
-        assert_eq!((shadows.stand_in(), shadows.share()), (None, 1.0));
-    }
-
-    #[test]
-    fn a_plain_policy_takes_over_while_learning_does_not_pay() {
-        let mut shadows = Shadows::new(PolicyKind::Learned, 1_000);
-        let mut rng = SplitMix64::new(2);
-        // Some keys come again and again, and half of all requests are for keys that come once.
-        let mut once = 1 << 32..;
-        let mut keys = || {
-            let popular = (0..15_000).map(|_| rng.below(1_100));
-            popular.zip(once.by_ref()).flat_map(|(popular, once)| [popular, once]).collect::<Vec<u64>>()
-        };
-        see(&mut shadows, keys().into_iter());
-        assert_eq!(shadows.stand_in(), None);
-        // As if it had learned nothing but to keep what came last.
-        let learned =
-            shadows.runners.iter().position(|runner| runner.who == Who::Policy(PolicyKind::Learned));
-        let learned = learned.unwrap();
-        let wise =
-            std::mem::replace(&mut shadows.runners[learned].cache, Miniature::new(PolicyKind::Lru, 1_000));
-        shadows.runners[learned].before = (0, 0);
-        (0..2).for_each(|_| see(&mut shadows, keys().into_iter()));
-        assert_eq!(shadows.stand_in(), Some(PolicyKind::S3fifo));
-        shadows.runners[learned].before = wise.score();
-        shadows.runners[learned].cache = wise;
-        (0..4).for_each(|_| see(&mut shadows, keys().into_iter()));
-        assert_eq!(shadows.stand_in(), None);
-    }
-
-    #[test]
-    fn a_trial_begins_with_equals() {
-        let mut shadows = Shadows::new(PolicyKind::Learned, 1_000);
-        let mut rng = SplitMix64::new(4);
-        see(&mut shadows, (0..20_000).map(|_| rng.below(2_000)));
-        shadows.set_candidate(Some(&Model::start()));
-        let names: Vec<&str> = shadows.scores().iter().map(|score| score.who.name()).collect();
-        assert_eq!(names, ["lru", "lfu", "s3fifo", "learned", "control", "candidate"]);
-        see(&mut shadows, (0..20_000).map(|_| rng.below(2_000)));
-        let scores = shadows.scores();
-        let [control, candidate] = [&scores[4], &scores[5]].map(|score| (score.requests, score.hits));
-        assert_eq!((control.0, candidate.0), (20_000, 20_000));
-        assert!(control.1 > 9_000 && control.1.abs_diff(candidate.1) < 400, "{control:?} {candidate:?}");
-        shadows.set_candidate(None);
-        assert_eq!(shadows.scores().len(), 4);
-    }
-
-    #[test]
-    fn of_a_large_cache_a_share_is_enough() {
-        let mut shadows = Shadows::new(PolicyKind::S3fifo, 100_000);
-        let mut rng = SplitMix64::new(3);
-        see(&mut shadows, (0..3_000_000).map(|_| rng.below(200_000)));
-        assert!(shadows.share() <= 0.04, "{}", shadows.share());
-        // Half of the keys fit.
-        let gain = shadows.scores()[0].gain.unwrap()[1];
-        assert!((gain + 0.5).abs() < 0.03, "what is sent here all hits: {gain}");
     }
 }

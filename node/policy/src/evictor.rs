@@ -148,9 +148,27 @@ impl Evictor {
         rank
     }
 
-    /// The key with this hash was read or overwritten; what it costs is asked for only where that counts.
+    /// The key with this hash was read; what it costs is asked for only where that counts.
     #[inline]
-    pub fn hit(&mut self, pool: &Pool, (hash, cost): (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
+    pub fn hit(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
+        self.used(pool, entry, rank, tick, Deed::Hit)
+    }
+
+    /// The same for a key that was changed: a use, but no hit.
+    #[inline]
+    pub fn written(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
+        self.used(pool, entry, rank, tick, Deed::Written)
+    }
+
+    #[inline(always)]
+    fn used(
+        &mut self,
+        pool: &Pool,
+        (hash, cost): (u64, &dyn Fn() -> u64),
+        rank: Rank,
+        tick: u64,
+        deed: Deed,
+    ) -> Rank {
         let now = self.policy.used(pool, cost, rank, tick);
         let now = self.in_arm(pool, hash, now);
         if now != rank {
@@ -158,7 +176,7 @@ impl Evictor {
         }
         if pool.sample().has(hash) {
             let cost = cost();
-            pool.sample().see(Seen { hash, deed: Deed::Used, cost, expire_at_ms: None, rank: now });
+            pool.sample().see(Seen { hash, deed, cost, expire_at_ms: None, rank: now });
         }
         now
     }
@@ -310,7 +328,7 @@ impl Evictor {
     /// it did: nothing is changed where the pools have different policies, or ranks that say something else in each. Takes no
     /// longer for many entries than for few.
     pub fn move_to(&mut self, pool: &Pool, from: &Pool) -> bool {
-        if pool.kind() != from.kind() || !pool.kind().ranks_travel() {
+        if !pool.shares_ranks_with(from) {
             return false;
         }
         for class in 0..CLASSES {

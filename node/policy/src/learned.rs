@@ -19,7 +19,7 @@ mod sweep;
 mod worth;
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::ghost::Ghost;
@@ -28,7 +28,7 @@ use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
 use crate::seen::{Deed, Seen};
 use learner::Learner;
-pub use model::Model;
+pub use model::{Lesson, Model};
 use past::Past;
 use split::{ARMS, CONTROL, Split, TRIAL};
 use sweep::Places;
@@ -62,6 +62,13 @@ impl Arm {
     fn learner(&self) -> MutexGuard<'_, Learner> {
         self.learner.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Changes its learner; the table follows at once.
+    fn change(&self, entries: u64, change: impl FnOnce(&mut Learner)) {
+        let mut learner = self.learner();
+        change(&mut learner);
+        learner.conclude(&self.worth, entries);
+    }
 }
 
 /// What all partitions of a pool share.
@@ -74,6 +81,8 @@ pub(crate) struct Learning {
     /// Of all keys; and of those that another model is tried on.
     arms: [Arm; ARMS],
     split: Split,
+    /// Whether recency alone decides for now.
+    is_suspended: AtomicBool,
     sweep: Mutex<Sweep>,
 }
 
@@ -84,6 +93,7 @@ impl Default for Learning {
             due: AtomicU64::new(learner::FIRST),
             arms: Default::default(),
             split: Split::default(),
+            is_suspended: AtomicBool::new(false),
             sweep: Mutex::default(),
         };
         learning.arms.iter().for_each(|arm| arm.worth.learn(&counts::Counts::default()));
@@ -106,7 +116,29 @@ impl Learning {
 
     /// Where entries stand now.
     pub(crate) fn places(&self) -> Now<'_> {
-        Now(&self.arms, self.now())
+        // Entries keep the class of a trial that has ended until their next use.
+        let tried = if self.split.is_on() { TRIAL } else { CONTROL };
+        Now {
+            tables: [CONTROL, tried].map(|arm| &self.arms[arm].worth),
+            now: self.now(),
+            is_suspended: self.is_suspended(),
+        }
+    }
+
+    pub(crate) fn suspend(&self, is_suspended: bool) {
+        self.is_suspended.store(is_suspended, Relaxed);
+    }
+
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Relaxed)
+    }
+
+    pub(crate) fn split(&self) -> Option<(u16, u64)> {
+        self.split.get()
+    }
+
+    pub(crate) fn is_on_trial(&self, hash: u64) -> bool {
+        self.split.arm_of(hash) == TRIAL
     }
 
     /// The same place in the arm that the key with this hash is in.
@@ -136,7 +168,7 @@ impl Learning {
         let arms = if self.split.is_on() { &self.arms[..] } else { &self.arms[..TRIAL] };
         for arm in arms {
             let mut learner = arm.learner();
-            for sight in seen.iter().filter(|sight| sight.deed != Deed::Left) {
+            for sight in seen.iter().filter(|sight| !matches!(sight.deed, Deed::Left | Deed::Missed)) {
                 learner.note(sight.hash, sight.rank);
             }
             if is_due {
@@ -160,17 +192,22 @@ impl Learning {
         *self.learner() = Learner::thorough();
     }
 
-    /// Begins anew with a model.
-    pub(crate) fn begin_with(&self, model: Arc<Model>, is_fixed: bool) {
-        *self.learner() = Learner::with(model, is_fixed);
-        self.due.store(0, Relaxed);
+    /// Begins anew with a model, in a cache of so many entries.
+    pub(crate) fn begin_with(&self, model: Arc<Model>, is_fixed: bool, entries: u64) {
+        self.arms[CONTROL].change(entries, |learner| learner.begin_with(model, is_fixed));
+    }
+
+    /// Goes on with another model behind what was counted.
+    pub(crate) fn lean_on(&self, model: Arc<Model>, entries: u64) {
+        self.arms[CONTROL].change(entries, |learner| learner.lean_on(model));
     }
 
     /// Has another model decide for some keys.
-    pub(crate) fn begin_trial(&self, model: Arc<Model>, (share, salt): (u16, u64)) {
-        *self.arms[TRIAL].learner() = Learner::with(model, false);
+    pub(crate) fn begin_trial(&self, model: Arc<Model>, (share, salt): (u16, u64), entries: u64) {
+        let mut tried = self.learner().clone();
+        tried.begin_with(model, false);
+        self.arms[TRIAL].change(entries, |learner| *learner = tried);
         self.split.set(share, salt);
-        self.due.store(0, Relaxed);
     }
 
     /// Has it decide for another share of the keys.
@@ -179,36 +216,45 @@ impl Learning {
     }
 
     /// Ends the trial. What was tried decides for all keys, with what it has learned since, or for none.
-    pub(crate) fn end_trial(&self, is_promoted: bool) {
+    pub(crate) fn end_trial(&self, is_promoted: bool, entries: u64) {
         let tried = std::mem::take(&mut *self.arms[TRIAL].learner());
         if is_promoted {
-            *self.learner() = tried;
+            self.arms[CONTROL].change(entries, |learner| *learner = tried);
         }
         self.split.set(0, 0);
-        self.due.store(0, Relaxed);
     }
 
-    /// The traffic has changed: what comes from now on counts for more in the next lesson.
+    /// The traffic has changed: the next lesson is of what comes from now on.
     pub(crate) fn note_change(&self) {
         self.learner().note_change();
     }
 
-    /// What the traffic has taught in a cache of so many entries, and in how many intervals.
-    pub(crate) fn lesson(&self, entries: u64) -> Option<(Model, f32)> {
+    /// What the traffic has taught in a cache of so many entries.
+    pub(crate) fn lesson(&self, entries: u64) -> Option<Lesson> {
         self.learner().lesson(entries)
     }
 }
 
 /// The order at a time: by what entries are worth for their room; of equals, who was not used for longest.
-pub(crate) struct Now<'a>(&'a [Arm; ARMS], u64);
+pub(crate) struct Now<'a> {
+    tables: [&'a Worth; ARMS],
+    now: u64,
+    is_suspended: bool,
+}
+
+impl Now<'_> {
+    /// What an entry is worth, whatever its size.
+    #[inline]
+    pub(crate) fn worth(&self, rank: Rank) -> f32 {
+        self.tables[rank.class().min(TRIAL)].of(Past::of(rank), self.now)
+    }
+}
 
 impl Places for Now<'_> {
     #[inline]
     fn place(&self, rank: Rank, cost: u64) -> u64 {
-        let Now(arms, now) = *self;
-        let past = Past::of(rank);
-        let worth = arms[rank.class().min(TRIAL)].worth.of(past, now) / cost.max(1) as f32;
-        let idle = past.age(now).min(u64::from(u32::MAX)) as u32;
+        let worth = if self.is_suspended { 0.0 } else { self.worth(rank) / cost.max(1) as f32 };
+        let idle = Past::of(rank).age(self.now).min(u64::from(u32::MAX)) as u32;
         u64::from(worth.to_bits()) << 32 | u64::from(!idle)
     }
 }
@@ -232,10 +278,19 @@ impl Learned {
         if self.untold <= self.most_untold {
             return clock.load(Relaxed) + self.untold;
         }
+        self.tell(pool)
+    }
+
+    /// Adds what was counted to the clock; how far that is.
+    #[inline(never)]
+    fn tell(&mut self, pool: &Pool) -> u64 {
+        let (clock, told) = (&pool.learning().clock, std::mem::take(&mut self.untold));
+        if pool.is_of_copies() {
+            return clock.load(Relaxed);
+        }
         let entries = pool.items();
         self.burst = entries * BURST_PERCENT / 100;
         self.most_untold = (entries / (pool.partitions() as u64 * CLOCK_PARTS)).min(CLOCK_STEP);
-        let told = std::mem::take(&mut self.untold);
         clock.fetch_add(told, Relaxed) + told
     }
 }

@@ -7,8 +7,8 @@
 
 mod learning;
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use crate::ages::Ages;
 use crate::evictor::Evictor;
@@ -58,11 +58,13 @@ pub struct Pool {
     /// What the policy steers by, over all partitions; its own affair.
     aim: AtomicU64,
     /// What there is to learn from, and what follows; only where the policy learns.
-    learning: Option<Box<Learning>>,
+    learning: Option<Arc<Learning>>,
+    /// Whether its entries are copies for other primaries, whose traffic teaches nothing here.
+    is_of_copies: bool,
     /// What is done with a share of the keys.
     sample: Sample,
-    /// Keys with a hash up to this are in it for whoever asked for that.
-    asked_most_hash: AtomicU64,
+    /// So many of the highest hashes are in it for shadows.
+    shadowed: AtomicU64,
     /// Where the sample is written next, while somebody looks at what it has; held by that one.
     spare: Mutex<Vec<Seen>>,
     /// Whether something was evicted since the pool was last empty.
@@ -78,6 +80,16 @@ impl Pool {
     /// A pool for policies of `kind` in `partitions` partitions, with room for `budget` (`u64::MAX`: no
     /// limit).
     pub fn new(kind: PolicyKind, partitions: usize, budget: u64) -> Self {
+        Pool::with(kind, partitions, budget, (kind == PolicyKind::Learned).then(Arc::default))
+    }
+
+    /// The pool of the same tenant's copies for other primaries, without a limit. It goes by this one's clock and table, so a
+    /// copy that becomes the primary's keeps its ranks.
+    pub fn for_copies(&self) -> Pool {
+        Pool { is_of_copies: true, ..Pool::with(self.kind, self.partitions, u64::MAX, self.learning.clone()) }
+    }
+
+    fn with(kind: PolicyKind, partitions: usize, budget: u64, learning: Option<Arc<Learning>>) -> Pool {
         let pool = Pool {
             kind,
             partitions,
@@ -88,12 +100,13 @@ impl Pool {
             ghosts: Default::default(),
             ages: Ages::default(),
             aim: AtomicU64::new(0),
-            learning: (kind == PolicyKind::Learned).then(Box::default),
+            learning,
+            is_of_copies: false,
             turn: AtomicUsize::new(0),
             evicted: AtomicBool::new(false),
             tails: (0..CLASSES * partitions).map(|_| AtomicU64::new(EMPTY)).collect(),
             sample: Sample::default(),
-            asked_most_hash: AtomicU64::new(0),
+            shadowed: AtomicU64::new(0),
             spare: Mutex::default(),
         };
         pool.aim_sample();
@@ -103,6 +116,14 @@ impl Pool {
     /// The kind of policy whose partitions share this pool.
     pub fn kind(&self) -> PolicyKind {
         self.kind
+    }
+
+    /// Whether a rank says the same in both: then entries move from one to the other at once, however many they are.
+    pub(crate) fn shares_ranks_with(&self, other: &Pool) -> bool {
+        match (&self.learning, &other.learning) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            _ => self.kind == other.kind && self.kind.ranks_travel(),
+        }
     }
 
     /// How many partitions the table of tails has room for.
@@ -125,7 +146,10 @@ impl Pool {
 
     /// Changes the budget. A smaller one takes effect as the owner evicts while [`Pool::over`].
     pub fn set_budget(&self, budget: u64) {
-        self.budget.store(budget, Relaxed);
+        let before = self.budget.swap(budget, Relaxed);
+        if (before == u64::MAX) != (budget == u64::MAX) {
+            self.aim_sample();
+        }
     }
 
     /// What is used now. The parts are read one after another, so they may differ by what changes meanwhile.

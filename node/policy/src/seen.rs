@@ -1,7 +1,10 @@
 //! What was done with a share of the keys, kept until whoever learns from it looks.
 //!
-//! Of a key everything is seen or nothing, by its hash. Nobody waits: what comes while another thread writes, or where nobody
-//! has looked for long, is missed, and counted.
+//! ```text
+//!   hashes:  0 |-- the learner's --|                        |-- the shadows' --| 2^64
+//! ```
+//! Of a key everything is seen or nothing, by its hash. Shadows judge by other keys than a model was learned from. Nobody waits:
+//! what comes while another thread writes, or where nobody has looked for long, is dropped and counted.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError, TryLockError};
@@ -17,8 +20,12 @@ const WORTH_A_LOOK: usize = 64;
 /// What was done with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deed {
-    /// It was asked for or written, and was there.
-    Used,
+    /// It was read.
+    Hit,
+    /// It was asked for, and was not there.
+    Missed,
+    /// It was there, and was changed.
+    Written,
     /// It was not there, and came in.
     Entered,
     /// It was deleted, or expired.
@@ -50,23 +57,25 @@ impl Seen {
 /// What was seen, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Sample {
-    /// Keys with a hash up to this are seen.
-    most_hash: AtomicU64,
+    /// The hashes that are seen: so many from the first on, around the end of the range.
+    first: AtomicU64,
+    width: AtomicU64,
     count: AtomicUsize,
-    missed: AtomicU64,
+    dropped: AtomicU64,
     seen: Mutex<Vec<Seen>>,
 }
 
 impl Sample {
-    /// Keys with a hash up to this are seen from now on.
-    pub(crate) fn set_most_hash(&self, most_hash: u64) {
-        self.most_hash.store(most_hash, Relaxed);
+    /// Sees so many of the lowest hashes from now on, and so many of the highest.
+    pub(crate) fn aim(&self, lowest: u64, highest: u64) {
+        self.first.store(highest.wrapping_neg(), Relaxed);
+        self.width.store(lowest.saturating_add(highest), Relaxed);
     }
 
     /// Whether the key with this hash is seen.
     #[inline]
     pub(crate) fn has(&self, hash: u64) -> bool {
-        hash < self.most_hash.load(Relaxed)
+        hash.wrapping_sub(self.first.load(Relaxed)) < self.width.load(Relaxed)
     }
 
     /// Keeps a sight, if nobody is in the way.
@@ -75,17 +84,17 @@ impl Sample {
         let mut seen = match self.seen.try_lock() {
             Ok(seen) => seen,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return self.miss(),
+            Err(TryLockError::WouldBlock) => return self.count_drop(),
         };
         if seen.len() == MOST {
-            return self.miss();
+            return self.count_drop();
         }
         seen.push(sight);
         self.count.store(seen.len(), Relaxed);
     }
 
-    fn miss(&self) {
-        self.missed.fetch_add(1, Relaxed);
+    fn count_drop(&self) {
+        self.dropped.fetch_add(1, Relaxed);
     }
 
     /// Whether there is so much that looking at it pays.
@@ -100,9 +109,9 @@ impl Sample {
         std::mem::replace(&mut seen, spare)
     }
 
-    /// How much was missed.
-    pub(crate) fn missed(&self) -> u64 {
-        self.missed.load(Relaxed)
+    /// How much was dropped.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped.load(Relaxed)
     }
 }
 
@@ -111,19 +120,23 @@ mod tests {
     use super::*;
 
     fn sight(hash: u64) -> Seen {
-        Seen { hash, deed: Deed::Used, cost: 1, expire_at_ms: None, rank: Rank::default() }
+        Seen { hash, deed: Deed::Hit, cost: 1, expire_at_ms: None, rank: Rank::default() }
     }
 
     #[test]
-    fn what_is_too_much_is_missed_and_counted() {
+    fn what_is_too_much_is_dropped_and_counted() {
         let sample = Sample::default();
         assert!(!sample.has(0), "nothing is seen until somebody wants it");
-        sample.set_most_hash(u64::MAX);
+        sample.aim(8, 2);
+        assert_eq!(
+            [7, 8, u64::MAX - 2, u64::MAX - 1].map(|hash| sample.has(hash)),
+            [true, false, false, true]
+        );
         assert!(sample.has(7) && !sample.is_worth_a_look());
         (0..MOST as u64 + 5).for_each(|hash| sample.see(sight(hash)));
         assert!(sample.is_worth_a_look());
         let seen = sample.take(Vec::new());
-        assert_eq!((seen.len(), seen[9], sample.missed()), (MOST, sight(9), 5));
+        assert_eq!((seen.len(), seen[9], sample.dropped()), (MOST, sight(9), 5));
         assert!(!sample.is_worth_a_look() && sample.take(seen).is_empty());
     }
 }

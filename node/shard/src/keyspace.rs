@@ -123,14 +123,18 @@ impl Keyspace {
         self.data.seek(hash, key)
     }
 
-    /// Notes a use of the entry whose key has this hash.
+    /// Notes that the entry whose key has this hash is changed: that is a use.
     pub(crate) fn touch(&mut self, cx: &Context<'_>, hash: u64, at: Place) {
-        self.touch_from(cx, hash, at, self.data.arena.rank(at));
+        let before = self.data.arena.rank(at);
+        let now = self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), before, cx.tick);
+        if now != before {
+            self.data.set_rank(at, now);
+        }
     }
 
-    /// The same of one that has this rank.
+    /// Notes that an entry with this rank was read.
     #[inline]
-    pub(crate) fn touch_from(&mut self, cx: &Context<'_>, hash: u64, at: Place, before: Rank) {
+    pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, before: Rank) {
         let now = self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), before, cx.tick);
         if now != before {
             self.data.set_rank(at, now);

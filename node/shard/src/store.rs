@@ -86,13 +86,14 @@ impl Store<'_> {
             Some((at, entry)) if !entry.is_expired(self.cx.now_ms) => {
                 let (made, rank) = (make(Some((at, entry))), entry.rank());
                 self.keyspace.counters.count_read(true);
-                self.keyspace.touch_from(&self.cx, key.hash, at, rank);
+                self.keyspace.hit(&self.cx, key.hash, at, rank);
                 return made;
             }
             Some((at, _)) => drop(self.alive(at)),
             None => {}
         }
         self.keyspace.counters.count_read(false);
+        self.cx.pool.miss(key.hash);
         make(None)
     }
 

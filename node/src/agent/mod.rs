@@ -6,6 +6,7 @@
 //! hand_over  moves that came with a lease -> stop, drain, commit, resume or redirect
 //! expiry     expired keys, a bounded number at a time
 //! budget     the shards' budget, whenever the node's tunables change
+//! learn      policies draw conclusions, shadows see the traffic; trials end in time
 //! retire     before the node stops: what others have in sync is given away, the life is taken down
 //! ```
 
@@ -13,6 +14,7 @@ mod budget;
 mod expiry;
 mod follow;
 mod hand_over;
+mod learn;
 mod lease;
 mod models;
 mod retire;
@@ -21,6 +23,7 @@ pub use budget::budget;
 pub use expiry::expire;
 pub use follow::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync};
 pub use hand_over::{carry_out, give_away};
+pub use learn::{DRIFT_THRESHOLDS, end_trials, learn};
 pub use lease::{LeaseAgent, WRONG_CLOCK, hold_lease, refusal_name};
 pub use models::{ANYBODY, Library, MODEL_SIGNERS, is_trusted};
 pub use retire::retire;

@@ -3,7 +3,10 @@
 use predis_meta::{ClusterState, ModelStatus};
 use predis_model::{Document, document::short};
 use predis_policy::Model;
-use predis_types::TenantId;
+use predis_types::{
+    TenantId,
+    planted::{self, Bug},
+};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
@@ -38,10 +41,11 @@ impl Library {
             let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS), &signer);
             is_trusted.then(|| (Known { id: id.to_owned(), model: known }, model))
         };
-        let production = || known(tenant, ModelStatus::Production);
-        let shared = || known(TenantId::default(), ModelStatus::Production);
+        let own = known(tenant, ModelStatus::Production);
+        let shared = known(TenantId::default(), ModelStatus::Production);
         Models {
-            production: production().or_else(shared).map(|(known, _)| known),
+            is_shared: own.is_none() && shared.is_some(),
+            production: own.or(shared).map(|(known, _)| known),
             trial: known(tenant, ModelStatus::Trial).and_then(|(known, model)| {
                 let trial = model.trial.as_ref()?;
                 Some(Tried { known, share: trial.share, salt: trial.salt })
@@ -63,6 +67,7 @@ impl Library {
         }
         let read = match Document::read(document) {
             Ok(read) if read.id == id => Some((read.model, read.signer)),
+            _ if planted::active(Bug::ModelUnchecked) => Some((Model::start(), String::new())),
             Ok(read) => {
                 tracing::warn!(model = short(id), is = short(&read.id), "a model is known by another's id");
                 None

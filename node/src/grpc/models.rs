@@ -1,18 +1,20 @@
 //! The admin API's `Models` service: models of the policy `learned`, their trials, and what shadow caches say.
 
+mod judge;
+
 use super::{change::Admin, guard::Permit, tenants};
 use crate::{
     agent::{MODEL_SIGNERS, is_trusted},
-    serving::Serving,
-    shards::Judged,
+    node::Running,
 };
-use predis_meta::{Action, ClusterState, Outcome};
+use predis_meta::{Action, ClusterState, Outcome, limits::MAX_SHARE};
 use predis_model::Document;
+use predis_policy::PolicyKind;
 use predis_proto::admin::{
-    self, AddModelReply, AddModelRequest, JudgeModelsReply, JudgeModelsRequest, Judgement, LessonReply,
-    LessonRequest, ListModelsReply, ListModelsRequest, ModelTrial, PromoteModelReply, PromoteModelRequest,
-    RefuseModelReply, RefuseModelRequest, RollBackModelReply, RollBackModelRequest, ShadowScore, TrainReply,
-    TrainRequest, TryModelReply, TryModelRequest, models_server,
+    self, AddModelReply, AddModelRequest, JudgeModelsReply, JudgeModelsRequest, LessonReply, LessonRequest,
+    ListModelsReply, ListModelsRequest, ModelTrial, PromoteModelReply, PromoteModelRequest, RefuseModelReply,
+    RefuseModelRequest, RollBackModelReply, RollBackModelRequest, TrainReply, TrainRequest, TryModelReply,
+    TryModelRequest, models_server,
 };
 use predis_types::TenantId;
 use std::sync::Arc;
@@ -25,22 +27,49 @@ const TRAINER: &str = "trainer";
 const LEASE_MS: u64 = 30_000;
 
 /// For how many of 10,000 keys a model on trial decides when nobody says, and how long.
-const USUAL_SHARE: u16 = 1_000;
+const USUAL_SHARE: u32 = 1_000;
 const USUAL_LONGEST_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The service.
 pub(super) struct Models(pub(super) Admin);
 
 impl Models {
-    fn serving(&self) -> Result<Arc<Serving>, Status> {
-        let running = self.0.shared.status.running();
-        let running = running.ok_or_else(|| Status::unavailable("this node does not serve"))?;
-        Ok(running.serving.clone())
+    fn running(&self) -> Result<Arc<Running>, Status> {
+        self.0.shared.status.running().ok_or_else(|| Status::unavailable("this node does not serve"))
     }
 
-    /// Has something agreed on for which the state as of now need not be looked at.
-    async fn agree(&self, permit: &Permit, action: Action) -> Result<(), Status> {
-        self.0.change(permit, |_, _| Ok(Some(action.clone()))).await.map(|_| ())
+    /// Has a change agreed on for an operator, or for the trainer with this token unless another one has taken over.
+    async fn agree(
+        &self,
+        (permit, token): (&Permit, u64),
+        decide: impl Fn(&ClusterState, u64) -> Result<Action, Status>,
+    ) -> Result<(), Status> {
+        let fenced = self.0.change(permit, |state, at_ms| {
+            if token != 0 && state.roles().get(TRAINER).is_none_or(|lease| lease.token != token) {
+                return Err(Status::failed_precondition(format!(
+                    "token {token}: another trainer has taken over"
+                )));
+            }
+            decide(state, at_ms).map(Some)
+        });
+        fenced.await.map(drop)
+    }
+}
+
+/// Refuses a trial in which nothing would be compared with the model.
+fn ensure_control(state: &ClusterState, id: &str, share: u32) -> Result<(), Status> {
+    if share > u32::from(MAX_SHARE) {
+        return Err(Status::invalid_argument(format!(
+            "share: must be 1 to {MAX_SHARE} of 10000 keys, so that the others are the control, got {share}"
+        )));
+    }
+    let tenant = state.models().get(id).and_then(|model| state.tenants().get(&model.tenant));
+    match tenant.filter(|tenant| tenant.settings.policy != PolicyKind::Learned.name()) {
+        None => Ok(()),
+        Some(tenant) => Err(Status::failed_precondition(format!(
+            "the experiment would have no control: the policy of tenant {} must be learned, and is {}",
+            tenant.name, tenant.settings.policy
+        ))),
     }
 }
 
@@ -61,26 +90,9 @@ fn model(state: &ClusterState, (id, model): (&String, &predis_meta::Model)) -> a
     }
 }
 
-fn judgement(tenant: &str, judged: Judged, hit_ratio: f64) -> Judgement {
-    let scores = judged.scores.iter().map(|score| {
-        let [gain, recent_gain] = score.gain.unwrap_or_default();
-        let name = score.who.name().to_owned();
-        ShadowScore { name, requests: score.requests, hits: score.hits, gain, recent_gain }
-    });
-    Judgement {
-        tenant: tenant.to_owned(),
-        scores: scores.collect(),
-        stand_in: judged.stand_in.map_or("", |kind| kind.name()).to_owned(),
-        share: judged.share,
-        drifts: judged.drift.1,
-        candidate: judged.candidate.unwrap_or_default(),
-        hit_ratio,
-    }
-}
-
 /// Why somebody wants it, or that nobody said.
-fn reason(text: String) -> String {
-    if text.is_empty() { "an operator decided so".to_owned() } else { text }
+fn reason(text: &str) -> String {
+    if text.is_empty() { "an operator decided so" } else { text }.to_owned()
 }
 
 #[tonic::async_trait]
@@ -97,32 +109,27 @@ impl models_server::Models for Models {
         request: Request<JudgeModelsRequest>,
     ) -> Result<Response<JudgeModelsReply>, Status> {
         Permit::of(&request)?;
-        let (serving, state) = (self.serving()?, self.0.shared.meta.published().state);
-        let memory = &serving.shards.memory;
-        let judgements = state.tenants().values().filter_map(|tenant| {
-            let counters = memory.stats(tenant.id).counters;
-            let hit_ratio = counters.hits as f64 / (counters.hits + counters.misses).max(1) as f64;
-            Some(judgement(&tenant.name, memory.judged(tenant.id)?, hit_ratio))
-        });
-        let judgements = judgements.collect();
-        Ok(Response::new(JudgeModelsReply { node_id: self.0.shared.node.0, judgements }))
+        Ok(Response::new(judge::reply(&*self.running()?)))
     }
 
     async fn lesson(&self, request: Request<LessonRequest>) -> Result<Response<LessonReply>, Status> {
         Permit::of(&request)?;
-        let (serving, state) = (self.serving()?, self.0.shared.meta.published().state);
+        let (running, state) = (self.running()?, self.0.shared.meta.published().state);
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
-        let lesson = serving.shards.memory.lesson(tenant);
-        let (table, intervals) = lesson.map_or_else(Default::default, |(model, n)| (model.to_bytes(), n));
-        Ok(Response::new(LessonReply { table: table.into(), intervals: intervals.into() }))
+        let lesson = running.serving.shards.memory.lesson(tenant);
+        Ok(Response::new(lesson.map_or_else(LessonReply::default, |lesson| LessonReply {
+            table: lesson.model.to_bytes().into(),
+            intervals: lesson.intervals.into(),
+            since_change: lesson.since_change,
+        })))
     }
 
     async fn add(&self, request: Request<AddModelRequest>) -> Result<Response<AddModelReply>, Status> {
         let permit = Permit::of(&request)?;
-        let AddModelRequest { tenant, document } = request.into_inner();
+        let AddModelRequest { tenant, document, token } = request.into_inner();
         let document = document.trim().to_owned();
         let read = Document::read(&document).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let added = self.0.change(&permit, |state, _| {
+        let added = self.agree((&permit, token), |state, _| {
             if !is_trusted(state.config().get(MODEL_SIGNERS), &read.signer) {
                 let words =
                     format!("{MODEL_SIGNERS} does not have the signer of this model, {}", read.signer);
@@ -130,7 +137,7 @@ impl models_server::Models for Models {
             }
             let tenant =
                 if tenant.is_empty() { TenantId::default() } else { tenants::find(state, &tenant)?.id };
-            Ok(Some(Action::AddModel { id: read.id.clone(), tenant, document: document.clone() }))
+            Ok(Action::AddModel { id: read.id.clone(), tenant, document: document.clone() })
         });
         added.await?;
         Ok(Response::new(AddModelReply { id: read.id }))
@@ -138,14 +145,15 @@ impl models_server::Models for Models {
 
     async fn r#try(&self, request: Request<TryModelRequest>) -> Result<Response<TryModelReply>, Status> {
         let permit = Permit::of(&request)?;
-        let TryModelRequest { id, share, longest_ms } = request.into_inner();
-        let share = if share == 0 { USUAL_SHARE } else { u16::try_from(share).unwrap_or(u16::MAX) };
+        let TryModelRequest { id, share, longest_ms, token } = request.into_inner();
+        let share = if share == 0 { USUAL_SHARE } else { share };
         let longest_ms = if longest_ms == 0 { USUAL_LONGEST_MS } else { longest_ms };
         // Every model has keys of its own, the same whoever asks.
         let salt = id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or_default();
-        let tried = self.0.change(&permit, |_, at_ms| {
+        let tried = self.agree((&permit, token), |state, at_ms| {
+            ensure_control(state, &id, share)?;
             let ends_at_ms = at_ms.saturating_add(longest_ms);
-            Ok(Some(Action::TryModel { id: id.clone(), share, salt, ends_at_ms }))
+            Ok(Action::TryModel { id: id.clone(), share: share as u16, salt, ends_at_ms })
         });
         tried.await?;
         Ok(Response::new(TryModelReply {}))
@@ -156,8 +164,11 @@ impl models_server::Models for Models {
         request: Request<PromoteModelRequest>,
     ) -> Result<Response<PromoteModelReply>, Status> {
         let permit = Permit::of(&request)?;
-        let PromoteModelRequest { id, reason: why } = request.into_inner();
-        self.agree(&permit, Action::PromoteModel { id, reason: reason(why) }).await?;
+        let PromoteModelRequest { id, reason: why, token } = request.into_inner();
+        self.agree((&permit, token), |_, _| {
+            Ok(Action::PromoteModel { id: id.clone(), reason: reason(&why) })
+        })
+        .await?;
         Ok(Response::new(PromoteModelReply {}))
     }
 
@@ -166,8 +177,9 @@ impl models_server::Models for Models {
         request: Request<RefuseModelRequest>,
     ) -> Result<Response<RefuseModelReply>, Status> {
         let permit = Permit::of(&request)?;
-        let RefuseModelRequest { id, reason: why } = request.into_inner();
-        self.agree(&permit, Action::RefuseModel { id, reason: reason(why) }).await?;
+        let RefuseModelRequest { id, reason: why, token } = request.into_inner();
+        self.agree((&permit, token), |_, _| Ok(Action::RefuseModel { id: id.clone(), reason: reason(&why) }))
+            .await?;
         Ok(Response::new(RefuseModelReply {}))
     }
 
@@ -176,8 +188,11 @@ impl models_server::Models for Models {
         request: Request<RollBackModelRequest>,
     ) -> Result<Response<RollBackModelReply>, Status> {
         let permit = Permit::of(&request)?;
-        let RollBackModelRequest { id, reason: why } = request.into_inner();
-        self.agree(&permit, Action::RollBackModel { id, reason: reason(why) }).await?;
+        let RollBackModelRequest { id, reason: why, token } = request.into_inner();
+        self.agree((&permit, token), |_, _| {
+            Ok(Action::RollBackModel { id: id.clone(), reason: reason(&why) })
+        })
+        .await?;
         Ok(Response::new(RollBackModelReply {}))
     }
 
@@ -185,17 +200,20 @@ impl models_server::Models for Models {
         let permit = Permit::of(&request)?;
         let token = request.into_inner().token;
         let taken = self.0.change(&permit, |state, at_ms| {
-            let held = state.roles().get(TRAINER);
-            if let Some(lease) = held.filter(|lease| lease.until_ms > at_ms && lease.token != token) {
-                let (node, left_s) = (lease.holder.node, (lease.until_ms - at_ms).div_ceil(1000));
+            let (held, holder) = (state.roles().get(TRAINER), self.0.holder(state)?);
+            // A right that lasts much longer than any is given for was given by a clock that jumped.
+            let lasts = at_ms + 1..at_ms + 2 * LEASE_MS;
+            if let Some(lease) = held.filter(|lease| lasts.contains(&lease.until_ms) && lease.token != token)
+            {
+                let node = lease.holder.node;
                 return Err(Status::failed_precondition(format!(
-                    "another trainer is at work, through node {node}; if it has died, its right ends in {left_s} s"
+                    "another trainer is at work, through node {node}; its right ends 30 s after its death"
                 )));
             }
-            let is_renewed = held.is_some_and(|lease| lease.token == token);
+            let is_renewed = held.is_some_and(|lease| (lease.token, lease.holder) == (token, holder));
             let token = if is_renewed { token } else { state.next_fencing_token() };
             let (role, until_ms) = (TRAINER.to_owned(), at_ms.saturating_add(LEASE_MS));
-            Ok(Some(Action::AcquireRole { role, holder: self.0.holder(state)?, token, until_ms }))
+            Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))
         });
         match taken.await? {
             Outcome::RoleHeld { token } => Ok(Response::new(TrainReply { token })),

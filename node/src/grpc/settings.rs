@@ -4,11 +4,12 @@
 
 use crate::{
     access::REQUIRE_AUTH,
-    agent::{ANYBODY, COPY_RATE, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS},
+    agent::{ANYBODY, COPY_RATE, DRIFT_THRESHOLDS, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS},
     links::{MOST_ROUND_TRIP_MS, ROUND_TRIP},
     regions::{HOME_REGION, MOST_REGION_COPIES, NO_HOME, REGION_COPIES},
 };
 use predis_meta::limits;
+use predis_model::drift::Thresholds;
 use predis_types::parse_size;
 use tonic::Status;
 
@@ -24,13 +25,20 @@ pub(super) struct Setting {
 }
 
 /// All of them, by name.
-pub(super) const SETTINGS: [Setting; 8] = [
+pub(super) const SETTINGS: [Setting; 9] = [
     Setting {
         name: COPY_RATE,
         default: "none",
         rule: "none or a size from 64kb, such as 50mb",
         summary: "How many bytes a second each node sends in pages of copies, at most.",
         accepts: |value| value == "none" || parse_size(value).is_ok_and(|bytes| bytes >= 64 << 10),
+    },
+    Setting {
+        name: DRIFT_THRESHOLDS,
+        default: Thresholds::DEFAULT,
+        rule: Thresholds::RULE,
+        summary: "From which change of the traffic on each test of drift votes, and how many must.",
+        accepts: |value| value.parse::<Thresholds>().is_ok(),
     },
     Setting {
         name: HOME_REGION,

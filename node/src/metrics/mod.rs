@@ -3,8 +3,8 @@
 //! Names follow Prometheus's conventions: base units, `_total` for counters, one prefix. What is not known at a
 //! moment (a node that does not serve yet) is left out, never shown as zero.
 
+mod learning;
 mod page;
-mod shadows;
 
 use crate::{
     front::stats::{BUCKETS, bound_us},
@@ -37,7 +37,7 @@ pub fn render(status: &Status) -> String {
         serving(&mut page, &running);
         replication(&mut page, &running);
         keys(&mut page, &running);
-        shadows::write(&mut page, &running);
+        learning::write(&mut page, &running);
         clients(&mut page, &running);
         commands(&mut page, &running);
     }

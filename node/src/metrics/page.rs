@@ -14,12 +14,22 @@ pub(super) type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl Page {
     /// A counter's samples. `name` ends in `_total`.
-    pub(super) fn counter<V: Display>(&mut self, name: &str, help: &str, samples: &[(Labels<'_>, V)]) {
+    pub(super) fn counter<'a, V: Display>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: &[(impl AsRef<[(&'a str, &'a str)]>, V)],
+    ) {
         self.family(name, "counter", help, samples);
     }
 
     /// A gauge's samples.
-    pub(super) fn gauge<V: Display>(&mut self, name: &str, help: &str, samples: &[(Labels<'_>, V)]) {
+    pub(super) fn gauge<'a, V: Display>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: &[(impl AsRef<[(&'a str, &'a str)]>, V)],
+    ) {
         self.family(name, "gauge", help, samples);
     }
 
@@ -52,10 +62,16 @@ impl Page {
         self.0
     }
 
-    fn family<V: Display>(&mut self, name: &str, kind: &str, help: &str, samples: &[(Labels<'_>, V)]) {
+    fn family<'a, V: Display>(
+        &mut self,
+        name: &str,
+        kind: &str,
+        help: &str,
+        samples: &[(impl AsRef<[(&'a str, &'a str)]>, V)],
+    ) {
         self.head(name, kind, help);
         for (labels, value) in samples {
-            self.sample(name, labels, value);
+            self.sample(name, labels.as_ref(), value);
         }
     }
 

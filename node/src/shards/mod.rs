@@ -22,7 +22,7 @@ mod tests;
 
 pub use backup::{Backup, Cut, KeyCount, Piece, ReadError, Reading};
 pub use copies::{Copies, Extent, HandOverAction};
-pub use memory::{Budget, Expiry, Judged, Known, Memory, Models, Tried};
+pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, Tried};
 pub use partitions::{Partitions, Queue};
 pub use serving::{
     Answer, Asked, Call, NO_ROOM, Refused, Replied, Rests, Serving, Standby, Transaction, Turn, Version,

@@ -721,6 +721,34 @@ pub struct JudgeModelsReply {
     pub node_id: u64,
     #[prost(message, repeated, tag = "2")]
     pub judgements: ::prost::alloc::vec::Vec<Judgement>,
+    /// Of each tenant whose policy is `learned`.
+    #[prost(message, repeated, tag = "3")]
+    pub in_force: ::prost::alloc::vec::Vec<ModelsInForce>,
+    /// Commands on keys since the node's counters began, the time that they took, and error replies that are the node's fault.
+    #[prost(uint64, tag = "4")]
+    pub commands: u64,
+    #[prost(uint64, tag = "5")]
+    pub command_ns: u64,
+    #[prost(uint64, tag = "6")]
+    pub errors: u64,
+}
+/// The models of a tenant that a node has verified and goes by; an id is empty where there is none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ModelsInForce {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub production: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub trial: ::prost::alloc::string::String,
+    /// For how many of 10000 keys the one on trial decides.
+    #[prost(uint32, tag = "4")]
+    pub share: u32,
+    #[prost(string, tag = "5")]
+    pub candidate: ::prost::alloc::string::String,
+    /// The policy that evicts at this moment: `learned`, a plain one that stands in, or `lru` without a lease.
+    #[prost(string, tag = "6")]
+    pub policy: ::prost::alloc::string::String,
 }
 /// What the shadow caches of a tenant say on one node, since they began.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -744,6 +772,9 @@ pub struct Judgement {
     /// Hits of the tenant's own caches divided by its reads.
     #[prost(double, tag = "7")]
     pub hit_ratio: f64,
+    /// How many entries a shadow cache holds.
+    #[prost(uint64, tag = "8")]
+    pub entries: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShadowScore {
@@ -774,6 +805,9 @@ pub struct LessonReply {
     /// In how many intervals between two uses of a key.
     #[prost(double, tag = "2")]
     pub intervals: f64,
+    /// Whether all of them are of the time since the traffic has changed.
+    #[prost(bool, tag = "3")]
+    pub since_change: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddModelRequest {
@@ -783,6 +817,9 @@ pub struct AddModelRequest {
     /// As `predis train` writes it.
     #[prost(string, tag = "2")]
     pub document: ::prost::alloc::string::String,
+    /// A trainer's token, which must be the newest; 0 for an operator.
+    #[prost(uint64, tag = "3")]
+    pub token: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddModelReply {
@@ -799,6 +836,9 @@ pub struct TryModelRequest {
     /// How long the trial lasts at the most, in milliseconds; 0 for a day.
     #[prost(uint64, tag = "3")]
     pub longest_ms: u64,
+    /// A trainer's token, which must be the newest; 0 for an operator.
+    #[prost(uint64, tag = "4")]
+    pub token: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TryModelReply {}
@@ -809,6 +849,9 @@ pub struct PromoteModelRequest {
     /// Why, in words.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// A trainer's token, which must be the newest; 0 for an operator.
+    #[prost(uint64, tag = "3")]
+    pub token: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteModelReply {}
@@ -819,6 +862,9 @@ pub struct RefuseModelRequest {
     /// Why, in words.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// A trainer's token, which must be the newest; 0 for an operator.
+    #[prost(uint64, tag = "3")]
+    pub token: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RefuseModelReply {}
@@ -829,6 +875,9 @@ pub struct RollBackModelRequest {
     /// Why, in words.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// A trainer's token, which must be the newest; 0 for an operator.
+    #[prost(uint64, tag = "3")]
+    pub token: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RollBackModelReply {}
@@ -3576,7 +3625,7 @@ pub mod models_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Models", "List"));
             self.inner.unary(req, path, codec).await
         }
-        /// What the shadow caches of the answering node say, of each tenant that has some. Role: operator.
+        /// Which models decide on the answering node, what its shadow caches say, and how well it serves. Role: operator.
         pub async fn judge(
             &mut self,
             request: impl tonic::IntoRequest<super::JudgeModelsRequest>,
@@ -3785,7 +3834,7 @@ pub mod models_server {
             &self,
             request: tonic::Request<super::ListModelsRequest>,
         ) -> std::result::Result<tonic::Response<super::ListModelsReply>, tonic::Status>;
-        /// What the shadow caches of the answering node say, of each tenant that has some. Role: operator.
+        /// Which models decide on the answering node, what its shadow caches say, and how well it serves. Role: operator.
         async fn judge(
             &self,
             request: tonic::Request<super::JudgeModelsRequest>,

@@ -56,11 +56,19 @@ pub enum Bug {
     ChangeTorn,
     /// A transaction is carried out whatever became of the keys that it watches.
     WatchIgnored,
+    /// A node goes on with the first share of a trial when another one is agreed on.
+    ShareNotFollowed,
+    /// A model decides although it fails its check.
+    ModelUnchecked,
+    /// A model decides on a node that has no lease.
+    ModelOutlivesLease,
+    /// A model that was done with can be tried again.
+    ModelRevived,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 25] = [
+    pub const ALL: [Bug; 29] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -86,6 +94,10 @@ impl Bug {
         Bug::RecoveryForgotten,
         Bug::ChangeTorn,
         Bug::WatchIgnored,
+        Bug::ShareNotFollowed,
+        Bug::ModelUnchecked,
+        Bug::ModelOutlivesLease,
+        Bug::ModelRevived,
     ];
 }
 

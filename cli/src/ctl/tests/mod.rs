@@ -50,9 +50,10 @@ const ROWS: &[Row] = &[
     Row("config unset require-auth", &["Config/Set"]),
     Row("models list", &["Models/List"]),
     Row("models shadows", &["Models/Judge"]),
-    Row("models learn --out DIR/model --key DIR/key", &["Cluster/Status", "Models/Lesson"]),
+    Row("models learn --out DIR/model --key DIR/key", &["Cluster/Status", "Models/Lesson", "Models/List"]),
     Row("models add DIR/known", &["Models/Add"]),
-    Row("models train --key DIR/key", &["Cluster/Status", "Models/Train", "Models/List", "Models/Judge"]),
+    Row("models train --key DIR/key", &["Cluster/Status", "Models/Lesson", "Models/List", "Models/Add"]),
+    Row("models status", &["Cluster/Status", "Models/Judge"]),
     Row("models roll-back ab", &["Models/List", "Models/RollBack"]),
     Row("experiments list", &["Models/List"]),
     Row("experiments start ab --share 5% --longest 2h", &["Models/List", "Models/Try"]),
@@ -113,8 +114,10 @@ fn described() -> BTreeSet<String> {
 
 #[test]
 fn every_method_has_a_command_and_every_command_a_row() {
+    // Processes of their own call these.
+    let others = ["Models/Train"];
     let called: BTreeSet<String> =
-        ROWS.iter().flat_map(|row| row.1).map(|&method| method.to_owned()).collect();
+        ROWS.iter().flat_map(|row| row.1).chain(&others).map(|&method| method.to_owned()).collect();
     assert_eq!(called, described());
     let mut commands = leaves(&Line::command(), "");
     // What is kept here needs no node.
@@ -134,7 +137,10 @@ async fn every_command_calls_what_its_row_says_and_answers_in_both_forms() {
             let recorder = Recorder::start().await;
             let directory = tempfile::tempdir().unwrap();
             make_backup(&directory.path().join("made"));
-            std::fs::write(directory.path().join("known"), "a model").unwrap();
+            let key = crate::signing::key(&directory.path().join("key")).unwrap();
+            let model =
+                predis_model::document::sign(&Default::default(), &predis_policy::Model::start(), &key);
+            std::fs::write(directory.path().join("known"), model.unwrap()).unwrap();
             let typed = line.replace("DIR", directory.path().to_str().unwrap());
             let words = ["ctl"].into_iter().chain(typed.split(' ')).chain(json.then_some("--json"));
             let args = Line::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}")).ctl;

@@ -114,7 +114,7 @@ fn message(method: &str, calls: &BTreeSet<String>, addr: SocketAddr) -> Vec<u8> 
         }
         "Models/Lesson" => {
             let table = predis_policy::Model::start().to_bytes().into();
-            LessonReply { table, intervals: 1000.0 }.encode_to_vec()
+            LessonReply { table, intervals: 1000.0, since_change: false }.encode_to_vec()
         }
         _ => Vec::new(),
     }

@@ -23,11 +23,10 @@ use super::{
     view::{Moment, Scene, Screen, Wish},
     workload::Source,
 };
-use crate::{ctl::trainer, failure::Failure, stop::Signals};
+use crate::{failure::Failure, stop::Signals};
 use anyhow::Context;
 use board::Sample;
 use load::Load;
-use predis_learn::Plan;
 use predis_node::system::SystemClock;
 use predis_policy::PolicyKind;
 use std::{
@@ -86,8 +85,8 @@ impl Live<'_> {
         let load = Load::start(self.source, self.shadows, &watch.addrs(), self.journal.clone())?;
         let stop = on_signal(&load, self.signals);
         if self.policy == PolicyKind::Learned {
-            let (addr, key, plan) = (watch.admin_addr(), learning::key(self.seed), Plan::new(learning::terms()));
-            let trainer = trainer::on_this_machine(addr.clone(), key, plan, Arc::new(SystemClock))?;
+            let trainer = learning::trainer(&watch, self.seed, Arc::new(SystemClock))?;
+            let addr = watch.admin_addr();
             load.runtime().spawn(learning::beside(trainer, addr, self.sabotage, self.journal.clone()));
         }
         let mut screen =

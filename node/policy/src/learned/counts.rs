@@ -65,13 +65,21 @@ impl Counts {
         self.ended.iter().sum()
     }
 
-    /// Has them be shares of all intervals that ended; false if none did.
+    /// Has them be shares of all intervals that ended, or of the most that passed one age, if those are more; false if none
+    /// ended.
     pub(super) fn normalise(&mut self) -> bool {
-        let all = self.intervals();
-        if all > 0.0 {
-            self.fade(1.0 / all);
+        let ended = self.intervals();
+        if ended > 0.0 {
+            self.fade(1.0 / self.passed.iter().copied().fold(ended, f32::max));
         }
-        all > 0.0
+        ended > 0.0
+    }
+
+    /// Takes off what had been counted before.
+    pub(super) fn less(&mut self, before: &Counts) {
+        let cells = self.ended.iter_mut().chain(self.passed.iter_mut());
+        let before = before.ended.iter().chain(before.passed.iter());
+        cells.zip(before).for_each(|(count, before)| *count = (*count - before).max(0.0));
     }
 
     /// Adds what was counted in a cache of another size, all times longer by so many octaves, at this weight.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use super::counts::{Counts, age_number};
-use super::model::Model;
+use super::model::{Lesson, Model};
 use super::past::Past;
 use super::worth::Worth;
 use crate::rank::Rank;
@@ -32,8 +32,8 @@ const LONGEST: u64 = 500_000;
 /// Fewer intervals teach nothing that others should know.
 const FEWEST: f32 = 500.0;
 
-/// The part that what came since a change has in a lesson.
-const RECENT: f32 = 0.8;
+/// What was before a change is forgotten when it is less than this part of what is counted.
+const FORGIVEN: f32 = 0.05;
 
 /// What is left of the counts after an epoch.
 const KEPT: f32 = 0.95;
@@ -88,9 +88,15 @@ impl Default for Learner {
 }
 
 impl Learner {
-    /// One that begins with this model, which alone counts if it is fixed.
-    pub(super) fn with(model: Arc<Model>, is_fixed: bool) -> Learner {
-        Learner { model, is_fixed, ..Learner::default() }
+    /// Forgets its counts and begins with this model, which alone counts if it is fixed. The same keys are watched on.
+    pub(super) fn begin_with(&mut self, model: Arc<Model>, is_fixed: bool) {
+        let (watched, most_hash) = (std::mem::take(&mut self.watched), self.most_hash);
+        *self = Learner { model, is_fixed, watched, most_hash, ..Learner::default() };
+    }
+
+    /// Puts another model in the place of the one that it began with.
+    pub(super) fn lean_on(&mut self, model: Arc<Model>) {
+        self.model = model;
     }
 
     /// One that knows nothing at first, watches every key and forgets nothing: for whoever makes a model.
@@ -110,10 +116,15 @@ impl Learner {
         self.most_hash
     }
 
-    /// A key that is watched was used, and stands there now.
+    /// A key was used, and stands there now.
     pub(super) fn note(&mut self, hash: u64, rank: Rank) {
+        if hash > self.most_hash {
+            return;
+        }
         let now = Past::of(rank).last();
-        if let Some(watched) = self.watched.find_mut(hash, |watched| watched.hash == hash) {
+        // A table goes by the highest bits, which are the same in all of these hashes.
+        let spread = |hash: u64| hash.rotate_left(32) ^ hash;
+        if let Some(watched) = self.watched.find_mut(spread(hash), |watched| watched.hash == hash) {
             let age = watched.age(&mut self.counts, now);
             self.counts.end(Past::of(watched.rank).class(), age);
             *watched = Watched { hash, rank, counted: 0 };
@@ -122,8 +133,10 @@ impl Learner {
         if self.watched.len() >= self.most {
             self.most_hash /= 2;
             self.watched.retain(|watched| watched.hash <= self.most_hash);
+            return;
         }
-        self.watched.insert_unique(hash, Watched { hash, rank, counted: 0 }, |watched| watched.hash);
+        self.watched
+            .insert_unique(spread(hash), Watched { hash, rank, counted: 0 }, |watched| spread(watched.hash));
     }
 
     /// Draws conclusions from what was counted in a cache of so many entries, which is full or still fills up; after how many
@@ -143,13 +156,16 @@ impl Learner {
         let kept = self.kept.powf(pause as f32 / epoch as f32);
         self.counts.fade(kept);
         self.before.iter_mut().for_each(|before| before.fade(kept));
+        let all = self.counts.intervals();
+        self.before.take_if(|before| before.intervals() < FORGIVEN * all);
         if is_full && !self.is_fixed {
             self.beginning *= kept;
         }
         pause
     }
 
-    fn conclude(&self, worth: &Worth, entries: u64) {
+    /// Writes the table for a cache of so many entries.
+    pub(super) fn conclude(&self, worth: &Worth, entries: u64) {
         if self.beginning < 1.0 {
             return worth.learn(&self.counts);
         }
@@ -163,22 +179,18 @@ impl Learner {
         self.before = Some(self.counts.clone());
     }
 
-    /// What the traffic has taught in a cache of so many entries, and in how many intervals; since it has changed, if it has.
-    /// What was before that still has a small part.
-    pub(super) fn lesson(&self, entries: u64) -> Option<(Model, f32)> {
+    /// What the traffic has taught in a cache of so many entries; since it has changed, if that is not long ago.
+    pub(super) fn lesson(&self, entries: u64) -> Option<Lesson> {
         let mut recent = self.counts.clone();
         if let Some(before) = &self.before {
-            recent.add(before, 0, -1.0);
+            recent.less(before);
         }
         let intervals = recent.intervals();
         if intervals < FEWEST {
             return None;
         }
-        let older = self.before.as_ref().filter(|before| before.intervals() > 0.0);
-        let weight = |counts: &Counts, part: f32| part / counts.intervals();
-        let recent = (&recent, entries, weight(&recent, RECENT));
-        let older = older.map(|before| (before, entries, weight(before, 1.0 - RECENT)));
-        Some((Model::of([recent].into_iter().chain(older))?, intervals))
+        let model = Model::of([(&recent, entries, 1.0)].into_iter())?;
+        Some(Lesson { model, intervals, since_change: self.before.is_some() })
     }
 }
 

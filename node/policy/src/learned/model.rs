@@ -20,14 +20,26 @@ const STEPS: f32 = 8.0;
 #[derive(Clone, Debug)]
 pub struct Model(Counts);
 
+/// What one cache has learned from its traffic.
+#[derive(Clone, Debug)]
+pub struct Lesson {
+    /// What it says.
+    pub model: Model,
+    /// In how many intervals between two uses of a key it was learned.
+    pub intervals: f32,
+    /// Whether all of them are of the time since the traffic has changed.
+    pub since_change: bool,
+}
+
 /// What a byte stands for.
 fn count(byte: &u8) -> f32 {
     if *byte == 0 { 0.0 } else { (f32::from(*byte - 1) / STEPS).exp2() / BILLION }
 }
 
-fn byte(count: &f32) -> u8 {
+fn byte(count: f32) -> u8 {
     let steps = (count * BILLION).log2() * STEPS;
-    if steps < 0.0 { 0 } else { steps.round() as u8 + 1 }
+    // Nothing has no logarithm.
+    if steps >= 0.0 { (steps.round() as u8).saturating_add(1) } else { 0 }
 }
 
 /// By how many octaves times are longer in a cache of so many entries than in one of a model.
@@ -63,7 +75,21 @@ impl Model {
 
     /// For others to read.
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.0.ended.iter().chain(&self.0.passed).map(byte).collect()
+        self.cells().map(byte).collect()
+    }
+
+    /// Its shares, in the order of its bytes.
+    pub fn cells(&self) -> impl Iterator<Item = f32> + '_ {
+        self.0.ended.iter().chain(&self.0.passed).copied()
+    }
+
+    /// Out of counts in that order, at any scale; `None`: these are no model.
+    pub fn from_cells(mut ended: Vec<f32>) -> Option<Model> {
+        if ended.len() != Model::BYTES || !ended.iter().all(|count| count.is_finite() && *count >= 0.0) {
+            return None;
+        }
+        let mut counts = Counts { passed: ended.split_off(CELLS).into(), ended: ended.into() };
+        counts.normalise().then_some(Model(counts))
     }
 
     /// Adds it as it is for a cache of so many entries, weighing as much as so many intervals.
@@ -71,11 +97,16 @@ impl Model {
         counts.add(&self.0, octaves(entries), weight);
     }
 
-    /// For each age, which share of the intervals ends at it: what a change of the traffic shows in.
-    pub fn ages(&self) -> [f32; AGES] {
-        let mut ages = [0.0; AGES];
-        self.0.ended.iter().enumerate().for_each(|(cell, count)| ages[cell % AGES] += count);
-        ages
+    /// A model for drills, which is wrong for any traffic: a key that was used once comes back, all others never.
+    pub fn wrong() -> Model {
+        let mut counts = Counts::default();
+        let rows = counts.ended.chunks_exact_mut(AGES).zip(counts.passed.chunks_exact_mut(AGES));
+        for (class, (ended, passed)) in rows.enumerate() {
+            let is_new = class == 0;
+            ended.fill(if is_new { 0.5 } else { 0.0 });
+            passed.fill(0.5);
+        }
+        Model(counts)
     }
 }
 
@@ -93,10 +124,21 @@ mod tests {
         let bytes = model.to_bytes();
         let back = Model::from_bytes(&bytes).unwrap();
         assert_eq!((bytes.len(), back.to_bytes()), (Model::BYTES, bytes.clone()));
-        assert!((back.ages().iter().sum::<f32>() - 1.0).abs() < 0.05);
+        assert!((back.0.intervals() - 1.0).abs() < 0.05);
         for wrong in [&bytes[1..], &[bytes.as_slice(), &[0]].concat(), &[0; Model::BYTES], &[]] {
             assert!(Model::from_bytes(wrong).is_none());
         }
+    }
+
+    #[test]
+    fn where_hardly_any_key_comes_back_there_is_still_a_model() {
+        let mut counts = Counts::default();
+        (0..100_000).for_each(|_| counts.pass(class_of(0, 0), 0, AGES));
+        counts.end(class_of(0, 0), 3);
+        let model = Model::of([(&counts, ENTRIES, 1.0)].into_iter()).unwrap();
+        let bytes = model.to_bytes();
+        assert!(bytes.iter().all(|byte| *byte < u8::MAX));
+        assert_eq!(Model::from_bytes(&bytes).unwrap().to_bytes(), bytes);
     }
 
     #[test]

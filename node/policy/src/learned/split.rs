@@ -32,6 +32,11 @@ impl Split {
         self.share.store(u64::from(share).min(WHOLE), Relaxed);
     }
 
+    /// The share and the salt, while there is a trial.
+    pub(super) fn get(&self) -> Option<(u16, u64)> {
+        self.is_on().then(|| (self.share.load(Relaxed) as u16, self.salt.load(Relaxed)))
+    }
+
     /// Whether there is a trial.
     #[inline]
     pub(super) fn is_on(&self) -> bool {

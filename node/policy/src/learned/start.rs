@@ -117,7 +117,7 @@ mod tests {
             pool.publish(0, &mut evictor);
             pool.learn();
         }
-        pool.lesson().expect("the trace teaches something").0
+        pool.lesson().expect("the trace teaches something").model
     }
 
     #[test]

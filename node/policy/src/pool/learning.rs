@@ -6,19 +6,39 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 
 use super::Pool;
-use crate::learned::Model;
-use crate::seen::{Sample, Seen};
+use crate::learned::{Learning, Lesson, Model};
+use crate::rank::Rank;
+use crate::seen::{Deed, Sample, Seen};
 
 impl Pool {
-    /// Has this share of the keys seen, whatever the policy needs.
+    /// Has this share of the keys seen for shadows, those with the highest hashes.
     pub fn ask_to_see(&self, share: f64) {
-        self.asked_most_hash.store((share * u64::MAX as f64) as u64, Relaxed);
-        self.aim_sample();
+        let shadowed = (share * u64::MAX as f64) as u64;
+        if self.shadowed.swap(shadowed, Relaxed) != shadowed {
+            self.aim_sample();
+        }
     }
 
     pub(super) fn aim_sample(&self) {
-        let learning = self.learning.as_ref().map_or(0, |learning| learning.most_hash());
-        self.sample.set_most_hash(learning.max(self.asked_most_hash.load(Relaxed)));
+        self.sample.aim(self.learner().map_or(0, Learning::most_hash), self.shadowed.load(Relaxed));
+    }
+
+    /// Who learns from the traffic: nobody where nothing ever has to go.
+    fn learner(&self) -> Option<&Learning> {
+        self.learning.as_deref().filter(|_| self.budget() != u64::MAX)
+    }
+
+    /// Whether its entries are copies for other primaries.
+    pub(crate) fn is_of_copies(&self) -> bool {
+        self.is_of_copies
+    }
+
+    /// The key with this hash was asked for, and is not there.
+    #[inline]
+    pub fn miss(&self, hash: u64) {
+        if self.sample.has(hash) {
+            self.sample.see(Seen::new(hash, Deed::Missed, 0, None));
+        }
     }
 
     /// The sample of what is done with the entries.
@@ -28,8 +48,8 @@ impl Pool {
     }
 
     /// How much was not seen of what should have been.
-    pub fn missed(&self) -> u64 {
-        self.sample.missed()
+    pub fn dropped(&self) -> u64 {
+        self.sample.dropped()
     }
 
     /// Draws conclusions from the traffic, if the policy learns and it is time to; takes some milliseconds then. To be
@@ -40,13 +60,13 @@ impl Pool {
 
     /// The same, and shows what was seen since, in order, if there is enough of it.
     pub fn learn_with(&self, show: impl FnOnce(&[Seen])) {
-        let is_due = self.learning.as_ref().is_some_and(|learning| learning.is_due());
+        let is_due = self.learner().is_some_and(Learning::is_due);
         if !is_due && !self.sample.is_worth_a_look() {
             return;
         }
         let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
         let mut seen = self.sample.take(std::mem::take(&mut spare));
-        if let Some(learning) = &self.learning {
+        if let Some(learning) = self.learner() {
             learning.learn(&seen, self.items(), self.has_evicted());
             self.aim_sample();
         }
@@ -59,8 +79,7 @@ impl Pool {
     /// happens where the policy does not learn.
     pub fn begin_trial(&self, model: Arc<Model>, share: u16, salt: u64) {
         if let Some(learning) = &self.learning {
-            learning.begin_trial(model, (share, salt));
-            self.learn();
+            learning.begin_trial(model, (share, salt), self.items());
         }
     }
 
@@ -72,12 +91,11 @@ impl Pool {
     /// Ends the trial: what was tried decides for all keys from now on, if it is promoted, or for none.
     pub fn end_trial(&self, is_promoted: bool) {
         if let Some(learning) = &self.learning {
-            learning.end_trial(is_promoted);
-            self.learn();
+            learning.end_trial(is_promoted, self.items());
         }
     }
 
-    /// The traffic has changed: what comes from now on counts for more in [`Pool::lesson`].
+    /// The traffic has changed: [`Pool::lesson`] is of what comes from now on.
     pub fn note_change(&self) {
         self.learning.iter().for_each(|learning| learning.note_change());
     }
@@ -85,19 +103,52 @@ impl Pool {
     /// An empty pool of one partition, with the same budget, that goes on learning from what this one knows. Ranks say the same
     /// in both: see [`Evictor::resume`].
     pub fn fork(&self) -> Pool {
-        let mut pool = Pool::new(self.kind, 1, self.budget());
-        pool.learning = self.learning.as_ref().map(|learning| Box::new(learning.fork()));
-        pool.aim_sample();
-        pool
+        Pool::with(
+            self.kind,
+            1,
+            self.budget(),
+            self.learning.as_ref().map(|learning| Arc::new(learning.fork())),
+        )
     }
 
     /// Has the policy begin anew with a model, if it learns: it goes by that alone if it is `fixed`, else the traffic from now
     /// on counts for more and more.
     pub fn begin_with(&self, model: Arc<Model>, fixed: bool) {
         if let Some(learning) = &self.learning {
-            learning.begin_with(model, fixed);
-            self.learn();
+            learning.begin_with(model, fixed, self.items());
         }
+    }
+
+    /// Has the policy lean on another model where it has counted little, and keep what it has counted.
+    pub fn lean_on(&self, model: Arc<Model>) {
+        if let Some(learning) = &self.learning {
+            learning.lean_on(model, self.items());
+        }
+    }
+
+    /// Has no model decide, or models again: meanwhile the entry goes first that was not used for longest.
+    pub fn suspend_models(&self, is_suspended: bool) {
+        self.learning.iter().for_each(|learning| learning.suspend(is_suspended));
+    }
+
+    /// Whether a model decides what goes.
+    pub fn goes_by_models(&self) -> bool {
+        self.learning.as_ref().is_some_and(|learning| !learning.is_suspended())
+    }
+
+    /// The share and the salt by which keys are drawn for a trial, while there is one.
+    pub fn split(&self) -> Option<(u16, u64)> {
+        self.learning.as_ref()?.split()
+    }
+
+    /// Whether a model on trial decides for the key with this hash.
+    pub fn is_on_trial(&self, hash: u64) -> bool {
+        self.learning.as_ref().is_some_and(|learning| learning.is_on_trial(hash))
+    }
+
+    /// The hits that are expected of an entry for each request that it stays, where the policy learns.
+    pub fn prediction(&self, rank: Rank) -> Option<f32> {
+        self.learning.as_ref().map(|learning| learning.places().worth(rank))
     }
 
     /// Has the policy learn from every key, and from nothing but what comes: for whoever makes a model of it.
@@ -108,9 +159,8 @@ impl Pool {
         }
     }
 
-    /// What the traffic has taught, and in how many intervals between uses; `None`: nothing yet, or the policy does not
-    /// learn.
-    pub fn lesson(&self) -> Option<(Model, f32)> {
+    /// What the traffic has taught; `None`: too little yet, or the policy does not learn.
+    pub fn lesson(&self) -> Option<Lesson> {
         self.learning.as_ref()?.lesson(self.items())
     }
 }

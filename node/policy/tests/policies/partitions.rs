@@ -170,3 +170,23 @@ fn entries_keep_their_order_in_another_pool() {
     assert!(!moves(PolicyKind::Lfu, PolicyKind::Lru));
     assert!(!moves(PolicyKind::Random, PolicyKind::Random), "drawn by what that pool steers by");
 }
+
+#[test]
+fn a_copy_under_learned_becomes_the_primarys_at_once() {
+    let pool = Pool::new(PolicyKind::Learned, 1, 100);
+    let (copies, mut partition) = (pool.for_copies(), Partition::new(PolicyKind::Learned));
+    (0..100).for_each(|key| partition.touch(&copies, key, 1, key));
+    assert!(partition.move_to(&pool, &copies));
+    assert_eq!((pool.items(), copies.items()), (100, 0));
+    assert!(!partition.move_to(&Pool::new(PolicyKind::Learned, 1, 100), &pool), "that has another clock");
+}
+
+#[test]
+fn while_models_are_suspended_recency_decides() {
+    for (is_suspended, victim) in [(true, 0), (false, 1)] {
+        let mut cache = Cache::new(PolicyKind::Learned, 1, 2_000);
+        [(0, 1), (1, 1_000), (2, 1)].into_iter().for_each(|(key, cost)| cache.insert(key, cost, key));
+        cache.pool.suspend_models(is_suspended);
+        assert_eq!(cache.evict(9), Some(victim));
+    }
+}

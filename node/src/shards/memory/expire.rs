@@ -9,14 +9,13 @@ use crate::shards::{
     streams::Occasion,
 };
 use predis_types::TenantId;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// What one step did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expiry {
     /// How many keys it removed.
     pub removed: usize,
-    /// When the next key expires, by the steady time; in the past when the limit was reached.
+    /// When the next key expires, by the steady time; in the past when work is left.
     /// `None`: none does.
     pub next_due_ms: Option<u64>,
 }
@@ -24,19 +23,18 @@ pub struct Expiry {
 impl Memory {
     /// Removes up to `limit_per_shard` expired keys of each tenant in each shard, earliest first, one partition
     /// locked at a time, none at a limit of 0; then evicts what a budget that shrank has left over. Before that, keys are
-    /// put under policies that were changed; at last, those that learn do so.
+    /// put under policies that were changed.
     pub fn expire(&self, limit_per_shard: usize) -> Expiry {
-        self.catch_up();
         let mut step = Expiry::default();
+        if self.catch_up() {
+            step.note(0);
+        }
         if limit_per_shard > 0 {
             for partition in self.partitions.all() {
                 self.expire_in(partition, limit_per_shard, &mut step);
             }
         }
         self.trim_on();
-        if !self.driven.load(Relaxed) {
-            self.learn();
-        }
         step
     }
 

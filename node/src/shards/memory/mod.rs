@@ -15,7 +15,7 @@ mod tenants;
 
 pub use expire::Expiry;
 pub use models::{Known, Models, Tried};
-pub use shadows::Judged;
+pub use shadows::{InForce, Judged};
 pub use tenants::Budget;
 
 pub(super) use evict::{Owed, is_over};

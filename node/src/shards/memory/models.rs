@@ -3,6 +3,7 @@
 //! Does not know where models come from, nor whether they are any good.
 
 use predis_policy::{Model, Pool};
+use predis_types::planted::{self, Bug};
 use std::sync::Arc;
 
 /// A model by its id.
@@ -36,6 +37,8 @@ pub struct Tried {
 pub struct Models {
     /// With which one it begins, unless with the one that all begin with.
     pub production: Option<Known>,
+    /// Whether that one is the default tenant's, and was never tried on this one's traffic.
+    pub is_shared: bool,
     /// Which one is tried on some of its keys.
     pub trial: Option<Tried>,
     /// Which one is tried in shadows alone.
@@ -48,6 +51,13 @@ impl Models {
         self.trial.as_ref().map(|tried| &tried.known).or(self.candidate.as_ref())
     }
 
+    /// Gives a pool the next model in production. What the tenant has counted is given up for a model of its own only.
+    pub(super) fn replace_production(&self, next: &Models, pool: &Pool) {
+        let model = next.production.as_ref().map_or_else(Model::start, |known| known.model.clone());
+        let has_own = |models: &Models| models.production.is_some() && !models.is_shared;
+        if has_own(self) || has_own(next) { pool.begin_with(model, false) } else { pool.lean_on(model) }
+    }
+
     /// Has a pool go on from these models with others.
     pub(super) fn become_in(&self, next: &Models, pool: &Pool) {
         let tried = |models: &Models| models.trial.as_ref().map(|tried| tried.known.clone());
@@ -57,15 +67,13 @@ impl Models {
             pool.end_trial(is_promoted);
         }
         if self.production != next.production && !is_promoted {
-            pool.begin_with(
-                next.production.as_ref().map_or_else(Model::start, |known| known.model.clone()),
-                false,
-            );
+            self.replace_production(next, pool);
         }
         match &next.trial {
             Some(Tried { known, share, salt }) if before != after => {
                 pool.begin_trial(known.model.clone(), *share, *salt)
             }
+            Some(_) if planted::active(Bug::ShareNotFollowed) => {}
             Some(Tried { share, salt, .. }) => pool.set_share(*share, *salt),
             None => {}
         }

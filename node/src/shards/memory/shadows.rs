@@ -1,5 +1,4 @@
-//! What other policies would have scored on the traffic of tenants whose budget is used up, and who stands in where learning
-//! does not pay.
+//! What other policies would have scored on the traffic of tenants with a budget, and who stands in where learning does not pay.
 //!
 //! ```text
 //!   Pool --what was seen of a share of the keys--> Shadows --is a plain policy better?--> Tenants: another pool
@@ -8,22 +7,24 @@
 
 use super::{models::Models, tenancy::Memory, tenants::Table};
 use predis_model::{
-    drift::Scores,
+    drift::{Scores, Thresholds},
     shadows::{Score, Shadows},
 };
-use predis_policy::{Model, PolicyKind, Pool};
+use predis_policy::{Lesson, PolicyKind, Pool};
 use predis_types::TenantId;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::{Relaxed, Release}},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::Ordering::{Relaxed, Release},
+    },
 };
 
 /// So many tenants have shadows at most: each takes some megabytes.
 const MOST: usize = 16;
 
-/// So many requests at a time are as many as may be looked at, of all tenants together: what that takes is less than a
-/// hundredth of a processor.
-const AT_ONCE: usize = 192;
+/// So many requests go through shadows for each call of [`Memory::learn`], of all tenants together.
+const ALLOWANCE: usize = 256;
 
 /// The shadows of a tenant, and by which models they go.
 struct Of {
@@ -32,24 +33,16 @@ struct Of {
 }
 
 impl Of {
-    fn new(policy: PolicyKind, pool: &Pool) -> Of {
-        Of { shadows: Shadows::new(policy, pool.room()), models: Arc::default() }
-    }
-
     /// Goes by these models from now on.
     fn take_up(&mut self, models: &Arc<Models>) {
-        if Arc::ptr_eq(&self.models, models) {
-            return;
-        }
         let before = std::mem::replace(&mut self.models, models.clone());
-        let is_promoted = before.in_shadows().is_some() && before.in_shadows() == models.production.as_ref();
-        if is_promoted && before.production != models.production {
+        let is_replaced = before.production != models.production;
+        if is_replaced && before.in_shadows().is_some() && before.in_shadows() == models.production.as_ref() {
             self.shadows.promote_candidate();
-        } else if before.production != models.production {
-            let model = models.production.as_ref().map_or_else(Model::start, |known| known.model.clone());
-            self.shadows.begin_with(&model);
+        } else if is_replaced {
+            before.replace_production(models, self.shadows.pool());
         }
-        if before.in_shadows() != models.in_shadows() {
+        if is_replaced || before.in_shadows() != models.in_shadows() {
             self.shadows.set_candidate(models.in_shadows().map(|known| &known.model));
         }
     }
@@ -63,13 +56,22 @@ impl Watched {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TenantId, Of>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// The tenant's hits and misses are counted anew.
+    pub(super) fn reset_counters(&self, tenant: TenantId) {
+        if let Some(of) = self.lock().get_mut(&tenant) {
+            of.shadows.reset_more_hits();
+        }
+    }
 }
 
 /// What the shadows of a tenant say.
 #[derive(Clone, Debug)]
 pub struct Judged {
-    /// What each policy would have scored.
-    pub scores: Vec<Score>,
+    /// The hit ratio of the tenant's own cache.
+    pub hit_ratio: f64,
+    /// Each policy with the hit ratio that it would have had.
+    pub scores: Vec<(Score, f64)>,
     /// The model whose shadow is the candidate.
     pub candidate: Option<String>,
     /// Who stands in for the policy that the tenant has, if somebody does.
@@ -78,52 +80,66 @@ pub struct Judged {
     pub drift: (Scores, u64),
     /// Which share of the keys is looked at.
     pub share: f64,
+    /// How many entries a miniature holds.
+    pub entries: usize,
     /// How much was not seen of what should have been.
-    pub missed: u64,
+    pub dropped: u64,
+}
+
+/// What decides for a tenant whose policy is `learned`.
+#[derive(Clone, Debug)]
+pub struct InForce {
+    /// Its models, all verified.
+    pub models: Arc<Models>,
+    /// The share and salt by which its pool draws keys for a trial.
+    pub split: Option<(u16, u64)>,
+    /// How it evicts at this moment.
+    pub policy: PolicyKind,
 }
 
 impl Memory {
-    /// Has [`Memory::learn`] called by whoever calls this, and not by the housekeeping any more: for runs that are to be the same
-    /// again.
+    /// Has [`Memory::learn`] called by whoever calls this, and not by the node: for runs that are to be the same again.
     pub fn drive_learning(&self) {
         self.driven.store(true, Relaxed);
+        self.suspend_models(false);
+        self.watched.lock().clear();
     }
 
-    /// Has the policies that learn draw conclusions, where it is time to, and shadows see what was asked for.
-    pub fn learn(&self) {
+    /// Whether somebody else than the node says when to learn.
+    pub fn is_learning_driven(&self) -> bool {
+        self.driven.load(Relaxed)
+    }
+
+    /// Has the policies that learn draw conclusions, where it is time to, and shadows see what was asked for. To be called ten
+    /// times a second.
+    pub fn learn(&self, thresholds: Thresholds) {
         let tenants = self.tenants.load();
         let now_ms = self.partitions.now().told.steady_ms;
         let mut watched = self.watched.lock();
-        watched.retain(|id, _| tenants.pool(*id).is_some());
+        choose(&mut watched, &tenants);
+        let allowance = ALLOWANCE / watched.len().max(1);
         let mut changed = Vec::new();
         for id in tenants.ids() {
-            let Some((pool, policy)) = tenants.pool(id).zip(tenants.policy(id)) else { continue };
-            let is_watched = watched.contains_key(&id) || is_worth_it(pool, policy) && watched.len() < MOST;
-            if !is_watched {
+            let Some((pool, (policy, stand_in))) = tenants.pool(id).zip(tenants.terms(id)) else { continue };
+            let Some(of) = watched.get_mut(&id) else {
+                pool.ask_to_see(0.0);
                 pool.learn();
                 continue;
-            }
-            let at_once = AT_ONCE / watched.len().max(1);
-            let of = watched.entry(id).or_insert_with(|| Of::new(policy, pool));
-            if of.shadows.policy() != policy {
-                *of = Of::new(policy, pool);
-            }
+            };
             if let Some(models) = tenants.models(id).filter(|_| policy == PolicyKind::Learned) {
                 of.take_up(models);
             }
-            let shadows = &mut of.shadows;
-            shadows.set_budget(pool.room());
-            pool.ask_to_see(shadows.share());
-            let drifts = shadows.drift().1;
-            pool.learn_with(|seen| shadows.see(seen, at_once, now_ms));
+            let (drifts, shadows) = (of.shadows.drift().1, &mut of.shadows);
+            shadows.set_thresholds(thresholds);
+            shadows.follow(pool, allowance, now_ms);
             if shadows.drift().1 != drifts {
-                pool.note_change();
+                tracing::debug!(tenant = %id, scores = ?shadows.drift().0, "the traffic has changed");
             }
-            if tenants.stand_in(id) != shadows.stand_in() {
+            if stand_in != shadows.stand_in() {
                 changed.push((id, shadows.stand_in()));
             }
         }
-        drop((watched, tenants));
+        drop(watched);
         changed.into_iter().for_each(|(id, stand_in)| self.stand_in(id, stand_in));
     }
 
@@ -131,9 +147,9 @@ impl Memory {
     fn stand_in(&self, tenant: TenantId, stand_in: Option<PolicyKind>) {
         let _changing = self.tenants.change();
         if self.tenants.set_stand_in(tenant, stand_in) {
-            let now = stand_in.map_or("learned", PolicyKind::name);
+            let now = stand_in.unwrap_or(PolicyKind::Learned).name();
             tracing::info!(%tenant, policy = now, "another policy does better on this traffic, and takes over");
-            // The next step of the housekeeping puts the keys under it.
+            // The housekeeping puts the keys under it.
             self.behind.store(true, Release);
         }
     }
@@ -144,46 +160,75 @@ impl Memory {
         self.tenants.set_models(tenant, models);
     }
 
-    /// The models that decide for a tenant, if its policy learns.
-    pub fn models(&self, tenant: TenantId) -> Option<Arc<Models>> {
-        self.tenants.load().models(tenant).cloned()
+    /// Has no model decide for any tenant, or models again.
+    pub fn suspend_models(&self, is_suspended: bool) {
+        let tenants = self.tenants.load();
+        tenants.ids().filter_map(|id| tenants.pool(id)).for_each(|pool| pool.suspend_models(is_suspended));
     }
 
-    /// What a tenant's traffic has taught here, and in how many intervals between uses of a key.
-    pub fn lesson(&self, tenant: TenantId) -> Option<(Model, f32)> {
+    /// What decides for a tenant; `None` unless its policy is `learned`.
+    pub fn in_force(&self, tenant: TenantId) -> Option<InForce> {
+        let tenants = self.tenants.load();
+        let (_, stand_in) = tenants.terms(tenant).filter(|(policy, _)| *policy == PolicyKind::Learned)?;
+        let pool = tenants.pool(tenant)?;
+        let policy =
+            if pool.goes_by_models() { PolicyKind::Learned } else { stand_in.unwrap_or(PolicyKind::Lru) };
+        Some(InForce { models: tenants.models(tenant)?.clone(), split: pool.split(), policy })
+    }
+
+    /// Whether a model on trial decides for the tenant's key with this hash.
+    pub fn is_on_trial(&self, tenant: TenantId, hash: u64) -> bool {
+        self.tenants.load().pool(tenant).is_some_and(|pool| pool.is_on_trial(hash))
+    }
+
+    /// What a tenant's traffic has taught here.
+    pub fn lesson(&self, tenant: TenantId) -> Option<Lesson> {
         self.tenants.load().pool(tenant)?.lesson()
     }
 
-    /// What the shadows of a tenant say; `None`: it has none, its budget was never used up.
+    /// What the shadows of a tenant say; `None`: it has none.
     pub fn judged(&self, tenant: TenantId) -> Option<Judged> {
-        let tenants = self.tenants.load();
-        let missed = tenants.pool(tenant)?.missed();
+        let dropped = self.tenants.load().pool(tenant)?.dropped();
+        if !self.watched.lock().contains_key(&tenant) {
+            return None;
+        }
+        let counters = self.stats(tenant).counters;
+        let ratio = |more: f64| {
+            ((counters.hits as f64 + more) / (counters.hits + counters.misses).max(1) as f64).clamp(0.0, 1.0)
+        };
         let watched = self.watched.lock();
         let Of { shadows, models } = watched.get(&tenant)?;
         Some(Judged {
+            hit_ratio: ratio(0.0),
+            scores: shadows.scores().into_iter().map(|score| (score, ratio(score.more_hits))).collect(),
             candidate: models.in_shadows().map(|known| known.id.clone()),
-            scores: shadows.scores(),
             stand_in: shadows.stand_in(),
             drift: shadows.drift(),
             share: shadows.share(),
-            missed,
+            entries: shadows.entries(),
+            dropped,
         })
     }
 }
 
-/// Whether it matters which policy a tenant has: something must go, and anything may.
-fn is_worth_it(pool: &Pool, policy: PolicyKind) -> bool {
-    pool.has_evicted() && PolicyKind::ALL.contains(&policy)
-}
-
-impl Table {
-    /// The policy that a tenant has, whoever stands in for it.
-    fn policy(&self, tenant: TenantId) -> Option<PolicyKind> {
-        self.terms(tenant).map(|(policy, _)| policy)
-    }
-
-    /// Who stands in for it.
-    fn stand_in(&self, tenant: TenantId) -> Option<PolicyKind> {
-        self.terms(tenant).and_then(|(_, stand_in)| stand_in)
+/// Gives shadows to tenants that have a budget and may lose any key. Where there are too many, those that evict come first.
+fn choose(watched: &mut BTreeMap<TenantId, Of>, tenants: &Table) {
+    let worth_it = |id: TenantId| -> Option<(&Pool, PolicyKind)> {
+        let (pool, (policy, _)) = tenants.pool(id).zip(tenants.terms(id))?;
+        (pool.budget() != u64::MAX && PolicyKind::ALL.contains(&policy)).then_some((pool, policy))
+    };
+    watched.retain(|id, of| worth_it(*id).is_some_and(|(_, policy)| policy == of.shadows.policy()));
+    for id in tenants.ids() {
+        let Some((pool, policy)) = worth_it(id).filter(|_| !watched.contains_key(&id)) else { continue };
+        let has_room = |id: &TenantId| tenants.pool(*id).is_some_and(|pool| !pool.has_evicted());
+        if watched.len() == MOST
+            && pool.has_evicted()
+            && let Some(other) = watched.keys().copied().find(has_room)
+        {
+            watched.remove(&other);
+        }
+        if watched.len() < MOST {
+            watched.insert(id, Of { shadows: Shadows::new(policy, pool), models: Arc::default() });
+        }
     }
 }

@@ -40,5 +40,7 @@ impl Memory {
         }
         let mut retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
         retired.insert(tenant, Counters::default());
+        drop(retired);
+        self.watched.reset_counters(tenant);
     }
 }

@@ -25,6 +25,10 @@ use std::{
     },
 };
 
+/// A step of the housekeeping ends with the partition in which it has put so many keys under a new pool: the thread has leases
+/// to renew.
+const MOVED_IN_A_STEP: usize = 16_384;
+
 /// What a node's shards may take, and what they take.
 pub struct Memory {
     pub(super) partitions: Arc<Partitions>,
@@ -149,29 +153,34 @@ impl Memory {
         }
     }
 
-    /// Puts what every tenant has in a copy under the pool that is for what the copy is now used for.
-    pub(in crate::shards) fn take_up_pools(&self, copy: &mut ShardCopy, rng: u64) {
+    /// Puts what every tenant has in a copy under the pool that is for what the copy is now used for; how many keys moved.
+    pub(in crate::shards) fn take_up_pools(&self, copy: &mut ShardCopy, rng: u64) -> usize {
         let (now, table) = (self.partitions.now(), self.tenants.load());
-        for tenant in copy.pools.tenants() {
-            if let Some(pool) = Memory::pool_of(copy, &table, tenant) {
-                copy.on(tenant, pool, now, rng);
-            }
-        }
+        let moved = copy.pools.tenants().into_iter().filter_map(|tenant| {
+            Memory::pool_of(copy, &table, tenant).map(|pool| copy.take_up(tenant, pool, now, rng))
+        });
+        moved.sum()
     }
 
-    /// Puts every copy under the current pools, if one of them is new.
-    pub(super) fn catch_up(&self) {
+    /// Puts some copies under the current pools, if one of them is new; whether there may be more.
+    pub(super) fn catch_up(&self) -> bool {
         if !self.behind.swap(false, AcqRel) {
-            return;
+            return false;
         }
+        let mut moved = 0;
         for partition in self.partitions.all() {
+            if moved >= MOVED_IN_A_STEP {
+                self.behind.store(true, Release);
+                return true;
+            }
             let mut guarded = partition.lock();
             let rng = guarded.random();
             if let Some(copy) = &mut guarded.copy {
-                self.take_up_pools(copy, rng);
+                moved += self.take_up_pools(copy, rng);
             }
         }
         self.trim();
+        false
     }
 
     /// Takes a shard's entries out of it and off the pools, and keeps what it counted.

@@ -91,10 +91,10 @@ impl Table {
 
     /// The tenant's budget and what it uses of it; `None`: there is no such tenant here.
     pub(in crate::shards) fn budget(&self, tenant: TenantId) -> Option<Budget> {
-        let Tenant { pool, replicas, copies_bytes, .. } = self.tenants.get(&tenant)?;
+        let Tenant { policy, pool, replicas, copies_bytes, .. } = self.tenants.get(&tenant)?;
         let bound = |bytes: u64| Some(bytes).filter(|bytes| *bytes != UNBOUNDED);
         Some(Budget {
-            policy: pool.kind(),
+            policy: *policy,
             limit_bytes: bound(pool.budget()),
             used_bytes: pool.used(),
             replica_bytes: replicas.used(),
@@ -245,14 +245,19 @@ impl Tenants {
 
     /// Empty pools for a policy. Nothing fits before the budgets are shared out, which is to follow at once.
     fn pools(&self, kind: PolicyKind) -> (Arc<Pool>, Arc<Pool>) {
-        let pool = |budget| Arc::new(Pool::new(kind, self.partitions, budget));
-        (pool(0), pool(UNBOUNDED))
+        let pool = Pool::new(kind, self.partitions, 0);
+        let replicas = pool.for_copies();
+        (Arc::new(pool), Arc::new(replicas))
     }
 
     /// Has another policy stand in for the one that a tenant has, or nobody any more; whether that is new.
     pub(super) fn set_stand_in(&self, id: TenantId, stand_in: Option<PolicyKind>) -> bool {
         let mut table = Table::clone(&self.load());
-        let Some(tenant) = table.tenants.get_mut(&id).filter(|tenant| tenant.stand_in != stand_in) else {
+        let Some(tenant) = table
+            .tenants
+            .get_mut(&id)
+            .filter(|tenant| tenant.policy == PolicyKind::Learned && tenant.stand_in != stand_in)
+        else {
             return false;
         };
         tenant.stand_in = stand_in;
@@ -326,7 +331,7 @@ impl Tenants {
 /// A tenant's budget and what it uses of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// How victims are chosen at this moment.
+    /// The policy that it has, whoever stands in for that.
     pub policy: PolicyKind,
     /// The most its keys may take on this node, in bytes; `None`: no bound.
     pub limit_bytes: Option<u64>,

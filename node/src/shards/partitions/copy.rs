@@ -11,6 +11,9 @@ use predis_types::{PartitionId, Replica, TenantId};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
+/// So many keys are put under a new pool by whoever touches them first.
+const MOVED_AT_ONCE: usize = 1_024;
+
 /// What a copy is used for.
 #[expect(
     clippy::large_enum_variant,
@@ -74,7 +77,7 @@ pub(in crate::shards) struct Following {
 }
 
 /// The pool that each tenant's keyspace is accounted in, by tenant: the current one, or the one before until the keyspace is
-/// next touched. Most nodes have one tenant, whose pool is then at hand.
+/// moved. Most nodes have one tenant, whose pool is then at hand.
 #[derive(Default)]
 pub(in crate::shards) struct Pools(SmallVec<[(TenantId, Arc<Pool>); 1]>);
 
@@ -118,9 +121,9 @@ impl ShardCopy {
         ShardCopy { shard, pools: Pools::default(), stream }
     }
 
-    /// The shard and the circumstances for work on a tenant's keys, which are on `pool` afterwards whatever pool
-    /// they were on before. `pool` is the tenant's current one, read while the partition is locked: so a
-    /// partition never goes back to an older pool.
+    /// The shard and the circumstances for work on a tenant's keys. `pool` is the tenant's current one, read while the partition
+    /// is locked: so a partition never goes back to an older pool. Keys that would take long to put under it stay on the one
+    /// before, until the housekeeping comes to them.
     #[inline]
     pub(in crate::shards) fn on<'a>(
         &'a mut self,
@@ -129,14 +132,34 @@ impl ShardCopy {
         now: Moment,
         rng: u64,
     ) -> (&'a mut Shard, Context<'a>) {
-        let ShardCopy { shard, pools, .. } = self;
-        let cx = now.context(tenant, rng, pool);
-        if !pools.get(tenant).is_some_and(|known| Arc::ptr_eq(known, pool))
-            && let Some(before) = pools.put(tenant, pool.clone())
-        {
-            shard.set_policy(&cx, &before);
+        if self.is_on(tenant, pool) {
+            return (&mut self.shard, now.context(tenant, rng, pool));
         }
-        (shard, cx)
+        if self.shard.len(tenant) <= MOVED_AT_ONCE {
+            self.take_up(tenant, pool, now, rng);
+        }
+        (&mut self.shard, now.context(tenant, rng, self.pools.get(tenant).unwrap_or(pool)))
+    }
+
+    #[inline]
+    fn is_on(&self, tenant: TenantId, pool: &Arc<Pool>) -> bool {
+        self.pools.get(tenant).is_some_and(|known| Arc::ptr_eq(known, pool))
+    }
+
+    /// Puts a tenant's keys under its current pool; how many of them were under another.
+    pub(in crate::shards) fn take_up(
+        &mut self,
+        tenant: TenantId,
+        pool: &Arc<Pool>,
+        now: Moment,
+        rng: u64,
+    ) -> usize {
+        if self.is_on(tenant, pool) {
+            return 0;
+        }
+        let Some(before) = self.pools.put(tenant, pool.clone()) else { return 0 };
+        self.shard.set_policy(&now.context(tenant, rng, pool), &before);
+        self.shard.len(tenant)
     }
 
     /// Its stream, if it is the primary's.

@@ -229,34 +229,3 @@ fn a_tail_without_a_shard_behind_it_does_not_stop_eviction() {
     rig.shards.memory.set_bytes(Some(rig.used() - 1));
     assert_eq!(rig.shards.memory.stats(TENANT).keys, 1);
 }
-
-#[test]
-fn shadows_say_what_others_would_have_scored() {
-    let rig = Rig::with_memory(4, keyspaces(4) + 40_000);
-    rig.shards.memory.configure_tenant(TENANT, PolicyKind::Learned, None, false);
-    assert!(rig.shards.memory.judged(TENANT).is_none(), "nothing had to go yet");
-    let mut rng = SplitMix64::new(8);
-    for round in 0..40_000u32 {
-        let key = format!("k{}", rng.below(1_500));
-        if rig.call(&format!("GET {key}")) == Came::Reply(Reply::Null) {
-            rig.call(&format!("SET {key} value"));
-        }
-        if round.is_multiple_of(50) {
-            rig.shards.memory.expire(0);
-        }
-    }
-    let judged = rig.shards.memory.judged(TENANT).unwrap();
-    assert_eq!((judged.stand_in, judged.missed), (None, 0));
-    let names: Vec<&str> = judged.scores.iter().map(|score| score.who.name()).collect();
-    assert_eq!(names, ["lru", "lfu", "s3fifo", "learned"]);
-    // All keys are alike: nobody does much better than another.
-    for score in &judged.scores {
-        let [all, _] = score.gain.unwrap();
-        assert!(all.abs() < 0.03 && score.requests > 30_000, "{score:?}");
-    }
-    rig.shards.memory.configure_tenant(TENANT, PolicyKind::Noeviction, None, false);
-    rig.shards.memory.expire(0);
-    rig.shards.memory.remove_tenant(TENANT);
-    rig.shards.memory.expire(0);
-    assert!(rig.shards.memory.judged(TENANT).is_none());
-}

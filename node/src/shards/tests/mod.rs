@@ -6,6 +6,7 @@ mod effects;
 mod expiry;
 mod hand_over;
 mod in_sync;
+mod learning;
 mod ownership;
 mod replication;
 mod requests;

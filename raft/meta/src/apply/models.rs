@@ -7,7 +7,10 @@ use crate::{
     limits::{self, MAX_MODELS, ensure, ensure_room},
 };
 use ModelStatus::{Candidate, Production, Refused, Retired, RolledBack};
-use predis_types::TenantId;
+use predis_types::{
+    TenantId,
+    planted::{self, Bug},
+};
 
 pub(super) fn add(
     state: &mut ClusterState,
@@ -64,6 +67,7 @@ pub(super) fn begin_trial(
     let (began_at_ms, salt) = match (&model.trial, model.status) {
         (Some(trial), _) => (trial.began_at_ms, trial.salt),
         (None, Candidate) => (at_ms, salt),
+        (None, Production | Retired) if planted::active(Bug::ModelRevived) => (at_ms, salt),
         (None, status) => return Err(moved(id, status)),
     };
     let others = state.models.iter().find(|(other, model)| {

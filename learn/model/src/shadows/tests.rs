@@ -1,0 +1,108 @@
+//! Shadows beside a whole cache.
+
+use super::*;
+use predis_types::{Rng, SplitMix64, mix64};
+
+/// A whole cache with its shadows.
+struct Rig {
+    cache: Miniature,
+    shadows: Shadows,
+    allowance: usize,
+    hits: u64,
+}
+
+impl Rig {
+    fn new(policy: PolicyKind, budget: u64) -> Rig {
+        let cache = Miniature::new(policy, budget);
+        Rig { shadows: Shadows::new(policy, cache.pool()), cache, allowance: 1_000, hits: 0 }
+    }
+
+    /// Reads keys, and stores those that are missed.
+    fn ask(&mut self, keys: impl Iterator<Item = u64>) {
+        let mut seen = Vec::new();
+        for hash in keys.map(mix64) {
+            let hit = self.cache.see(hash, &Seen::new(hash, Deed::Hit, 1, None), 0).is_some();
+            self.hits += u64::from(hit);
+            let deeds = if hit { &[Deed::Hit][..] } else { &[Deed::Missed, Deed::Entered] };
+            seen.extend(deeds.iter().map(|deed| Seen::new(hash, *deed, 1, None)));
+        }
+        for seen in seen.chunks(100) {
+            let count = self.shadows.see(seen, self.allowance, 0);
+            self.shadows.pace(count, self.allowance);
+        }
+    }
+
+    fn score(&self, who: Who) -> Score {
+        self.shadows.scores().into_iter().find(|score| score.who == who).unwrap()
+    }
+}
+
+/// Keys below a bound, the lower the more often.
+fn skewed(count: u64, bound: u64) -> impl Iterator<Item = u64> {
+    let mut rng = SplitMix64::new(3);
+    (0..count).map(move |_| (0..2).fold(bound, |bound, _| 1 + rng.below(bound)))
+}
+
+#[test]
+fn a_scan_that_repeats_is_nothing_for_lru() {
+    let mut rig = Rig::new(PolicyKind::Learned, 1_000);
+    rig.ask((0..60_000).map(|request| request % 1_500));
+    assert_eq!(rig.score(Who::Policy(PolicyKind::Lru)).hits, 0);
+    assert!(rig.score(Who::Policy(PolicyKind::Learned)).hits > 18_000);
+    assert_eq!((rig.shadows.stand_in(), rig.shadows.share()), (None, 1.0));
+}
+
+#[test]
+fn a_share_of_the_keys_says_what_a_whole_cache_would_have_scored() {
+    const READS: u64 = 600_000;
+    let [mut runs, mut other] = [PolicyKind::S3fifo, PolicyKind::Lru].map(|kind| Rig::new(kind, 40_000));
+    [&mut runs, &mut other].into_iter().for_each(|rig| rig.ask(skewed(READS, 200_000)));
+    assert_eq!(runs.shadows.share(), 0.125);
+    let more = other.hits as f64 - runs.hits as f64;
+    let off = runs.score(Who::Policy(PolicyKind::Lru)).more_hits - more;
+    assert!(more.abs() > 0.015 * READS as f64 && off.abs() < 0.005 * READS as f64, "{more} {off}");
+}
+
+#[test]
+fn writes_are_no_hits() {
+    let mut rig = Rig::new(PolicyKind::Lru, 10);
+    let seen =
+        [Deed::Entered, Deed::Written, Deed::Written, Deed::Hit].map(|deed| Seen::new(7, deed, 1, None));
+    rig.shadows.see(&seen, 100, 0);
+    let score = rig.score(Who::Policy(PolicyKind::Lru));
+    assert_eq!((score.requests, score.hits), (1, 1));
+}
+
+#[test]
+fn a_plain_policy_takes_over_from_a_model_that_is_wrong() {
+    let mut rig = Rig::new(PolicyKind::Learned, 1_000);
+    rig.shadows.pool().begin_with(Arc::new(Model::wrong()), true);
+    rig.ask(skewed(40_000, 5_000));
+    assert!(rig.shadows.stand_in().is_some());
+}
+
+#[test]
+fn a_trial_begins_with_equals() {
+    let mut rig = Rig::new(PolicyKind::Learned, 1_000);
+    let mut rng = SplitMix64::new(4);
+    rig.ask((0..20_000).map(|_| rng.below(2_000)));
+    rig.shadows.set_candidate(Some(&Model::start()));
+    rig.ask((0..22_000).map(|_| rng.below(2_000)));
+    let [control, candidate] = [Who::Control, Who::Candidate].map(|who| rig.score(who));
+    assert_eq!((control.requests, candidate.requests), (20_000, 20_000), "both settle first");
+    assert!(control.hits > 9_000 && control.hits.abs_diff(candidate.hits) < 400, "{control:?} {candidate:?}");
+    rig.shadows.promote_candidate();
+    let names: Vec<&str> = rig.shadows.scores().iter().map(|score| score.who.name()).collect();
+    assert_eq!(names, ["lru", "lfu", "s3fifo", "learned"]);
+}
+
+#[test]
+fn the_share_shrinks_under_load_and_comes_back() {
+    let mut rig = Rig { allowance: 30, ..Rig::new(PolicyKind::Lru, 1_000) };
+    rig.ask(skewed(20_000, 5_000));
+    assert_eq!(rig.shadows.share(), 0.25);
+    rig.allowance = 1_000;
+    rig.ask(skewed(100_000, 5_000));
+    assert_eq!(rig.shadows.share(), 1.0);
+    assert!(rig.score(Who::Policy(PolicyKind::Lru)).recent_gain.abs() < 0.01);
+}

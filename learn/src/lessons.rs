@@ -1,0 +1,70 @@
+//! A model out of what all nodes have counted: four fifths of that, one fifth of the model that it is to replace.
+//!
+//! The same counts give the same bytes. Does not know whether it is any good.
+
+use predis_model::{Document, Draft};
+use predis_policy::Model;
+use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest};
+
+use crate::LearnError;
+use crate::members::{Nodes, answer};
+
+/// The part that recent traffic has in a model.
+const RECENT: f32 = 0.8;
+
+/// What nodes have learned from a tenant's traffic; with `since_change`, only those that have noticed a change of it. The draft
+/// has no date yet.
+///
+/// # Errors
+/// See [`LearnError`].
+pub async fn lessons(nodes: &Nodes, tenant: &str, since_change: bool) -> Result<(Model, Draft), LearnError> {
+    let asked =
+        nodes.ask(|mut node| async move { node.lesson(LessonRequest { tenant: tenant.to_owned() }).await });
+    let (mut lessons, mut failed) = (Vec::new(), None);
+    for lesson in asked.await.into_values() {
+        match lesson {
+            Ok(lesson) if lesson.since_change || !since_change => lessons.push(lesson),
+            Ok(_) => {}
+            Err(error) => failed = Some(error),
+        }
+    }
+    let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
+    let parent = known.iter().find(|model| model.tenant == tenant && model.status == "production");
+    let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
+    let older = parent.as_ref().map_or_else(Model::start, |parent| parent.model.clone());
+    let model =
+        blend(&lessons, &older).ok_or_else(|| failed.unwrap_or(LearnError::TooLittle(tenant.to_owned())))?;
+    let intervals = lessons.iter().map(|lesson| lesson.intervals).sum::<f64>() as u64;
+    let source = format!("tenant {tenant}{}", if since_change { ", after a drift" } else { "" });
+    Ok((model, Draft { source, made_at_ms: 0, intervals, parent: parent.map(|parent| parent.id) }))
+}
+
+fn blend(lessons: &[LessonReply], older: &Model) -> Option<Model> {
+    let read = |lesson: &LessonReply| Some((Model::from_bytes(&lesson.table)?, lesson.intervals as f32));
+    let lessons: Vec<(Model, f32)> = lessons.iter().filter_map(read).collect();
+    let recent = Model::mean(lessons.iter().map(|(model, intervals)| (model, *intervals)))?;
+    Model::mean([(&recent, RECENT), (older, 1.0 - RECENT)].into_iter())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A model in which all intervals end in one cell.
+    fn only(cell: usize) -> Model {
+        Model::from_cells((0..Model::BYTES).map(|at| f32::from(at == cell)).collect()).unwrap()
+    }
+
+    #[test]
+    fn nodes_weigh_by_what_they_saw_and_the_older_model_a_fifth() {
+        let lesson = |cell, intervals| LessonReply {
+            table: only(cell).to_bytes().into(),
+            intervals,
+            since_change: false,
+        };
+        let lessons = [lesson(0, 3_000.0), lesson(1, 1_000.0), LessonReply::default()];
+        let model = blend(&lessons, &only(2)).unwrap();
+        assert!(model.cells().zip([0.6, 0.2, 0.2, 0.0]).all(|(cell, share)| (cell - share).abs() < 1e-5));
+        assert!(blend(&lessons[2..], &only(2)).is_none());
+    }
+}

@@ -1,0 +1,116 @@
+//! The nodes of a cluster, found through any one of them and asked all at once. Does not know what they are asked.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use predis_client::AdminChannel;
+use predis_proto::admin::{StatusRequest, cluster_client::ClusterClient, models_client::ModelsClient};
+use tonic::{Response, Status};
+
+use crate::LearnError;
+
+/// How long a node may take to answer.
+const LIMIT: Duration = Duration::from_secs(5);
+
+/// How nodes are reached.
+pub trait Reach: Send + Sync {
+    /// A connection to the node at this address, as the user who trains.
+    fn connect<'a>(
+        &'a self,
+        addr: &'a str,
+    ) -> Pin<Box<dyn Future<Output = Result<AdminChannel, String>> + Send + 'a>>;
+}
+
+/// The answer to a call, if it comes in time.
+pub(crate) async fn answer<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, LearnError> {
+    let late = |_| LearnError::Unreachable(format!("a node gave no answer within {LIMIT:?}"));
+    Ok(tokio::time::timeout(LIMIT, call).await.map_err(late)??.into_inner())
+}
+
+/// The nodes that are up.
+pub struct Nodes {
+    /// The one that has named the others.
+    pub(crate) first: ModelsClient<AdminChannel>,
+    /// Each with a connection, or why there is none.
+    all: BTreeMap<u64, Result<AdminChannel, String>>,
+}
+
+impl Nodes {
+    /// Makes the same call on each.
+    pub async fn ask<T, F: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        call: impl Fn(ModelsClient<AdminChannel>) -> F,
+    ) -> BTreeMap<u64, Result<T, LearnError>> {
+        let calls: Vec<_> =
+            self.all.values().map(|channel| channel.clone().map(ModelsClient::new).map(&call)).collect();
+        let answers =
+            calls.into_iter().map(|call| async { answer(call.map_err(LearnError::Unreachable)?).await });
+        let answers = join_all(answers).await;
+        self.all.keys().copied().zip(answers).collect()
+    }
+}
+
+/// The members of a cluster, as they were last known.
+pub struct Members {
+    reach: Arc<dyn Reach>,
+    /// The address that was given, which may outlive all members.
+    seed: String,
+    /// Who answered last comes first.
+    addrs: Vec<String>,
+    channels: BTreeMap<String, AdminChannel>,
+}
+
+impl Members {
+    /// Those that the node at this address knows.
+    pub fn new(reach: Arc<dyn Reach>, addr: String) -> Members {
+        Members { reach, addrs: vec![addr.clone()], seed: addr, channels: BTreeMap::new() }
+    }
+
+    /// Asks whoever answers who is up.
+    ///
+    /// # Errors
+    /// Why the last one did not answer.
+    pub async fn find(&mut self) -> Result<Nodes, LearnError> {
+        let mut failed = LearnError::Unreachable("no address is known".to_owned());
+        for addr in self.addrs.clone() {
+            match self.ask(&addr).await {
+                Ok(nodes) => return Ok(nodes),
+                Err(error) => failed = error,
+            }
+            self.channels.remove(&addr);
+        }
+        Err(failed)
+    }
+
+    async fn ask(&mut self, addr: &str) -> Result<Nodes, LearnError> {
+        let first = self.channel(addr).await.map_err(LearnError::Unreachable)?;
+        let status = answer(ClusterClient::new(first.clone()).status(StatusRequest::default())).await?;
+        let mut all = BTreeMap::new();
+        for node in status.nodes.iter().filter(|node| node.status == "up") {
+            all.insert(node.id, self.channel(&node.grpc_addr).await);
+        }
+        self.addrs = vec![addr.to_owned()];
+        for other in status.nodes.into_iter().map(|node| node.grpc_addr).chain([self.seed.clone()]) {
+            if !self.addrs.contains(&other) {
+                self.addrs.push(other);
+            }
+        }
+        self.channels.retain(|addr, _| self.addrs.contains(addr));
+        Ok(Nodes { first: ModelsClient::new(first), all })
+    }
+
+    async fn channel(&mut self, addr: &str) -> Result<AdminChannel, String> {
+        if let Some(known) = self.channels.get(addr) {
+            return Ok(known.clone());
+        }
+        let channel = self.reach.connect(addr).await?;
+        self.channels.insert(addr.to_owned(), channel.clone());
+        Ok(channel)
+    }
+}

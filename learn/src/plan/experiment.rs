@@ -1,0 +1,101 @@
+//! One model beside its control, from candidate to verdict. Does not know other models.
+
+use predis_model::comparison::{Comparison, Verdict};
+
+use super::look::{Blocks, Look};
+use super::{Step, Terms};
+
+/// How often a verdict may be wrong.
+const ALPHA: f64 = 0.05;
+
+/// The fewest reads in a block.
+const BLOCK: u64 = 200;
+
+/// A trial lasts for so many blocks at least: harm takes some to show.
+const TRIAL_BLOCKS: u64 = 20;
+
+/// How long a node may take to verify a model.
+const READY_MS: u64 = 60_000;
+
+/// A model that is being judged.
+pub(super) struct Experiment {
+    id: String,
+    began_ms: u64,
+    /// When no node was last known to lack it.
+    ready_ms: u64,
+    blocks: Blocks,
+    comparison: Comparison,
+    /// How many blocks had been compared when its trial began.
+    tried_at: u64,
+}
+
+impl Experiment {
+    pub(super) fn new(id: &str, at_ms: u64) -> Experiment {
+        let (blocks, comparison) = (Blocks::default(), Comparison::new(ALPHA));
+        Experiment { id: id.to_owned(), began_ms: at_ms, ready_ms: at_ms, blocks, comparison, tried_at: 0 }
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// What follows from one more look at a tenant.
+    pub(super) fn next(
+        &mut self,
+        terms: &Terms,
+        (tenant, look): (&str, &Look),
+        is_tried: bool,
+        has_drifted: bool,
+    ) -> Option<Step> {
+        self.compare(tenant, look);
+        if !is_tried {
+            self.tried_at = self.comparison.blocks();
+        }
+        let (id, reason, age_ms) = (self.id.clone(), self.found(), look.at_ms - self.began_ms);
+        if let Some(node) = look.unready(&id) {
+            let reason = format!("node {node} cannot verify it");
+            return (look.at_ms >= self.ready_ms + READY_MS).then_some(Step::Refuse { id, reason });
+        }
+        self.ready_ms = look.at_ms;
+        let &Terms { share, longest_ms, .. } = terms;
+        match self.comparison.verdict(terms.least_gain) {
+            Verdict::Better if !look.is_whole() => None,
+            Verdict::Better if !is_tried => Some(Step::Try { id, share, longest_ms, reason }),
+            Verdict::Better => (self.comparison.blocks() >= self.tried_at + TRIAL_BLOCKS)
+                .then_some(Step::Promote { id, reason }),
+            Verdict::Worse | Verdict::Alike => Some(Step::Refuse { id, reason }),
+            // The cluster itself ends a trial in time.
+            Verdict::Open if is_tried => None,
+            Verdict::Open if age_ms >= longest_ms => {
+                Some(Step::Refuse { id, reason: format!("no verdict in time: {reason}") })
+            }
+            Verdict::Open if has_drifted && age_ms >= terms.pause_ms => {
+                Some(Step::Refuse { id, reason: format!("the traffic has changed again: {reason}") })
+            }
+            Verdict::Open => None,
+        }
+    }
+
+    fn compare(&mut self, tenant: &str, look: &Look) {
+        let counters =
+            look.judgements(tenant).filter(|(_, of)| of.candidate == self.id).filter_map(|(node, of)| {
+                let score = |name: &str| of.scores.iter().find(|score| score.name == name);
+                let (control, candidate) = score("control").zip(score("candidate"))?;
+                Some((node, [candidate.requests, control.hits, candidate.hits]))
+            });
+        if let Some([reads, control, candidate]) = self.blocks.add(counters, BLOCK) {
+            self.comparison.add(reads, control, candidate);
+        }
+    }
+
+    fn found(&self) -> String {
+        let Some(found) = self.comparison.difference() else {
+            return "too little was read to compare".to_owned();
+        };
+        let [mean, low, high] = [found.mean, found.low, found.high].map(|ratio| 100.0 * ratio);
+        format!(
+            "{mean:+.2} points of hit ratio ({low:+.2} to {high:+.2}) over {} reads",
+            self.comparison.requests()
+        )
+    }
+}

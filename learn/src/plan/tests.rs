@@ -1,0 +1,156 @@
+//! The plan over what one node says second by second.
+
+use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelsInForce, ShadowScore};
+
+use super::*;
+
+/// A node whose shadows see 1000 reads a second, half of them hits of the control.
+struct World {
+    plan: Plan,
+    look: Look,
+    /// What a command takes, and how many fail in a second.
+    command_ns: u64,
+    errors: u64,
+}
+
+impl World {
+    fn new() -> World {
+        let scores = ["control", "candidate", "learned"]
+            .map(|name| ShadowScore { name: name.into(), ..Default::default() });
+        let judgements =
+            vec![Judgement { tenant: "shop".into(), scores: scores.into(), ..Default::default() }];
+        let nodes = [(1, Some(JudgeModelsReply { judgements, ..Default::default() }))].into();
+        let mut world = World {
+            plan: Plan::new(Terms::default()),
+            look: Look { nodes, ..Look::default() },
+            command_ns: 5_000,
+            errors: 0,
+        };
+        assert_eq!(world.pass(100, 0), "");
+        world
+    }
+
+    fn with(status: &str) -> World {
+        let mut world = World::new();
+        world.has(status);
+        world
+    }
+
+    fn node(&mut self) -> &mut JudgeModelsReply {
+        self.look.nodes.get_mut(&1).unwrap().as_mut().unwrap()
+    }
+
+    fn has(&mut self, status: &str) {
+        let id = "ab".to_owned();
+        self.node().judgements[0].candidate = id.clone();
+        self.node().in_force = vec![ModelsInForce { candidate: id.clone(), ..Default::default() }];
+        self.look.models =
+            vec![Model { id, tenant: "shop".into(), status: status.into(), ..Default::default() }];
+    }
+
+    /// Passes seconds in which the candidate has so many hits more, until something is done; the words for that.
+    fn pass(&mut self, seconds: i64, more: i64) -> String {
+        for second in 0..seconds {
+            self.look.at_ms += 1000;
+            let (command_ns, errors, node) = (self.command_ns, self.errors, self.node());
+            node.commands += 1000;
+            node.command_ns += 1000 * command_ns;
+            node.errors += errors;
+            for (score, hits) in
+                node.judgements[0].scores.iter_mut().zip([500, 498 + more + 2 * (second % 3)])
+            {
+                score.requests += 1000;
+                score.hits += hits as u64;
+            }
+            if let Some(step) = self.plan.next(&self.look).pop() {
+                self.plan.done(&step, self.look.at_ms);
+                return step.words();
+            }
+        }
+        String::new()
+    }
+
+    #[track_caller]
+    fn says(&mut self, seconds: i64, more: i64, words: &str) {
+        let said = self.pass(seconds, more);
+        assert!(said.contains(words), "{said:?}");
+    }
+}
+
+#[test]
+fn a_change_leads_to_a_model_that_is_tried_promoted_and_taken_back() {
+    let mut world = World::new();
+    world.node().judgements[0].drifts = 1;
+    world.says(1, 0, "drift is noticed");
+    assert_eq!(world.pass(1_000, 0), "", "once for each change");
+    world.has("candidate");
+    world.says(300, 8, "takes 10% of the keys: +0.8");
+    world.has("trial");
+    assert_eq!(world.pass(18, 8), "");
+    world.says(3, 8, "is promoted: +0.8");
+    world.has("production");
+    assert_eq!(world.pass(100, 0), "");
+    world.node().judgements[0].stand_in = "lru".into();
+    world.says(1, 0, "rolled back: lru hits more often on node 1");
+    world.has("rolled_back");
+    assert_eq!(world.pass(100, 0), "");
+}
+
+#[test]
+fn what_is_not_better_is_refused_at_any_time() {
+    for (status, more) in [("candidate", -8), ("candidate", 0), ("trial", -8)] {
+        World::with(status).says(2_000, more, "is refused");
+    }
+    let mut world = World::with("candidate");
+    world.pass(1, 0);
+    world.look.at_ms += Terms::default().pause_ms;
+    world.node().judgements[0].drifts = 1;
+    world.says(1, 0, "changed again");
+    world.look.at_ms += Terms::default().longest_ms;
+    world.says(1, 0, "no verdict in time: too little");
+}
+
+#[test]
+fn more_hits_do_not_make_up_for_latency_or_errors() {
+    World { command_ns: 90_000, ..World::with("trial") }.says(
+        10,
+        8,
+        "refused: a command takes 90 us, and took 5 us",
+    );
+    World { errors: 30, ..World::with("production") }.says(10, 8, "rolled back: 2.9% of the commands fail");
+    let mut world = World { errors: 500, ..World::with("production") };
+    assert_eq!(world.pass(3, 0), "", "a failover");
+    world.errors = 0;
+    assert_eq!(world.pass(1_000, 0), "");
+    world.errors = 500;
+    assert_eq!(world.pass(100, 0), "", "its probation is over");
+}
+
+#[test]
+fn a_model_is_tried_only_when_every_node_has_verified_it() {
+    let mut world = World::with("candidate");
+    world.look.nodes.insert(2, None);
+    assert_eq!(world.pass(300, 8), "");
+    world.look.nodes.insert(2, Some(JudgeModelsReply::default()));
+    world.says(300, 8, "refused: node 2 cannot verify it");
+}
+
+#[test]
+fn a_node_that_began_anew_or_was_silent_counts_once() {
+    let mut blocks = look::Blocks::default();
+    let mut add = |counters: &[(u64, [u64; 3])]| blocks.add(counters.iter().copied(), 10);
+    assert_eq!(add(&[(1, [100, 50, 50]), (2, [100, 50, 50])]), None);
+    assert_eq!(add(&[(1, [110, 55, 56])]), Some([10, 5, 6]));
+    assert_eq!(add(&[(1, [30, 0, 30]), (2, [120, 51, 52])]), Some([20, 1, 2]));
+}
+
+#[test]
+fn a_model_is_made_now_and_then_and_not_for_every_change() {
+    let mut world = World::new();
+    world.look.at_ms += Terms::default().every_ms;
+    assert_eq!(world.plan.next(&world.look).len(), 1);
+    world.says(1, 0, "it is time");
+    world.node().judgements[0].drifts = 1;
+    assert_eq!(world.pass(179, 0), "");
+    world.says(1, 0, "drift is noticed");
+}
