@@ -3,8 +3,10 @@
 //! The owner keeps a [`Rank`] with each entry and hands it in; what comes back is to be kept instead. Does not know
 //! what an entry is.
 
+use std::ops::Range;
+
 use crate::kind::PolicyKind;
-use crate::learned::{self, Look};
+use crate::learned::{self, Hint, Look, Unheeded};
 use crate::lineup::Lineup;
 use crate::policy::{CLASSES, Key, Policy, Verdict};
 use crate::pool::Pool;
@@ -224,7 +226,21 @@ impl Evictor {
         if pool.sample().has(hash) {
             pool.sample().see(Seen { hash, deed: Deed::Left, cost, expire_at_ms: None, rank });
         }
+        if let Order::Worth(look) = &mut self.order {
+            look.hints.forget(hash);
+        }
         self.take(pool, rank.class(), cost);
+    }
+
+    /// Takes a hint for the entry with this hash and rank, from one tick until another.
+    ///
+    /// # Errors
+    /// Why it is of no effect.
+    pub fn hint(&mut self, entry: (u64, Rank), hint: Hint, ticks: Range<u64>) -> Result<(), Unheeded> {
+        let entries = self.entries();
+        let Order::Worth(look) = &mut self.order else { return Err(Unheeded::Policy) };
+        look.hints.expire(ticks.start);
+        look.hints.give(entry, hint, ticks.end, entries)
     }
 
     /// No entry of the class ranks below this; `None`: there is none, or no such class.
@@ -310,14 +326,17 @@ impl Evictor {
         }
         pool.note_eviction();
         let learning = pool.learning();
+        look.hints.expire(tick);
         if class == learned::NEXT {
             look.go_on(&learning.places(), |from, show| entries.walk(from, show));
             return Eviction::Again;
         }
         let arms = learning.over(&pool.usage());
         let taken = learning.sweep().take(look.partition(), &learning.places(), arms);
+        let taken = taken.filter(|next| next.hint == look.hints.of(|| next.hash, next.rank));
         let found = taken.and_then(|next| Some((next, entries.find(next.hash, next.rank)?)));
         let Some((next, (entry, cost))) = found else { return Eviction::Again };
+        look.hints.forget(next.hash);
         learning.sweep().gone(pool.items());
         self.policy.judge(pool, Key { hash: next.hash, cost, expire_at_ms: None }, next.rank, tick);
         self.take(pool, next.rank.class(), cost);

@@ -10,6 +10,7 @@
 //! the mean gap and the number of uses, a starting table, and ghosts that give a key that comes back its past again.
 
 mod counts;
+mod hints;
 mod learner;
 mod model;
 mod past;
@@ -27,6 +28,7 @@ use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
 use crate::seen::{Deed, Seen};
+pub use hints::{Hint, Unheeded};
 use learner::Learner;
 pub use model::{Lesson, Model};
 use past::Past;

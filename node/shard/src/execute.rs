@@ -67,6 +67,7 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::ObjectIdletime => object::idletime,
         CommandId::ObjectFreq => object::freq,
         CommandId::MemoryUsage => object::memory_usage,
+        CommandId::PredisHint => object::hint,
         _ => return None,
     })
 }

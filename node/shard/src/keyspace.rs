@@ -11,7 +11,7 @@
 mod apply;
 
 use bytes::Bytes;
-use predis_policy::{Entries as _, Eviction, Evictor, Key, PolicyKind, Rank};
+use predis_policy::{Entries as _, Eviction, Evictor, Hint, Key, PolicyKind, Rank, Unheeded};
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -139,6 +139,17 @@ impl Keyspace {
         if now != before {
             self.data.set_rank(at, now);
         }
+    }
+
+    /// Tells the evictor what an application says of an entry, for so many ticks.
+    pub(crate) fn hint(
+        &mut self,
+        cx: &Context<'_>,
+        (hash, at): (u64, Place),
+        hint: Hint,
+        ticks: u64,
+    ) -> Result<(), Unheeded> {
+        self.evictor.hint((hash, self.data.arena.rank(at)), hint, cx.tick..cx.tick.saturating_add(ticks))
     }
 
     /// Lets the evictor judge its next candidate of a class; a victim is removed, and returned with what it cost.

@@ -113,6 +113,7 @@ commands! {
     Rename = "rename",
     Renamenx = "renamenx",
     Copy = "copy",
+    PredisHint = "predis.hint",
     Expire = "expire",
     Pexpire = "pexpire",
     Expireat = "expireat",

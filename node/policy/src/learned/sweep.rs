@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use super::hints::{Hint, Hints};
 use super::split::ARMS;
 use crate::evictor::Shown;
 use crate::rank::Rank;
@@ -31,6 +32,14 @@ pub(crate) struct Candidate {
     pub(crate) rank: Rank,
     pub(crate) hash: u64,
     pub(crate) cost: u64,
+    pub(crate) hint: Option<Hint>,
+}
+
+impl Candidate {
+    #[inline]
+    fn place(&self, places: &impl Places) -> u64 {
+        self.hint.map_or_else(|| places.place(self.rank, self.cost), Hint::place)
+    }
 }
 
 /// A place in the order of who goes first; the lowest does.
@@ -61,6 +70,7 @@ pub(crate) struct Look {
     lowest: [Vec<(u64, Candidate)>; ARMS],
     /// Its number in the pool.
     partition: usize,
+    pub(crate) hints: Hints,
 }
 
 impl Look {
@@ -70,16 +80,17 @@ impl Look {
         places: &impl Places,
         walk: impl FnOnce(u64, &mut dyn FnMut(Rank, &dyn Shown)) -> Option<u64>,
     ) {
-        let (seen, lowest) = (&mut self.seen, &mut self.lowest);
+        let Look { seen, lowest, hints, .. } = self;
         let mut bounds = [u64::MAX; ARMS];
         let next = walk(self.from, &mut |rank, shown| {
             *seen += 1;
-            let cost = shown.cost();
-            let place = places.place(rank, cost);
+            let candidate =
+                Candidate { rank, hash: 0, cost: shown.cost(), hint: hints.of(|| shown.hash(), rank) };
+            let place = candidate.place(places);
             let arm = rank.class().min(ARMS - 1);
             let (lowest, bound) = (&mut lowest[arm], &mut bounds[arm]);
             if place < *bound {
-                lowest.push((place, Candidate { rank, hash: shown.hash(), cost }));
+                lowest.push((place, Candidate { hash: shown.hash(), ..candidate }));
             }
             if lowest.len() >= 2 * AT_HAND {
                 shorten(lowest, AT_HAND);
@@ -124,9 +135,8 @@ impl Sweep {
         if look.from == 0 && self.hand == partition {
             self.hand += 1;
         }
-        let now = |candidate: &Candidate| places.place(candidate.rank, candidate.cost);
         for (least, lowest) in self.least.iter_mut().zip(&mut look.lowest) {
-            let mut all: Vec<_> = least.drain(..).map(|known| (now(&known.1), known)).collect();
+            let mut all: Vec<_> = least.drain(..).map(|known| (known.1.place(places), known)).collect();
             for (place, candidate) in lowest.drain(..) {
                 if !all.iter().any(|(_, (_, known))| known.hash == candidate.hash) {
                     all.push((place, (partition, candidate)));
@@ -159,10 +169,7 @@ impl Sweep {
             (length.saturating_sub(COMPARED)..length).map(move |at| (arm, at))
         };
         let of_these = arms.flat_map(last).filter(|(arm, at)| counts(self.least[*arm][*at].0));
-        of_these.min_by_key(|(arm, at)| {
-            let (_, candidate) = &self.least[*arm][*at];
-            places.place(candidate.rank, candidate.cost)
-        })
+        of_these.min_by_key(|(arm, at)| self.least[*arm][*at].1.place(places))
     }
 
     /// Takes out who stands lowest in a partition, in these arms.

@@ -1,7 +1,8 @@
-//! OBJECT ENCODING, REFCOUNT, IDLETIME, FREQ; MEMORY USAGE.
+//! OBJECT ENCODING, REFCOUNT, IDLETIME, FREQ; MEMORY USAGE; PREDIS.HINT.
 //!
 //! Looking at a key this way is not a use of it.
 
+use predis_policy::{Hint, Unheeded};
 use predis_resp::{Reply, parse_integer};
 
 use super::integer;
@@ -16,6 +17,10 @@ const EMBEDDED_BYTES: usize = 44;
 
 /// A node's ticks are microseconds.
 const TICKS_PER_SECOND: u64 = 1_000_000;
+
+/// For how many seconds a hint holds when nothing is said, and at most.
+const HINT_SECONDS: i64 = 300;
+const MAX_HINT_SECONDS: i64 = 86_400;
 
 /// What Redis would call the representation of this entry's value.
 fn encoding_of(entry: &Entry<'_>) -> &'static str {
@@ -68,4 +73,33 @@ pub(crate) fn memory_usage(store: &mut Store<'_>, request: &Request<'_>) -> Resu
     let Some(at) = store.lookup(request.key()) else { return Ok(Reply::Null) };
     let bytes = Cost::Memory.of_entry(&store.entry(at));
     Ok(Reply::Integer(i64::try_from(bytes).unwrap_or(i64::MAX)))
+}
+
+/// `PREDIS.HINT key KEEP|DROP|SOON [seconds]`: answers what was made of it.
+pub(crate) fn hint(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let known =
+        [("keep", Hint::Keep, "kept"), ("soon", Hint::Soon, "expected"), ("drop", Hint::Drop, "demoted")];
+    let named = known.into_iter().find(|(name, ..)| name.as_bytes().eq_ignore_ascii_case(request.args[2]));
+    let Some((_, hint, heeded)) = named else {
+        return Ok(Reply::error("ERR the hint must be KEEP, DROP or SOON"));
+    };
+    let seconds = match request.args[3..] {
+        [] => HINT_SECONDS,
+        [seconds] => integer(seconds)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    if !(1..=MAX_HINT_SECONDS).contains(&seconds) {
+        return Ok(Reply::error(format!(
+            "ERR the seconds of a hint must be 1 to {MAX_HINT_SECONDS}, got {seconds}"
+        )));
+    }
+    let key = request.key();
+    let Some(at) = store.lookup(key) else { return Ok(Reply::text("missing")) };
+    Ok(Reply::text(
+        match store.keyspace.hint(&store.cx, (key.hash, at), hint, seconds as u64 * TICKS_PER_SECOND) {
+            Ok(()) => heeded,
+            Err(Unheeded::Policy) => "ignored",
+            Err(Unheeded::Full) => "full",
+        },
+    ))
 }

@@ -1,4 +1,4 @@
-//! Shadows and changes of policy.
+//! Shadows, hints and changes of policy.
 
 use super::*;
 use predis_types::Rng;
@@ -44,4 +44,47 @@ fn many_keys_come_under_another_policy_in_steps_and_are_served_meanwhile() {
     assert!(rig.used() < used * 3 / 4, "requests do not move them");
     while rig.shards.memory.expire(0).next_due_ms.is_some() {}
     assert_eq!(rig.used(), used);
+}
+
+#[test]
+fn hints_decide_who_goes_for_as_long_as_they_hold() {
+    let rig = Rig::with_memory(1, 100_000);
+    let says = |command: &str, words: &'static str| {
+        assert_eq!(rig.call(command), Came::Reply(Reply::text(words)), "{command}")
+    };
+    let there = || {
+        ["keep", "soon", "used", "drop", "plain"]
+            .map(|key| rig.call(&format!("EXISTS {key}")) == Came::Reply(Reply::Integer(1)))
+    };
+    let flood = |keys: std::ops::Range<u32>| keys.for_each(|key| drop(rig.call(&format!("SET k{key} v"))));
+    says("PREDIS.HINT keep keep", "missing");
+    rig.call("SET keep v");
+    says("PREDIS.HINT keep keep", "ignored");
+    rig.shards.memory.configure_tenant(TENANT, PolicyKind::Learned, None, false);
+    rig.shards.memory.suspend_models(true);
+    flood(0..3_000);
+    ["keep", "soon", "used", "plain", "drop"].iter().for_each(|key| drop(rig.call(&format!("SET {key} v"))));
+    says("PREDIS.HINT keep KEEP 1", "kept");
+    says("PREDIS.HINT soon soon", "expected");
+    says("PREDIS.HINT used soon", "expected");
+    says("PREDIS.HINT drop drop", "demoted");
+    rig.call("GET used");
+    flood(3_000..3_500);
+    assert_eq!(there(), [true, true, true, false, true]);
+    flood(3_500..20_000);
+    assert_eq!(there(), [true, true, false, false, false]);
+    rig.clock.advance_ms(1_001);
+    rig.lease.set(u64::MAX);
+    flood(20_000..21_000);
+    assert_eq!(there(), [false, true, false, false, false]);
+    (20_000..20_999).for_each(|key| drop(rig.call(&format!("PREDIS.HINT k{key} keep"))));
+    says("PREDIS.HINT k20999 keep", "full");
+    rig.shards.memory.set_bytes(Some(1_200));
+    assert!(rig.used() <= 1_200, "the budget holds whatever is to be kept");
+    for wrong in ["forever", "keep 0", "keep 86401", "keep x", "keep 1 2"] {
+        assert!(
+            matches!(rig.call(&format!("PREDIS.HINT soon {wrong}")), Came::Reply(Reply::Error(_))),
+            "{wrong}"
+        );
+    }
 }

@@ -86,4 +86,10 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .key(2, &[KeyFlag::Ow, KeyFlag::Update])
         .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::PredisHint, -3, Group::Generic, "0.1.0")
+        .summary("Tells eviction to keep a key, to expect it soon, or to drop it first")
+        .complexity("O(log N), N being the hints of the key's partition")
+        .flags(&[Flag::Write, Flag::Fast])
+        .categories(&[Category::Keyspace])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Update]),
 ];
