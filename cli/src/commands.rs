@@ -22,6 +22,7 @@ enum Command {
     Replay(replay::ReplayArgs),
     Train(replay::TrainArgs),
     Trainer(ctl::trainer::TrainerArgs),
+    Collect(ctl::collect::CollectArgs),
     Certs(certs::CertsArgs),
     Bench(bench::BenchArgs),
     Demo(demo::DemoArgs),
@@ -41,6 +42,7 @@ impl Cli {
             Command::Replay(args) => logging::init(logging::Format::Text).and_then(|()| replay::run(&args)),
             Command::Train(args) => logging::init(logging::Format::Text).and_then(|()| replay::train(&args)),
             Command::Trainer(args) => ctl::trainer::run(&args),
+            Command::Collect(args) => ctl::collect::run(&args),
             Command::Bench(args) => bench::run(&args),
             Command::Demo(args) => demo::run(&args),
         }

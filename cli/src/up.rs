@@ -89,7 +89,7 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
 
 /// Has the cluster learn from its traffic, where a tenant's policy is `learned`.
 fn begin_training(args: &UpArgs, main: &Runtime, root: &Path) -> Result<(), Failure> {
-    let key = signing::key(&root.join("signing.key"))?;
+    let key = key_file::signing(&root.join("signing.key"))?;
     let members = trainer::open_members(grpc(args, 1))?;
     main.spawn(
         Trainer::new(members, key.to_vec(), Arc::new(SystemClock), Terms::default()).run(trainer::EVERY),

@@ -3,11 +3,13 @@
 //! ```text
 //!   trainer   what nodes say --> plan: pure --> steps --> the admin API
 //!   lessons   the counts of all nodes --> a model
+//!   export    sampled commands of all nodes --> encrypted files
 //! ```
 //! Reaches a cluster as anyone does, by the admin API. A trainer that is gone costs the cache nothing: nodes go on learning
 //! by themselves.
 
 mod error;
+pub mod export;
 mod lessons;
 mod members;
 mod plan;

@@ -8,6 +8,7 @@ mod audit;
 mod backup;
 mod bar;
 mod cluster;
+pub(crate) mod collect;
 mod config;
 mod context;
 mod contexts;

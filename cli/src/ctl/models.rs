@@ -7,7 +7,7 @@ use super::{
     time::{now_ms, utc},
     trainer,
 };
-use crate::{failure::Failure, model_file, signing::KeyArgs};
+use crate::{failure::Failure, key_file::KeyArgs, model_file};
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use predis_client::AdminChannel;

@@ -8,7 +8,7 @@ use super::{
     target::{Target, TargetArgs},
     time::{millis, parse_duration},
 };
-use crate::{failure::Failure, logging, signing::KeyArgs, stop::Signals};
+use crate::{failure::Failure, key_file::KeyArgs, logging, stop::Signals};
 use clap::Args;
 use predis_client::AdminChannel;
 use predis_learn::{Members, Reach, Terms, Trainer};

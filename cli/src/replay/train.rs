@@ -18,7 +18,7 @@ use super::survey::survey;
 use super::{absolute, for_each_batch};
 use crate::cache::Cache;
 use crate::failure::Failure;
-use crate::{ctl::time::now_ms, model_file, output, signing::KeyArgs};
+use crate::{ctl::time::now_ms, key_file::KeyArgs, model_file, output};
 
 /// Teach a model with a trace, for the eviction policy learned.
 ///

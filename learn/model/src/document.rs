@@ -10,6 +10,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use data_encoding::HEXLOWER;
 use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
 use predis_policy::Model;
 use ring::{
@@ -113,16 +114,6 @@ struct Label {
     version: u64,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits =
-        text.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).ok().filter(|two| two.len() == 2));
-    digits.map(|two| u8::from_str_radix(two?, 16).ok()).collect()
-}
-
 /// The first digits of an id, enough to tell models apart.
 pub fn short(id: &str) -> &str {
     id.get(..SHORT).unwrap_or(id)
@@ -130,7 +121,7 @@ pub fn short(id: &str) -> &str {
 
 fn id_of(body: &Body) -> String {
     let text = serde_json::to_vec(body).unwrap_or_default();
-    hex(digest::digest(&digest::SHA256, &text).as_ref())
+    HEXLOWER.encode(digest::digest(&digest::SHA256, &text).as_ref())
 }
 
 fn pack(model: &Model) -> String {
@@ -167,8 +158,8 @@ pub fn sign(draft: &Draft, model: &Model, key: &[u8]) -> Result<String, Unusable
         table: pack(model),
     };
     let id = id_of(&body);
-    let signature = hex(key.sign(id.as_bytes()).as_ref());
-    let signer = hex(key.public_key().as_ref());
+    let signature = HEXLOWER.encode(key.sign(id.as_bytes()).as_ref());
+    let signer = HEXLOWER.encode(key.public_key().as_ref());
     let signed = Signed { body, id, signer: Some(signer), signature: Some(signature) };
     serde_json::to_string(&signed).map_err(|_| Unusable::Damaged("it cannot be written"))
 }
@@ -201,6 +192,7 @@ impl Document {
             return Err(Unusable::Damaged("its id is not that of what it says"));
         }
         let (Some(signer), Some(signature)) = (signer, signature) else { return Err(Unusable::Unsigned) };
+        let from_hex = |text: &str| HEXLOWER.decode(text.as_bytes()).ok();
         let is_signed = from_hex(&signer).zip(from_hex(&signature)).is_some_and(|(signer, signature)| {
             UnparsedPublicKey::new(&ED25519, signer).verify(id.as_bytes(), &signature).is_ok()
         });

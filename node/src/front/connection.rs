@@ -11,6 +11,7 @@ mod output;
 use super::Front;
 use super::buffers::{self, BUFFER_BYTES};
 use super::clients::Entered;
+use super::collector::Countdown;
 use super::round::Requests;
 use super::session::{Call, Session};
 use super::transaction::Begun;
@@ -50,6 +51,7 @@ pub(super) struct Connection {
     /// been read a moment earlier.
     deaf: bool,
     pub(super) begun: Begun,
+    pub(super) countdown: Countdown,
     stream: BoxedStream,
     input: BytesMut,
     /// What has come of a long argument and is not in the input any more.
@@ -76,6 +78,7 @@ impl Connection {
             came_us: None,
             deaf: false,
             begun: Begun::default(),
+            countdown: Countdown::new(entered.session.id),
             stream,
             input: BytesMut::new(),
             gathered_bytes: 0,

@@ -12,6 +12,7 @@
 
 mod buffers;
 mod clients;
+mod collector;
 mod commands;
 mod connection;
 mod dispatch;
@@ -41,6 +42,7 @@ use crate::{
     serving::Serving,
 };
 use clients::Clients;
+use collector::Collector;
 use connection::Connection;
 use error::Error;
 use proxy::Proxy;
@@ -80,6 +82,7 @@ pub struct Front {
     clients: Arc<Clients>,
     proxy: Proxy,
     stats: Stats,
+    pub(crate) collector: Collector,
     /// Where each door is.
     listening: [OnceLock<SocketAddr>; 2],
     /// When it was last said that a web page talks to a door; 0: never.
@@ -94,6 +97,7 @@ impl Front {
             serving,
             clients: Arc::default(),
             stats: Stats::default(),
+            collector: Collector::default(),
             listening: Default::default(),
             http_warned_us: AtomicU64::new(0),
         })
@@ -238,6 +242,7 @@ impl Front {
             tokio::time::sleep(TICK).await;
             let now_us = self.serving.clock.mono_us();
             self.stats.sample(now_us);
+            self.collector.expire(now_us);
             let clients = self.clients.all();
             self.look_who_is_there(&clients, &mut version);
             let timeout_us = self.serving.tunables.timeout_s().saturating_mul(1_000_000);

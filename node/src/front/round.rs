@@ -155,7 +155,7 @@ impl Connection {
             }
             let (stop, rests) = self.turn(requests, &mut next, &mut said, now_us);
             let (withheld, until_us) = self.front.serving.shards.serving.withheld(rests).await;
-            self.settle(&mut said, &withheld, (&mut since_us, until_us));
+            self.settle((requests, next), &mut said, &withheld, (&mut since_us, until_us));
             match stop {
                 Stop::End => return Ok(()),
                 Stop::Full => {

@@ -46,7 +46,7 @@ const fn row(service: &'static str, name: &'static str, role: Role, scope: Scope
 }
 
 /// All methods of the admin API.
-pub(super) static METHODS: [Method; 35] = [
+pub(super) static METHODS: [Method; 36] = [
     row("Cluster", "Status", Role::Operator, Scope::Cluster),
     row("Cluster", "Watch", Role::Operator, Scope::Cluster),
     row("Cluster", "SetMode", Role::Admin, Scope::Cluster),
@@ -76,6 +76,7 @@ pub(super) static METHODS: [Method; 35] = [
     row("Models", "Refuse", Role::Admin, Scope::Cluster),
     row("Models", "RollBack", Role::Admin, Scope::Cluster),
     row("Models", "Train", Role::Admin, Scope::Cluster),
+    row("Models", "Collect", Role::Admin, Scope::Cluster),
     row("Audit", "List", Role::Admin, Scope::Cluster),
     row("Backup", "Begin", Role::Admin, Scope::Cluster),
     row("Backup", "End", Role::Admin, Scope::Cluster),

@@ -11,10 +11,10 @@ use predis_meta::{Action, ClusterState, Outcome, limits::MAX_SHARE};
 use predis_model::Document;
 use predis_policy::PolicyKind;
 use predis_proto::admin::{
-    self, AddModelReply, AddModelRequest, JudgeModelsReply, JudgeModelsRequest, LessonReply, LessonRequest,
-    ListModelsReply, ListModelsRequest, ModelTrial, PromoteModelReply, PromoteModelRequest, RefuseModelReply,
-    RefuseModelRequest, RollBackModelReply, RollBackModelRequest, TrainReply, TrainRequest, TryModelReply,
-    TryModelRequest, models_server,
+    self, AccessEvent, AddModelReply, AddModelRequest, CollectReply, CollectRequest, JudgeModelsReply,
+    JudgeModelsRequest, LessonReply, LessonRequest, ListModelsReply, ListModelsRequest, ModelTrial,
+    PromoteModelReply, PromoteModelRequest, RefuseModelReply, RefuseModelRequest, RollBackModelReply,
+    RollBackModelRequest, TrainReply, TrainRequest, TryModelReply, TryModelRequest, models_server,
 };
 use predis_types::TenantId;
 use std::sync::Arc;
@@ -29,6 +29,9 @@ const LEASE_MS: u64 = 30_000;
 /// For how many of 10,000 keys a model on trial decides when nobody says, and how long.
 const USUAL_SHARE: u32 = 1_000;
 const USUAL_LONGEST_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// So many events are less than a message may be.
+const EVENTS_AT_ONCE: usize = 16_384;
 
 /// The service.
 pub(super) struct Models(pub(super) Admin);
@@ -194,6 +197,34 @@ impl models_server::Models for Models {
         })
         .await?;
         Ok(Response::new(RollBackModelReply {}))
+    }
+
+    async fn collect(&self, request: Request<CollectRequest>) -> Result<Response<CollectReply>, Status> {
+        Permit::of(&request)?;
+        let (running, one_in) = (self.running()?, request.get_ref().one_in);
+        if !(1..=1_000_000).contains(&one_in) {
+            return Err(Status::invalid_argument(format!("one_in: must be 1 to 1000000, got {one_in}")));
+        }
+        let collector = &running.front.collector;
+        let events = collector.take(one_in, EVENTS_AT_ONCE, running.serving.clock.mono_us());
+        let (more, (taken, dropped)) = (events.len() == EVENTS_AT_ONCE, collector.counts());
+        let events = events.into_iter().map(|event| AccessEvent {
+            at_us: event.at_us,
+            tenant_id: event.tenant.0,
+            command: event.command.name().to_owned(),
+            key_hash: event.key_hash,
+            hit: event.hit,
+            size_bytes: event.size_bytes,
+            latency_ns: event.latency_ns,
+            on_trial: event.on_trial,
+        });
+        let incarnation = running.serving.identity.incarnation.0;
+        Ok(Response::new(CollectReply {
+            events: events.collect(),
+            more,
+            total: taken + dropped,
+            incarnation,
+        }))
     }
 
     async fn train(&self, request: Request<TrainRequest>) -> Result<Response<TrainReply>, Status> {

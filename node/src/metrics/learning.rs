@@ -10,6 +10,13 @@ pub(super) fn write(page: &mut Page, running: &Running) {
     let memory = &running.serving.shards.memory;
     let state = running.serving.meta.published().state;
     models(page, running, &state);
+    let (taken, dropped) = running.front.collector.counts();
+    let help = "Sampled commands that a collector took, or that were dropped because none did in time.";
+    page.counter(
+        "predis_access_events_total",
+        help,
+        &[([("result", "taken")], taken), ([("result", "dropped")], dropped)],
+    );
     let judged =
         state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.judged(tenant.id)?)));
     let judged: Vec<(&str, Judged)> = judged.collect();

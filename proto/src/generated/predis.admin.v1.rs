@@ -892,6 +892,51 @@ pub struct TrainReply {
     #[prost(uint64, tag = "1")]
     pub token: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CollectRequest {
+    /// One request in so many is sampled: 1 to 1000000.
+    #[prost(uint32, tag = "1")]
+    pub one_in: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CollectReply {
+    /// The oldest ones.
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<AccessEvent>,
+    /// Whether there are more.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    /// How many were taken or dropped in this incarnation of the node, these included: what a caller did not get of them is lost.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+    #[prost(uint64, tag = "4")]
+    pub incarnation: u64,
+}
+/// One command on keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessEvent {
+    /// When it was answered, in microseconds since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub at_us: u64,
+    #[prost(uint32, tag = "2")]
+    pub tenant_id: u32,
+    #[prost(string, tag = "3")]
+    pub command: ::prost::alloc::string::String,
+    /// Of its first key, under the cluster's secret.
+    #[prost(fixed64, tag = "4")]
+    pub key_hash: u64,
+    /// Whether a GET, GETEX or GETDEL found its key.
+    #[prost(bool, optional, tag = "5")]
+    pub hit: ::core::option::Option<bool>,
+    /// The value that it read, or the arguments behind its key.
+    #[prost(uint32, tag = "6")]
+    pub size_bytes: u32,
+    #[prost(uint32, tag = "7")]
+    pub latency_ns: u32,
+    /// Whether a model on trial decides for its key.
+    #[prost(bool, tag = "8")]
+    pub on_trial: bool,
+}
 /// Generated client implementations.
 pub mod cluster_client {
     #![allow(
@@ -3814,6 +3859,28 @@ pub mod models_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Models", "Train"));
             self.inner.unary(req, path, codec).await
         }
+        /// Takes the sampled requests that the answering node has kept, and has it sample on for ten minutes. Role: admin.
+        pub async fn collect(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CollectRequest>,
+        ) -> std::result::Result<tonic::Response<super::CollectReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Models/Collect",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Models", "Collect"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3887,6 +3954,11 @@ pub mod models_server {
             &self,
             request: tonic::Request<super::TrainRequest>,
         ) -> std::result::Result<tonic::Response<super::TrainReply>, tonic::Status>;
+        /// Takes the sampled requests that the answering node has kept, and has it sample on for ten minutes. Role: admin.
+        async fn collect(
+            &self,
+            request: tonic::Request<super::CollectRequest>,
+        ) -> std::result::Result<tonic::Response<super::CollectReply>, tonic::Status>;
     }
     /// Models of the eviction policy `learned`, and what other policies would have scored.
     #[derive(Debug)]
@@ -4345,6 +4417,49 @@ pub mod models_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Models/Collect" => {
+                    #[allow(non_camel_case_types)]
+                    struct CollectSvc<T: Models>(pub Arc<T>);
+                    impl<T: Models> tonic::server::UnaryService<super::CollectRequest>
+                    for CollectSvc<T> {
+                        type Response = super::CollectReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CollectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Models>::collect(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CollectSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

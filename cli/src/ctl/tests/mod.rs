@@ -115,7 +115,7 @@ fn described() -> BTreeSet<String> {
 #[test]
 fn every_method_has_a_command_and_every_command_a_row() {
     // Processes of their own call these.
-    let others = ["Models/Train"];
+    let others = ["Models/Train", "Models/Collect"];
     let called: BTreeSet<String> =
         ROWS.iter().flat_map(|row| row.1).chain(&others).map(|&method| method.to_owned()).collect();
     assert_eq!(called, described());
@@ -137,7 +137,7 @@ async fn every_command_calls_what_its_row_says_and_answers_in_both_forms() {
             let recorder = Recorder::start().await;
             let directory = tempfile::tempdir().unwrap();
             make_backup(&directory.path().join("made"));
-            let key = crate::signing::key(&directory.path().join("key")).unwrap();
+            let key = crate::key_file::signing(&directory.path().join("key")).unwrap();
             let model =
                 predis_model::document::sign(&Default::default(), &predis_policy::Model::start(), &key);
             std::fs::write(directory.path().join("known"), model.unwrap()).unwrap();

@@ -16,7 +16,7 @@ use crate::serving::Serving;
 use crate::shards::{Call, Refused, Replied};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use predis_resp::{CommandId, CommandSpec, Protocol, Reply};
+use predis_resp::{CommandId, Protocol, Reply};
 use predis_types::PartitionId;
 use std::collections::BTreeMap;
 use std::io;
@@ -109,7 +109,7 @@ impl Connection {
             Ok(upstream) => Came::There(upstream.call(&call.args).await),
             Err(error) => Came::Refused(error),
         };
-        self.answer(vec![(call.spec, came)], since_us).await
+        self.answer(vec![(call, came)], since_us).await
     }
 
     async fn finish_segment(&mut self, segment: &mut Segment, since_us: &mut u64) -> io::Result<()> {
@@ -129,17 +129,16 @@ impl Connection {
         let (protocol, now_us) = (self.session.protocol(), *since_us);
         let (upstream, identity) = (&*upstream, &*identity);
         let runs = calls.into_iter().map(|(partition, (places, calls))| async move {
-            let specs: Vec<_> = calls.iter().map(|call| call.spec).collect();
             let own =
                 serving.topology.load().owner(partition).is_some_and(|o| o.primary == Some(serving.node()));
             let came = if own {
-                here(serving, upstream, (identity, protocol), partition, calls, now_us).await
+                here(serving, upstream, (identity, protocol), partition, &calls, now_us).await
             } else {
                 there(upstream, &calls).await
             };
-            places.into_iter().zip(specs.into_iter().zip(came))
+            places.into_iter().zip(calls.into_iter().zip(came))
         });
-        let mut came: Vec<Option<(&'static CommandSpec, Came)>> = (0..count).map(|_| None).collect();
+        let mut came: Vec<Option<(Call, Came)>> = (0..count).map(|_| None).collect();
         for (place, one) in join_all(runs).await.into_iter().flatten() {
             came[place] = Some(one);
         }
@@ -147,13 +146,15 @@ impl Connection {
     }
 
     /// Counts and says what came at the same time.
-    async fn answer(
-        &mut self,
-        came: Vec<(&'static CommandSpec, Came)>,
-        since_us: &mut u64,
-    ) -> io::Result<()> {
+    async fn answer(&mut self, came: Vec<(Call, Came)>, since_us: &mut u64) -> io::Result<()> {
         let nanos = elapsed_ns(since_us, self.now_us()) / came.len().max(1) as u64;
-        for (spec, came) in came {
+        self.countdown.pass(came.len(), &self.front.collector, |at| {
+            // What another node has carried out is sampled there.
+            if let (call, Came::Here(replied)) = &came[at] {
+                self.front.collect(self.session.tenant(), (call.spec, &call.args), &replied.bytes, nanos);
+            }
+        });
+        for (Call { spec, .. }, came) in came {
             if !matches!(came, Came::Refused(_)) {
                 self.session.note_command(spec.id);
                 self.count(spec.id, 1, nanos);
@@ -183,7 +184,7 @@ async fn here(
     upstream: &Upstream,
     (identity, protocol): (&Identity, Protocol),
     partition: PartitionId,
-    calls: Vec<Call>,
+    calls: &[Call],
     now_us: u64,
 ) -> Vec<Came> {
     // What another node executes is counted there.

@@ -1,6 +1,6 @@
 //! Replies of a turn that are in the output already: counted, and taken back where they may not be given.
 
-use super::{Few, elapsed_ns};
+use super::{Few, Requests, elapsed_ns};
 use crate::front::connection::Connection;
 use crate::front::error::Error;
 use crate::shards::Withheld;
@@ -19,9 +19,10 @@ pub(super) struct Said {
 }
 
 impl Connection {
-    /// Counts what was carried out, and takes back the replies that may not be given.
+    /// Counts what was carried out of the requests before the next one, and takes back the replies that may not be given.
     pub(super) fn settle(
         &mut self,
+        (requests, next): (&Requests<'_>, usize),
         said: &mut Few<Said>,
         withheld: &Withheld,
         (since_us, now_us): (&mut u64, u64),
@@ -33,6 +34,17 @@ impl Connection {
         let count = said.iter().filter(executed).count() as u64;
         if let Some(last) = said.iter().rfind(executed) {
             let nanos = elapsed_ns(since_us, now_us) / count.max(1);
+            self.countdown.pass(said.len(), &self.front.collector, |at| {
+                let (one, args) = (&said[at], requests.get(next - said.len() + at));
+                if one.executed {
+                    self.front.collect(
+                        self.session.tenant(),
+                        (one.spec, args),
+                        &self.output[one.start..],
+                        nanos,
+                    );
+                }
+            });
             self.session.note_commands(last.spec.id, count);
             let writes = said.iter().filter(|said| said.executed && said.spec.flags.contains(Flag::Write));
             self.session.note_writes(writes.map(|said| said.partition));

@@ -72,7 +72,7 @@ impl Partitions {
 
     /// The hash of a key.
     #[inline]
-    pub(in crate::shards) fn hash(&self, key: &[u8]) -> u64 {
+    pub(crate) fn hash(&self, key: &[u8]) -> u64 {
         self.hasher.hash(key)
     }
 

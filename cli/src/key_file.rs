@@ -1,7 +1,9 @@
-//! The key that models are signed with: an Ed25519 key in a file of its own, made when it is first needed.
+//! Keys in files that are their owner's alone, each made when it is first needed. Does not know what they sign or encrypt.
 
 use crate::{certs, failure::Failure, home};
 use anyhow::{Context, anyhow};
+use data_encoding::HEXLOWER_PERMISSIVE;
+use rand::{RngCore, rngs::OsRng};
 use rcgen::{KeyPair, PKCS_ED25519};
 use rustls_pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
 use std::{
@@ -23,29 +25,49 @@ pub(crate) struct KeyArgs {
 impl KeyArgs {
     /// The key, as PKCS#8.
     pub(crate) fn read(&self) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        key(&self.key.clone().map_or_else(|| home::file("signing.key"), Ok)?)
+        signing(&self.key.clone().map_or_else(|| home::file("signing.key"), Ok)?)
     }
 }
 
-/// The key in a file, as PKCS#8; a new one where there is no file yet.
-pub(crate) fn key(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    if !path.exists() {
-        make(path)
-            .with_context(|| format!("cannot make the key {}", path.display()))
-            .map_err(Failure::failed)?;
-    }
-    let text = certs::read_key(path)?;
+/// A secret of 32 bytes, in hexadecimal digits.
+pub(crate) fn secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, Failure> {
+    let text = read(path, || {
+        let mut secret = Zeroizing::new([0; 32]);
+        OsRng.try_fill_bytes(&mut *secret)?;
+        Ok(HEXLOWER_PERMISSIVE.encode(&*secret) + "\n")
+    })?;
+    let secret = from_hex(&text).map(Zeroizing::new);
+    secret
+        .ok_or_else(|| Failure::usage(anyhow!("{} must have a key of 64 hexadecimal digits", path.display())))
+}
+
+/// A key of 32 bytes as it is written.
+pub(crate) fn from_hex(text: &str) -> Option<[u8; 32]> {
+    let bytes = HEXLOWER_PERMISSIVE.decode(text.trim_start_matches('\u{feff}').trim().as_bytes());
+    Zeroizing::new(bytes.ok()?).as_slice().try_into().ok()
+}
+
+/// An Ed25519 key, as PKCS#8.
+pub(crate) fn signing(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    let text = read(path, || Ok(KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem()))?;
     let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes())
         .map_err(|_| Failure::usage(anyhow!("{} has no private key as PKCS#8 in PEM", path.display())))?;
     Ok(Zeroizing::new(key.secret_pkcs8_der().to_vec()))
 }
 
+fn read(path: &Path, new: fn() -> anyhow::Result<String>) -> Result<Zeroizing<String>, Failure> {
+    if !path.exists() {
+        let made = new().and_then(|text| make(path, &Zeroizing::new(text)));
+        made.with_context(|| format!("cannot make the key {}", path.display())).map_err(Failure::failed)?;
+    }
+    certs::read_key(path)
+}
+
 /// Writes a new key, for its owner alone, unless there is one by now.
-fn make(path: &Path) -> anyhow::Result<()> {
+fn make(path: &Path, text: &str) -> anyhow::Result<()> {
     let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
     let directory = directory.unwrap_or_else(|| Path::new("."));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    let text = Zeroizing::new(KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem());
     // Such a file is its owner's alone from its first moment on.
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     file.write_all(text.as_bytes())?;
@@ -66,11 +88,11 @@ mod tests {
     fn a_key_is_made_once_for_its_owner_alone_and_signs() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("new/signing.key");
-        let made = key(&path).unwrap();
+        let made = signing(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(made, key(&path).unwrap());
+        assert_eq!(made, signing(&path).unwrap());
         assert!(predis_model::document::sign(&Default::default(), &Model::start(), &made).is_ok());
         fs::write(&path, "no key").unwrap();
-        assert!(key(&path).unwrap_err().to_string().contains("signing.key"));
+        assert!(signing(&path).unwrap_err().to_string().contains("signing.key"));
     }
 }
