@@ -46,6 +46,10 @@ pub const CASES: &[Case] = &[
     case(Bug::ChangeTorn, "leader-crash", &["transactions"], 1),
     case(Bug::WatchIgnored, "leader-crash", &["transactions"], 1),
     case(Bug::LeaseIgnored, "home-cut-off", &["isolated-is-silent"], 1),
+    case(Bug::ShareNotFollowed, "models-under-faults", &["one-split"], 1),
+    case(Bug::ModelUnchecked, "models-under-faults", &["only-checked-models"], 1),
+    case(Bug::ModelOutlivesLease, "models-under-faults", &["no-model-without-lease"], 1),
+    case(Bug::ModelRevived, "models-under-faults", &["models-move-on"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

@@ -3,7 +3,7 @@
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::failure::Failure;
-use crate::{bench, certs, completions, config, ctl, demo, logging, replay, server, up};
+use crate::{bench, certs, completions, config, ctl, demo, federate, logging, replay, server, up};
 
 /// A Redis-compatible cache cluster.
 #[derive(Debug, Parser)]
@@ -23,6 +23,7 @@ enum Command {
     Train(replay::TrainArgs),
     Trainer(ctl::trainer::TrainerArgs),
     Collect(ctl::collect::CollectArgs),
+    Federate(federate::FederateArgs),
     Certs(certs::CertsArgs),
     Bench(bench::BenchArgs),
     Demo(demo::DemoArgs),
@@ -43,6 +44,7 @@ impl Cli {
             Command::Train(args) => logging::init(logging::Format::Text).and_then(|()| replay::train(&args)),
             Command::Trainer(args) => ctl::trainer::run(&args),
             Command::Collect(args) => ctl::collect::run(&args),
+            Command::Federate(args) => federate::run(&args),
             Command::Bench(args) => bench::run(&args),
             Command::Demo(args) => demo::run(&args),
         }

@@ -10,6 +10,7 @@ mod config;
 mod ctl;
 mod demo;
 mod failure;
+mod federate;
 mod footprint;
 mod home;
 mod key_file;

@@ -5,10 +5,10 @@
 use crate::{
     ctl::trainer,
     failure::Failure,
+    key_file,
     local::{self, LocalNode, Ports},
     logging, output,
     server::{data_dir_failure, parse_size},
-    signing,
     stop::Signals,
 };
 use anyhow::Context;

@@ -76,6 +76,8 @@ pub const JOIN: Fault = join::FAULT;
 pub const LEAVE: Fault = leave::FAULT;
 /// See its module.
 pub const WEIGHT: Fault = weight::FAULT;
+/// Nodes are cut off from the others.
+pub const PARTITION: Fault = partition::FAULT;
 
 /// All faults.
 pub const ALL: &[Fault] = &[

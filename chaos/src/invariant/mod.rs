@@ -14,6 +14,7 @@ mod lease_fences;
 mod linearizable;
 mod losses;
 mod metadata_linearizable;
+mod models;
 mod no_lost_data;
 mod one_acknowledger;
 mod one_lease_holder;
@@ -81,5 +82,9 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(isolated::IsolatedIsSilent::default()),
         Box::new(recovered::Recovered::default()),
         Box::new(transactions::Transactions::default()),
+        Box::new(models::OneSplit::default()),
+        Box::new(models::OnlyCheckedModels::default()),
+        Box::new(models::NoModelWithoutLease::default()),
+        Box::new(models::ModelsMoveOn::default()),
     ]
 }

@@ -23,6 +23,7 @@ mod leader_cut_off;
 mod long_links;
 mod lossy_network;
 mod many_partitions;
+mod models_under_faults;
 mod one_way_partition;
 mod partition_and_heal;
 mod pause_primary;
@@ -111,6 +112,7 @@ pub const ALL: &[Scenario] = &[
     rolling_upgrade::SCENARIO,
     full_memory::SCENARIO,
     many_partitions::SCENARIO,
+    models_under_faults::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -137,6 +139,7 @@ const fn near(count: u64) -> Nodes {
         partitions: None,
         copies: None,
         cache_bytes: None,
+        has_models: false,
         calculates_ms: 0,
         settings: &[],
     };

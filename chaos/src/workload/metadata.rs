@@ -1,6 +1,6 @@
 //! Metadata writes and reads from inside each node, through the same calls that its own agents use.
 
-use super::{settings, tenant};
+use super::{models, settings, tenant};
 use crate::{
     oracle::{Observed, Oracle, lock},
     world::Layout,
@@ -22,9 +22,18 @@ const LIMIT: Duration = Duration::from_secs(1);
 /// Has the clients' tenants made, and the cluster's settings, then writes and reads settings of its own until told to be
 /// quiet.
 pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, oracle: Arc<Mutex<Oracle>>) {
-    tenant::make(&meta, tenant::QUORUM, None).await;
+    tenant::make(&meta, tenant::QUORUM, None, "lru").await;
     if layout.cache_bytes.is_some() {
-        tenant::make(&meta, tenant::CACHE, layout.cache_bytes).await;
+        tenant::make(
+            &meta,
+            tenant::CACHE,
+            layout.cache_bytes,
+            if layout.has_models { "learned" } else { "lru" },
+        )
+        .await;
+    }
+    if layout.has_models {
+        tokio::spawn(models::models(meta.clone(), !seed, oracle.clone()));
     }
     settings::make(&meta, layout.settings).await;
     let mut rng = SplitMix64::new(seed);

@@ -8,7 +8,7 @@
 //!         8, 9   copies: keys read from replicas too   tenant q, quorum    staleness, committed-copies, recovered
 //!         10     cache: keys written once, evicted     tenant c, quorum    durable
 //!         11, 12 pairs: keys written in transactions   tenant q, quorum    transactions
-//! inside nodes   metadata; and one of them makes the tenants
+//! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
 //! Clients 2, 5 and 12 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory.
@@ -18,6 +18,7 @@ mod deadlines;
 mod journal;
 mod keys;
 mod metadata;
+mod models;
 mod pairs;
 mod registers;
 mod session;

@@ -16,7 +16,7 @@ pub(super) const CACHE: Login = Login { user: "c", token: "cache" };
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// Has a tenant made and the user that it is named after, whoever else tries; returns when they are.
-pub(super) async fn make(meta: &MetaRaft, login: Login, memory_bytes: Option<u64>) {
+pub(super) async fn make(meta: &MetaRaft, login: Login, memory_bytes: Option<u64>, policy: &str) {
     let mut published = meta.watch();
     loop {
         let state = published.borrow_and_update().state.clone();
@@ -24,7 +24,7 @@ pub(super) async fn make(meta: &MetaRaft, login: Login, memory_bytes: Option<u64
             return;
         }
         if state.cluster().is_some() {
-            let action = next_step(&state, login, memory_bytes);
+            let action = next_step(&state, login, memory_bytes, policy);
             let command = MetaCommand { at_ms: 1, actor: "operator".to_owned(), action };
             // Others propose the same, and all but one are refused.
             if meta.propose(&command, LIMIT).await.is_ok() {
@@ -40,14 +40,14 @@ pub(super) async fn make(meta: &MetaRaft, login: Login, memory_bytes: Option<u64
 }
 
 /// What is missing, the tenant or its user.
-fn next_step(state: &ClusterState, login: Login, memory_bytes: Option<u64>) -> Action {
+fn next_step(state: &ClusterState, login: Login, memory_bytes: Option<u64>, policy: &str) -> Action {
     let Some(tenant) = state.tenants().values().find(|tenant| tenant.name == login.user) else {
         return Action::CreateTenant {
             tenant: NewTenant {
                 id: state.next_tenant_id(),
                 name: login.user.to_owned(),
                 placement: TenantPlacement::Spread,
-                settings: TenantSettings { memory_bytes, ..TenantSettings::unlimited(Ack::Quorum, "lru") },
+                settings: TenantSettings { memory_bytes, ..TenantSettings::unlimited(Ack::Quorum, policy) },
             },
         };
     };

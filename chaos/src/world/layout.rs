@@ -19,6 +19,8 @@ pub struct Layout {
     pub copies: Option<u8>,
     /// What a tenant has on every node that writes more than that; `None`: there is no such tenant.
     pub cache_bytes: Option<u64>,
+    /// Whether that tenant's policy is `learned`, and its models change all the time.
+    pub has_models: bool,
     /// How long calculations take that are done apart, in milliseconds, such as who is to have which partition.
     pub calculates_ms: u64,
     /// The settings that an operator makes once the cluster is there.

@@ -13,7 +13,7 @@ use super::{
 use crate::{ctl::trainer::open_members, failure::Failure};
 use predis_client::connect_admin;
 use predis_learn::{Step, Terms, Trainer};
-use predis_model::document::{Draft, short, sign};
+use predis_model::document::{Draft, key_of_seed, short, sign};
 use predis_policy::Model;
 use predis_proto::admin::{AddModelRequest, models_client::ModelsClient};
 use predis_types::{Clock, ManualClock};
@@ -46,13 +46,7 @@ pub(super) struct Learned {
 /// The demo's trainer. The run is short, and shares its cores with the load: it pauses less, and latency says nothing.
 pub(super) fn trainer(watch: &Watch, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
     let terms = Terms { pause_ms: 10_000, heeds_health: false, ..Terms::default() };
-    Ok(Trainer::new(open_members(watch.admin_addr())?, key(seed), clock, terms))
-}
-
-/// The key that signs the demo's models, the same in every demo: nobody else takes them.
-fn key(seed: u64) -> Vec<u8> {
-    let head = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
-    [&head[..], &seed.to_le_bytes().repeat(4)].concat()
+    Ok(Trainer::new(open_members(watch.admin_addr())?, key_of_seed(seed), clock, terms))
 }
 
 fn name(step: &Step) -> &'static str {
@@ -80,7 +74,7 @@ pub(super) fn note(journal: &Journal, steps: &[Step]) {
 /// A model that is wrong in everything: what comes back soon goes first.
 pub(super) fn sabotage(seed: u64) -> Result<String, Failure> {
     let draft = Draft { source: "sabotage".to_owned(), intervals: 1, ..Draft::default() };
-    sign(&draft, &Model::wrong(), &key(seed)).map_err(Failure::failed)
+    sign(&draft, &Model::wrong(), &key_of_seed(seed)).map_err(Failure::failed)
 }
 
 /// Makes a model known to the cluster, as anybody would who may.

@@ -139,6 +139,12 @@ fn unpack(table: &str) -> Option<Model> {
     Model::from_bytes(&bytes)
 }
 
+/// A private key as PKCS#8 that follows from a number. Anybody can make it: for demos and tests.
+pub fn key_of_seed(seed: u64) -> Vec<u8> {
+    let head = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+    [&head[..], &seed.to_le_bytes().repeat(4)].concat()
+}
+
 /// Writes a model down and signs it with a private key, as PKCS#8.
 ///
 /// # Errors
@@ -210,18 +216,12 @@ impl Document {
 mod tests {
     use super::*;
 
-    /// A key of its own for each seed, as PKCS#8 writes it.
-    fn key(seed: u8) -> Vec<u8> {
-        let head = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
-        [&head[..], &[seed; 32]].concat()
-    }
-
     fn draft() -> Draft {
         Draft { source: "a test".to_owned(), made_at_ms: 7, intervals: 9, parent: None }
     }
 
     fn written() -> String {
-        sign(&draft(), &Model::start(), &key(1)).unwrap()
+        sign(&draft(), &Model::start(), &key_of_seed(1)).unwrap()
     }
 
     #[test]
@@ -233,7 +233,8 @@ mod tests {
             let read = Document::read(&text).unwrap();
             assert_eq!((read.draft, read.model.to_bytes()), (draft(), Model::start().to_bytes()));
         }
-        let long = sign(&Draft { source: "ä".repeat(500), ..draft() }, &Model::start(), &key(1)).unwrap();
+        let long =
+            sign(&Draft { source: "ä".repeat(500), ..draft() }, &Model::start(), &key_of_seed(1)).unwrap();
         assert_eq!(Document::read(&long).unwrap().draft.source, "ä".repeat(100));
     }
 
@@ -249,7 +250,7 @@ mod tests {
         assert!(matches!(refused(&text.replace("a test", "a tent")), Unusable::Damaged(_)));
         let unsigned = text.split(",\"signer\"").next().unwrap().to_owned() + "}";
         assert_eq!(refused(&unsigned), Unusable::Unsigned);
-        let other = sign(&draft(), &Model::start(), &key(2)).unwrap();
+        let other = sign(&draft(), &Model::start(), &key_of_seed(2)).unwrap();
         let signer = |text: &str| text.split("\"signer\":\"").nth(1).unwrap()[..64].to_owned();
         let forged = text.replace(&signer(&text), &signer(&other));
         assert_eq!(refused(&forged), Unusable::Forged(signer(&other)));

@@ -95,8 +95,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_used_decides_nothing() {
-        let key = [&[0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20][..], &[7; 32]]
-            .concat();
+        let key = predis_model::document::key_of_seed(7);
         let good = predis_model::document::sign(&Default::default(), &Model::start(), &key).unwrap();
         let (id, signer) = Document::read(&good).map(|read| (read.id, read.signer)).unwrap();
         for (document, is_used) in

@@ -47,6 +47,12 @@ pub(crate) const ROOMS: &[Room] = &[
         may_know: &["predis-types", "predis-policy"],
     },
     Room {
+        package: "predis-federation",
+        folder: "learn/federation",
+        pure_room: true,
+        may_know: &["predis-types", "predis-policy"],
+    },
+    Room {
         package: "predis-shard",
         folder: "node/shard",
         pure_room: true,
@@ -103,6 +109,7 @@ pub(crate) const ROOMS: &[Room] = &[
             "predis-policy",
             "predis-model",
             "predis-shard",
+            "predis-federation",
             "predis-learn",
             "predis-node",
             "predis-backup",
@@ -121,6 +128,7 @@ pub(crate) const ROOMS: &[Room] = &[
             "predis-meta",
             "predis-raft",
             "predis-policy",
+            "predis-model",
             "predis-shard",
             "predis-replica",
             "predis-node",

@@ -1,0 +1,42 @@
+//! The rounds that a participant took part in, a line of JSON each. A round is on the disk before anything of it is sent, so none
+//! is answered twice and no budget is spent unseen.
+
+use anyhow::Context;
+use predis_federation::Privacy;
+use serde::{Deserialize, Serialize};
+use std::{fs::File, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
+
+#[derive(Serialize, Deserialize)]
+struct Line {
+    round: u64,
+    noise: f64,
+}
+
+/// Enters a round beside the identity, if the budget allows: whether it is new, and the epsilon of all.
+pub(super) fn enter(
+    identity: &Path,
+    round: u64,
+    privacy: Option<Privacy>,
+) -> anyhow::Result<(bool, Option<f64>)> {
+    let mut path = identity.as_os_str().to_owned();
+    path.push(".ledger");
+    let named = || format!("the ledger {}", path.display());
+    let mut file =
+        File::options().read(true).append(true).create(true).mode(0o600).open(&path).with_context(named)?;
+    file.lock().with_context(named)?;
+    let text = std::io::read_to_string(&file).with_context(named)?;
+    let lines: Vec<Line> = serde_json::Deserializer::from_str(&text)
+        .into_iter()
+        .collect::<Result<_, _>>()
+        .with_context(named)?;
+    let others = lines.iter().filter(|line| line.round != round).map(|line| line.noise);
+    let epsilon = privacy.map(|privacy| privacy.spend(others)).transpose()?;
+    if lines.iter().any(|line| line.round == round) {
+        tracing::warn!("round {round} is in the ledger: nothing is sent again, its result is read");
+        return Ok((false, epsilon));
+    }
+    let line =
+        serde_json::to_string(&Line { round, noise: privacy.map_or(0.0, |privacy| privacy.noise) })? + "\n";
+    file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).with_context(named)?;
+    Ok((true, epsilon))
+}
