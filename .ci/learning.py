@@ -16,7 +16,7 @@ from statistics import mean, median
 
 # The settings of `learned` were chosen on these.
 TUNED = {"arc_OLTP", "arc_P3", "cache2k_orm_night", "cloudphysics_w106", "scarab_recs_a"}
-PLAIN = ("lru", "lfu", "s3fifo")
+SHADOWS = ("lru", "s3fifo", "learned", "lfu")
 
 
 def replay(binary: str, trace: Path, size: str, *more: str) -> dict[str, dict]:
@@ -35,7 +35,7 @@ def cell(binary: str, trace: Path, size: str) -> dict:
         "size": size,
         "closed": [(hits[name] - hits["lru"]) / gap for name in ("s3fifo", "learned", "guarded")],
         "ahead": 100 * (hits["guarded"] - hits["s3fifo"]),
-        "off": [100 * abs(shadows["hit_ratios"][name] - hits[name]) for name in PLAIN],
+        "off": [100 * abs(shadows["hit_ratios"][name] - hits[name]) for name in SHADOWS],
     }
 
 
@@ -49,14 +49,14 @@ def main() -> None:
     print("|---|" + "---:|" * 9)
     for of in cells:
         closed = " | ".join(f"{closed:.3f}" for closed in of["closed"])
-        counts = f"{of['takeovers']} | {of['drifts']} | {of['share_of_keys']}"
+        counts = f"{len(of['takeovers'])} | {len(of['drifts'])} | {of['share_of_keys']}"
         print(f"| {of['trace']} | {of['size']} | {closed} | {of['ahead']:+.2f} | {counts} | {max(of['off']):.2f} |")
     for name, is_tuned in ("tuned on", True), ("never seen", False):
         some = [of for of in cells if (of["trace"] in TUNED) == is_tuned]
         closed = ", ".join(f"{mean(all):.3f} (lowest {min(all):.3f})" for all in zip(*(of["closed"] for of in some)))
         print(f"{name}: {closed}; ahead of s3fifo in {sum(of['ahead'] > 0 for of in some)} of {len(some)}")
-    if off := [points for of in cells if of["share_of_keys"] < 1 for points in of["off"]]:
-        print(f"sampled shadows are off by {median(off):.2f} points in the median, {max(off):.2f} at most, of {len(off)}")
+    for name, off in zip(SHADOWS, zip(*(of["off"] for of in cells if of["share_of_keys"] < 1))):
+        print(f"sampled shadows of {name} are off by {median(off):.2f} points in the median, {max(off):.2f} at most, of {len(off)}")
 
 
 if __name__ == "__main__":

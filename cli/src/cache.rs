@@ -71,8 +71,14 @@ pub(crate) struct Cache {
     set: &'static CommandSpec,
     answer: BytesMut,
     tally: Tally,
-    shadows: Option<Shadows>,
-    takeovers: u64,
+    shadows: Option<Shadowed>,
+}
+
+/// The shadows beside a cache, and after how many requests they noticed a drift, or had another policy take over.
+pub(crate) struct Shadowed {
+    pub(crate) shadows: Shadows,
+    pub(crate) drifts: Vec<u64>,
+    pub(crate) takeovers: Vec<u64>,
 }
 
 impl Cache {
@@ -93,7 +99,6 @@ impl Cache {
             answer: BytesMut::new(),
             tally: Tally::default(),
             shadows: None,
-            takeovers: 0,
         }
     }
 
@@ -104,24 +109,31 @@ impl Cache {
 
     /// Has shadow caches run beside it, and their guard change its policy, as on a node.
     pub(crate) fn add_shadows(&mut self) {
-        self.shadows = Some(Shadows::new(self.pool.kind(), &self.pool));
+        self.shadows = Some(Shadowed {
+            shadows: Shadows::new(self.pool.kind(), &self.pool),
+            drifts: Vec::new(),
+            takeovers: Vec::new(),
+        });
     }
 
-    /// Its shadows, and how often another policy has taken over.
-    pub(crate) fn shadows(&self) -> Option<(&Shadows, u64)> {
-        self.shadows.as_ref().map(|shadows| (shadows, self.takeovers))
+    /// Its shadows, if it has any.
+    pub(crate) fn shadows(&self) -> Option<&Shadowed> {
+        self.shadows.as_ref()
     }
 
     fn learn(&mut self, now_ms: u64) {
-        let Some(shadows) = &mut self.shadows else { return self.pool.learn() };
+        let Some(Shadowed { shadows, drifts, takeovers }) = &mut self.shadows else {
+            return self.pool.learn();
+        };
         shadows.follow(&self.pool, usize::MAX, now_ms);
+        drifts.resize(shadows.drift().1 as usize, self.tally.requests);
         let kind = shadows.stand_in().unwrap_or(shadows.policy());
         if kind != self.pool.kind() {
             let next = Pool::new(kind, self.shards.len(), self.pool.budget());
             let before = std::mem::replace(&mut self.pool, next);
             let cx = context(&self.pool, now_ms, self.tally.requests);
             self.shards.iter_mut().for_each(|shard| shard.set_policy(&cx, &before));
-            self.takeovers += 1;
+            takeovers.push(self.tally.requests);
         }
     }
 

@@ -57,7 +57,7 @@ impl Default for Founding {
         Founding {
             partitions: PartitionCount::default(),
             copies: 2,
-            policy: "s3fifo".to_owned(),
+            policy: "learned".to_owned(),
             ack: Ack::Async,
             round_trip_ms: 0,
             admin: None,

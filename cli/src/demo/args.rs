@@ -15,7 +15,7 @@ use std::{
 
 /// Requests a second that are asked for on average, when nothing is said.
 const LIVE_RATE: u64 = 20_000;
-const HEADLESS_RATE: u64 = 2_000;
+const HEADLESS_RATE: u64 = 8_000;
 
 /// See a cluster work, lose a node and recover, beside what plain caches would have scored.
 ///
@@ -30,7 +30,7 @@ pub(crate) struct DemoArgs {
     /// How long the workload is.
     #[arg(long, value_name = "N", default_value_t = 75, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(super) seconds: u64,
-    /// How many requests a second it has on average [default: 20000; 2000 with --headless].
+    /// How many requests a second it has on average [default: 20000; 8000 with --headless].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(super) rate: Option<u64>,
     /// Show no live view: send one request after the other, as fast as they are answered, and print the result.
@@ -42,7 +42,7 @@ pub(crate) struct DemoArgs {
     /// What everything random begins with.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) seed: u64,
-    /// How much memory each node's keys may take, as 512kb or 8mb [default: a fifteenth of all that is asked for].
+    /// How much memory each node's keys may take, as 512kb or 8mb [default: a 120th of all that is asked for; of a trace, a 15th].
     #[arg(long, value_name = "SIZE", value_parser = memory)]
     pub(super) memory: Option<u64>,
     /// How the nodes evict. With learned they learn from the workload, and have to prove what they have learned.
@@ -97,9 +97,10 @@ fn memory(text: &str) -> Result<u64, String> {
     Ok(bytes)
 }
 
-/// What a node gets when nothing is said: all nodes together a fifth of what the workload asks for.
-pub(super) fn usual_memory(footprint_bytes: u64) -> u64 {
-    (footprint_bytes / 5 / NODES as u64).max(MIN_MEMORY_BYTES)
+/// What a node gets when nothing is said: all nodes together a part of what the workload asks for. Most generated keys come once.
+pub(super) fn usual_memory(workload: &Workload, footprint_bytes: u64) -> u64 {
+    let parts = if matches!(workload, Workload::Generated { .. }) { 40 } else { 5 };
+    (footprint_bytes / parts / NODES as u64).max(MIN_MEMORY_BYTES)
 }
 
 /// Reads the name of a policy, or Redis's for it; help and errors list the names there are.

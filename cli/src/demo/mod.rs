@@ -65,7 +65,7 @@ pub(crate) fn run(args: &DemoArgs) -> Result<(), Failure> {
     tracing_subscriber::registry().with(filter).with(Capture(journal.clone())).init();
     let workload = args.workload()?;
     let survey = workload.survey(args.requests(), args.seconds as f64).map_err(Failure::failed)?;
-    let memory_bytes = args.memory.unwrap_or_else(|| args::usual_memory(survey.footprint_bytes));
+    let memory_bytes = args.memory.unwrap_or_else(|| args::usual_memory(&workload, survey.footprint_bytes));
     let demo = Demo { args: args.clone(), workload, survey, memory_bytes, journal };
     let report = if args.is_headless() { demo.headless()? } else { demo.live()? };
     if args.json {

@@ -102,7 +102,7 @@ impl Source {
         if let Source::Generated(season) = self
             && season.has_just_changed()
         {
-            journal.note(Weight::Plain, "the workload changes: articles instead of reports");
+            journal.note(Weight::Plain, "the workload changes: searches and reports instead of tickets");
         }
     }
 

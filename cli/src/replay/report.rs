@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use predis_model::shadows::Shadows;
 use serde::Serialize;
 
 use super::args::SizeUnit;
-use crate::cache::Tally;
+use crate::cache::{Shadowed, Tally};
 
 /// The whole result.
 #[derive(Clone, Debug, Serialize)]
@@ -52,8 +51,9 @@ struct ShadowReport {
     share_of_keys: f64,
     entries: usize,
     hit_ratios: BTreeMap<&'static str, f64>,
-    drifts: u64,
-    takeovers: u64,
+    /// After how many requests.
+    drifts: Vec<u64>,
+    takeovers: Vec<u64>,
 }
 
 impl PolicyReport {
@@ -75,11 +75,11 @@ impl PolicyReport {
         }
     }
 
-    /// The same with what its shadows say, and how often another policy took over.
-    pub(crate) fn with(self, shadows: Option<(&Shadows, u64)>) -> Self {
+    /// The same with what its shadows say.
+    pub(crate) fn with(self, shadows: Option<&Shadowed>) -> Self {
         let ratio =
             |more_hits: f64| (self.hit_ratio + more_hits / self.requests.max(1) as f64).clamp(0.0, 1.0);
-        let shadows = shadows.map(|(shadows, takeovers)| ShadowReport {
+        let shadows = shadows.map(|Shadowed { shadows, drifts, takeovers }| ShadowReport {
             share_of_keys: shadows.share(),
             entries: shadows.entries(),
             hit_ratios: shadows
@@ -87,8 +87,8 @@ impl PolicyReport {
                 .iter()
                 .map(|score| (score.who.name(), ratio(score.more_hits)))
                 .collect(),
-            drifts: shadows.drift().1,
-            takeovers,
+            drifts: drifts.clone(),
+            takeovers: takeovers.clone(),
         });
         PolicyReport { shadows, ..self }
     }
@@ -130,6 +130,7 @@ impl fmt::Display for Report {
                 row.requests_per_second,
             )?;
             if let Some(ShadowReport { entries, hit_ratios, drifts, takeovers, .. }) = &row.shadows {
+                let (drifts, takeovers) = (drifts.len(), takeovers.len());
                 let ratios: Vec<String> =
                     hit_ratios.iter().map(|(name, ratio)| format!("{name} {ratio:.4}")).collect();
                 writeln!(

@@ -79,7 +79,7 @@ mod tests {
         let told = others(&said(&resolved), &Founding::default(), false);
         assert_eq!(
             told,
-            ["copies is 2, not 3", "policy is s3fifo, not lru", "require_auth is false, not true"]
+            ["copies is 2, not 3", "policy is learned, not lru", "require_auth is false, not true"]
         );
         let founded = Founding { copies: 3, policy: "lru".to_owned(), ..Founding::default() };
         assert!(others(&said(&resolved), &founded, true).is_empty());

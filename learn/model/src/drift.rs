@@ -8,9 +8,11 @@
 //!   --> votes --> drift, if enough of them agree three times in a row
 //! ```
 //! With so many reads any change is significant: a test votes if the change is large, too, and larger than windows differ
-//! anyway. Does not know what follows from a drift.
+//! anyway. Where they differ much, a large change counts once it has lasted twice as long as those that passed. Does not
+//! know what follows from a drift.
 
 mod adwin;
+mod ages;
 mod ks;
 mod psi;
 #[cfg(test)]
@@ -18,6 +20,7 @@ mod tests;
 mod thresholds;
 
 pub use adwin::Adwin;
+pub(crate) use ages::Ages;
 pub use ks::{KolmogorovSmirnov, MAX_SAMPLES, distance, kolmogorov_smirnov};
 pub use psi::{LEAST_SAMPLES, TooFewSamples, population_stability};
 pub use thresholds::Thresholds;
@@ -34,6 +37,11 @@ const CALM: u32 = 5;
 /// In so many windows in a row the tests must agree.
 const IN_A_ROW: u32 = 3;
 
+/// For so many windows a change must last that is large but not unusual, at least and at most; and what is left of that after a
+/// window without one.
+const PATIENCE: (f64, f64) = (10.0, 512.0);
+const PATIENCE_KEPT: f64 = 0.999;
+
 /// That ADWIN found a change counts for so many windows: it sees one once.
 const REMEMBERED: u32 = 4;
 
@@ -46,7 +54,7 @@ const SIGNIFICANT: f64 = 5e-8;
 /// One read.
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
-    /// How many requests before its key was last used, if an LRU cache still knows.
+    /// How many requests before its key was last read, unless that is very long ago.
     pub age: Option<f64>,
     /// What the key takes of the budget.
     pub size: u64,
@@ -145,6 +153,9 @@ pub struct Drift {
     calm: u32,
     /// In how many windows in a row the tests agreed.
     agreed: u32,
+    /// In how many in a row the change was large, and in how many it must be.
+    lasted: f64,
+    patience: f64,
     scores: Scores,
     /// For how many windows more it counts that ADWIN found a change.
     turned: u32,
@@ -161,6 +172,8 @@ impl Drift {
             usual: [Usual::default(); 4],
             calm: 0,
             agreed: 0,
+            lasted: 0.0,
+            patience: PATIENCE.0,
             scores: Scores::default(),
             turned: 0,
         }
@@ -178,7 +191,8 @@ impl Drift {
 
     /// Compares with what comes from now on.
     pub fn begin_anew(&mut self) {
-        *self = Drift { scores: self.scores, ..Drift::new(self.thresholds) };
+        self.note_end();
+        *self = Drift { scores: self.scores, patience: self.patience, ..Drift::new(self.thresholds) };
     }
 
     /// Sees a read; whether the traffic has changed. It is compared with what it is from then on.
@@ -190,7 +204,7 @@ impl Drift {
         if let Some(prediction) = read.prediction.filter(|prediction| *prediction > 0.0) {
             window.predictions = (window.predictions.0 + 1.0, window.predictions.1 + prediction.log2());
         }
-        if self.adwin.add(f64::from(u8::from(read.age.is_some()))) {
+        if self.adwin.add(f64::from(u8::from(read.hit))) {
             self.turned = REMEMBERED;
         }
         if self.now.ages.len() < WINDOW {
@@ -202,6 +216,12 @@ impl Drift {
             self.begin_anew();
         }
         is_drift
+    }
+
+    /// A large change is over, or there was none.
+    fn note_end(&mut self) {
+        let lasted = std::mem::take(&mut self.lasted);
+        self.patience = (self.patience * PATIENCE_KEPT).max(2.0 * lasted).clamp(PATIENCE.0, PATIENCE.1);
     }
 
     fn judge(&mut self) -> bool {
@@ -240,6 +260,11 @@ impl Drift {
             self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add_warily(score));
         }
         self.agreed = if is_agreed { self.agreed + 1 } else { 0 };
-        self.agreed == IN_A_ROW
+        if found.into_iter().zip(least).filter(|(score, least)| score > least).count() >= votes {
+            self.lasted += 1.0;
+        } else {
+            self.note_end();
+        }
+        self.agreed == IN_A_ROW || self.lasted >= self.patience
     }
 }

@@ -16,9 +16,7 @@ struct Held {
     rank: Rank,
     cost: u64,
     expire_at_ms: Option<u64>,
-    /// The number of the request that used it last.
-    used_at: u64,
-    /// Whether the real cache missed it then.
+    /// Whether the real cache missed it last time.
     was_missed: bool,
 }
 
@@ -56,15 +54,6 @@ impl Entries for Table {
         ahead.by_ref().take(STRIDE).for_each(|(hash, held)| show(held.rank, &Entry(*hash, held)));
         ahead.next().map(|(hash, _)| *hash)
     }
-}
-
-/// A read that found its key.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Found {
-    /// How many requests before the key was last used.
-    pub(crate) age: u64,
-    /// What a policy that learns expects of the key from now on.
-    pub(crate) prediction: Option<f32>,
 }
 
 /// The cache.
@@ -120,11 +109,11 @@ impl Miniature {
         self.make_room(0);
     }
 
-    /// Has what happened to a key in the real cache happen here; whether the key was found.
+    /// Has what happened to a key in the real cache happen here; its rank, if it was found.
     ///
     /// An application stores what it missed. So a key that only the real cache had comes in at once, and one that only this cache
     /// had is not used a second time by the write that follows.
-    pub(crate) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Found> {
+    pub(crate) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
         self.pool.learn();
         let found = self.apply(hash, seen, now_ms);
         if self.evictor.has_news() {
@@ -134,7 +123,7 @@ impl Miniature {
         found
     }
 
-    fn apply(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Found> {
+    fn apply(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
         let Some(held) = self.table.0.get_mut(&hash) else {
             self.insert(hash, seen);
             return None;
@@ -161,8 +150,7 @@ impl Miniature {
         }
         self.now += 1;
         held.rank = self.evictor.hit(&self.pool, (hash, &|| held.cost), held.rank, self.now);
-        let age = self.now - std::mem::replace(&mut held.used_at, self.now);
-        Some(Found { age, prediction: self.pool.prediction(held.rank) })
+        Some(held.rank)
     }
 
     fn insert(&mut self, hash: u64, &Seen { deed, cost, expire_at_ms, .. }: &Seen) {
@@ -172,7 +160,7 @@ impl Miniature {
         self.now += 1;
         self.make_room(cost);
         let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, self.now);
-        self.table.0.insert(hash, Held { rank, cost, expire_at_ms, used_at: self.now, was_missed: false });
+        self.table.0.insert(hash, Held { rank, cost, expire_at_ms, was_missed: false });
     }
 
     fn make_room(&mut self, incoming: u64) {

@@ -16,13 +16,13 @@ use std::sync::Arc;
 
 use predis_policy::{Deed, Model, PolicyKind, Pool, Seen};
 
-use crate::drift::{Drift, Read, Scores, Thresholds};
+use crate::drift::{Ages, Drift, Read, Scores, Thresholds};
 use crate::guard::Guard;
 use crate::miniature::Miniature;
 use runner::Runner;
 pub use runner::{Score, Who};
 
-/// The plain policies that are always asked. LRU comes first: ages and sizes of miniatures are those that it has.
+/// The plain policies that are always asked. LRU comes first: by it the size of all is judged.
 const PLAIN: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyKind::S3fifo];
 
 /// So many entries are enough.
@@ -46,6 +46,9 @@ const CALM: u32 = 600;
 /// A fork has chosen most of what it holds itself after so many reads for each entry.
 const SETTLES: u64 = 2;
 
+/// Ages are told apart up to so many reads for each entry.
+const HORIZON: usize = 8;
+
 /// The shadows of one tenant on one node.
 pub struct Shadows {
     policy: PolicyKind,
@@ -61,6 +64,7 @@ pub struct Shadows {
     /// What the last key took that was there: a miss has no size.
     size: u64,
     guard: Guard,
+    ages: Ages,
     drift: Drift,
     drifts: u64,
 }
@@ -81,6 +85,7 @@ impl Shadows {
             in_block: 0,
             size: 0,
             guard: Guard::default(),
+            ages: Ages::default(),
             drift: Drift::new(Thresholds::default()),
             drifts: 0,
         }
@@ -213,6 +218,7 @@ impl Shadows {
         if self.calm >= CALM && self.share < 1.0 && when_full < (ENTRIES / 4) as f64 {
             self.set_share(self.share * 2.0);
             (self.calm, self.warm_after) = (0, Some(self.lru().evictions()));
+            self.ages = Ages::default();
             self.drift.begin_anew();
         }
     }
@@ -225,23 +231,23 @@ impl Shadows {
         if sight.deed != Deed::Missed {
             self.size = sight.cost;
         }
-        let mut read = Read { age: None, size: self.size, prediction: None, hit };
+        let mut prediction = None;
         for runner in &mut self.runners {
             let found = runner.cache.see(!sight.hash, sight, now_ms);
             if counts {
                 runner.count(found.is_some(), hit, self.share);
             }
-            // Both are scaled to the whole cache, so that another share is no drift.
-            match (runner.who, found) {
-                (Who::Policy(PolicyKind::Lru), Some(found)) => read.age = Some(found.age as f64 / self.share),
-                (Who::Policy(PolicyKind::Learned), Some(found)) => {
-                    read.prediction = found.prediction.map(|worth| f64::from(worth) * self.share);
-                }
-                _ => {}
+            if runner.who == Who::Policy(PolicyKind::Learned) {
+                prediction = found.and_then(|rank| runner.cache.pool().prediction(rank));
             }
         }
         if counts && evictions > 0 {
-            self.drifts += u64::from(self.drift.see(&read));
+            // All is scaled to the whole cache, so that another share is no drift.
+            let horizon = (HORIZON * self.entries()) as f64 / self.share;
+            let age = self.ages.read(sight.hash, self.share.recip()).filter(|age| *age < horizon);
+            let prediction = prediction.map(|worth| f64::from(worth) * self.share);
+            let read = Read { age, size: self.size, prediction, hit };
+            self.drifts += u64::from(self.ages.longest() >= horizon && self.drift.see(&read));
         }
         self.in_block += u64::from(counts);
         if self.in_block == BLOCK {

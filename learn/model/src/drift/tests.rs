@@ -61,3 +61,12 @@ fn traffic_without_variety_divides_by_nothing() {
     assert!(!(0..20_000).any(|_| drift.see(&Read { age: None, size: 0, prediction: Some(0.0), hit: false })));
     assert_eq!(drift.scores(), Scores::default());
 }
+
+#[test]
+fn among_bursts_a_change_is_one_that_lasts() {
+    let (mut traffic, mut drift) = (Traffic::new(1), Drift::new(Thresholds::default()));
+    let mut drifts =
+        |windows: usize, skew| (0..windows * WINDOW).filter(|_| drift.see(&traffic.read(skew))).count();
+    assert_eq!((0..50).map(|_| drifts(6, 3) + drifts(4, 1)).sum::<usize>() + drifts(6, 3), 0);
+    assert_eq!(drifts(12, 1), 1);
+}
