@@ -22,11 +22,12 @@ fn all() -> Vec<(Effect<&'static [u8]>, Kind)> {
     };
     let delete = |reason| Effect::Delete { key: &key[..], reason };
     let deleted = |reason| Kind::Delete(wire::Delete { key: name.clone(), reason });
+    let hash = predis_shard::Kind::numbered(1).expect("hashes");
     vec![
-        (set(b"v", None), Kind::Set(wire::Set { key: name.clone(), value, expire_at_ms: None })),
+        (set(b"v", None), Kind::Set(wire::Set { key: name.clone(), value, expire_at_ms: None, kind: 0 })),
         (
             set(b"", Some(0)),
-            Kind::Set(wire::Set { key: name.clone(), value: Bytes::new(), expire_at_ms: Some(0) }),
+            Kind::Set(wire::Set { key: name.clone(), value: Bytes::new(), expire_at_ms: Some(0), kind: 0 }),
         ),
         (
             Effect::Write { key, offset: u64::MAX, bytes: b"x" },
@@ -40,6 +41,14 @@ fn all() -> Vec<(Effect<&'static [u8]>, Kind)> {
         (delete(DeleteReason::Deleted), deleted(0)),
         (delete(DeleteReason::Expired), deleted(1)),
         (delete(DeleteReason::Evicted), deleted(2)),
+        (
+            Effect::Set { key, value: Value::Collection(hash, b"f"), expire_at_ms: None },
+            Kind::Set(wire::Set { key: name.clone(), value: "f".into(), expire_at_ms: None, kind: 1 }),
+        ),
+        (
+            Effect::Edit { key, kind: hash, fields: b"f" },
+            Kind::Edit(wire::Edit { key: name.clone(), kind: 1, fields: "f".into() }),
+        ),
         (Effect::Flush, Kind::Flush(wire::Flush {})),
     ]
 }

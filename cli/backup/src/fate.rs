@@ -11,6 +11,7 @@
 use bytes::{Bytes, BytesMut};
 use predis_proto::replica::{Change, Set, effect::Kind};
 use predis_types::limits::MAX_BULK_BYTES;
+use predis_types::packed::{Field, Unpack, pack};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A key as it was at the cut.
@@ -20,7 +21,9 @@ pub struct Key {
     pub tenant: u32,
     /// The key.
     pub key: Bytes,
-    /// Its value, a string.
+    /// The number of its type; 0: a string.
+    pub kind: u32,
+    /// Its value: a string, or packed fields.
     pub value: Bytes,
     /// When it expires, in milliseconds since the Unix epoch; may have passed.
     pub expire_at_ms: Option<u64>,
@@ -32,16 +35,20 @@ enum Base {
     /// Whatever a page says, or nothing.
     Page,
     Absent,
-    Set {
-        value: Bytes,
-        expire_at_ms: Option<u64>,
-    },
+    Set(Set),
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    Write { offset: u64, bytes: Bytes },
-    Expire(Option<u64>),
+    Write {
+        offset: u64,
+        bytes: Bytes,
+    },
+    /// Edits that follow each other are one: a large collection is unpacked once.
+    Edit {
+        kind: u32,
+        fields: Vec<u8>,
+    },
 }
 
 /// What became of one key.
@@ -49,43 +56,54 @@ enum Step {
 struct Fate {
     base: Base,
     steps: Vec<Step>,
+    /// When it expires, if that was changed.
+    expiry: Option<Option<u64>>,
 }
 
 impl From<Base> for Fate {
     fn from(base: Base) -> Fate {
-        Fate { base, steps: Vec::new() }
+        Fate { base, steps: Vec::new(), expiry: None }
     }
 }
 
 impl Fate {
-    /// Value and expiry in the end; `None`: there is no such key.
-    fn end(self, page: Option<(Bytes, Option<u64>)>) -> Option<(Bytes, Option<u64>)> {
-        let mut held = match self.base {
+    /// The key in the end; `None`: there is no such key.
+    fn end(self, (tenant, key): (u32, Bytes), page: Option<Set>) -> Option<Key> {
+        let held = match self.base {
             Base::Page => page,
             Base::Absent => None,
-            Base::Set { value, expire_at_ms } => Some((value, expire_at_ms)),
+            Base::Set(set) => Some(set),
         };
-        for step in self.steps {
-            match step {
-                Step::Write { offset, bytes } => held = write(held, offset, &bytes),
-                Step::Expire(at) => held = held.map(|(value, _)| (value, at)),
-            }
-        }
-        held
+        let Set { kind, value, expire_at_ms, .. } =
+            self.steps.into_iter().fold(held, |held, step| match step {
+                Step::Write { offset, bytes } => write(held, offset, &bytes),
+                Step::Edit { kind, fields } => Some(edit(held.unwrap_or_default(), kind, &fields)),
+            })?;
+        Some(Key { tenant, key, kind, value, expire_at_ms: self.expiry.unwrap_or(expire_at_ms) })
     }
 }
 
 /// Writes into a string as a replica does: what is beyond the longest one is left undone.
-fn write(held: Option<(Bytes, Option<u64>)>, offset: u64, bytes: &[u8]) -> Option<(Bytes, Option<u64>)> {
+fn write(held: Option<Set>, offset: u64, bytes: &[u8]) -> Option<Set> {
     let end = usize::try_from(offset).ok().and_then(|offset| offset.checked_add(bytes.len()));
     let Some(end) = end.filter(|end| *end <= MAX_BULK_BYTES) else { return held };
-    let (value, expire_at_ms) = held.unwrap_or_default();
-    let mut value = value.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    let held = held.unwrap_or_default();
+    let mut value = held.value.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     if value.len() < end {
         value.resize(end, 0);
     }
     value[end - bytes.len()..end].copy_from_slice(bytes);
-    Some((value.freeze(), expire_at_ms))
+    Some(Set { value: value.freeze(), ..held })
+}
+
+/// Sets and removes fields; each stays where its name came first.
+fn edit(held: Set, kind: u32, edits: &[u8]) -> Set {
+    let mut last: BTreeMap<_, _> = Unpack(edits).collect();
+    let kept: Vec<Field<'_>> =
+        Unpack(&held.value).map(|(name, value)| (name, last.remove(name).unwrap_or(value))).collect();
+    let new = Unpack(edits).filter_map(|(name, _)| Some((name, last.remove(name)?)));
+    let value = pack(kept.into_iter().chain(new).filter(|(_, value)| value.is_some())).into();
+    Set { kind, value, ..held }
 }
 
 /// What became of the keys of a partition.
@@ -102,15 +120,22 @@ impl Fates {
         let tenant = change.tenant;
         for kind in change.effects.into_iter().filter_map(|effect| effect.kind) {
             match kind {
-                Kind::Set(Set { key, value, expire_at_ms }) => {
-                    self.keys.insert((tenant, key), Base::Set { value, expire_at_ms }.into());
+                Kind::Set(set) => {
+                    self.keys.insert((tenant, set.key.clone()), Base::Set(set).into());
+                }
+                Kind::Edit(edit) => {
+                    let steps = &mut self.of(tenant, edit.key).steps;
+                    match steps.last_mut() {
+                        Some(Step::Edit { fields, .. }) => fields.extend_from_slice(&edit.fields),
+                        _ => steps.push(Step::Edit { kind: edit.kind, fields: edit.fields.into() }),
+                    }
                 }
                 Kind::Write(write) => {
                     let step = Step::Write { offset: write.offset, bytes: write.bytes };
                     self.of(tenant, write.key).steps.push(step);
                 }
                 Kind::Expire(expire) => {
-                    self.of(tenant, expire.key).steps.push(Step::Expire(expire.at_ms));
+                    self.of(tenant, expire.key).expiry = Some(expire.at_ms);
                 }
                 Kind::Delete(delete) => {
                     self.keys.insert((tenant, delete.key), Base::Absent.into());
@@ -133,22 +158,17 @@ impl Fates {
         if self.flushed.contains(&tenant) {
             return None;
         }
-        let place = (tenant, set.key);
-        let (value, expire_at_ms) = match self.keys.get(&place) {
-            None => (set.value, set.expire_at_ms),
-            Some(Fate { base: Base::Page, .. }) => {
-                self.keys.remove(&place)?.end(Some((set.value, set.expire_at_ms)))?
-            }
+        let place = (tenant, set.key.clone());
+        let fate = match self.keys.get(&place) {
+            None => Base::Page.into(),
+            Some(Fate { base: Base::Page, .. }) => self.keys.remove(&place)?,
             Some(_) => return None,
         };
-        Some(Key { tenant, key: place.1, value, expire_at_ms })
+        fate.end(place, Some(set))
     }
 
     /// After all pages: the keys that none of them settled, as they were at the cut.
     pub(crate) fn rest(self) -> impl Iterator<Item = Key> {
-        self.keys.into_iter().filter_map(|((tenant, key), fate)| {
-            let (value, expire_at_ms) = fate.end(None)?;
-            Some(Key { tenant, key, value, expire_at_ms })
-        })
+        self.keys.into_iter().filter_map(|(place, fate)| fate.end(place, None))
     }
 }

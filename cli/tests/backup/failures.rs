@@ -97,6 +97,7 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
     // `bar` is of slot 5061: the first half.
     let token = nodes[0].begin(begin(true)).await.unwrap().into_inner().token;
     let key = |key: &str, bytes: usize| BackupKey {
+        kind: 0,
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: vec![1; bytes].into(),
         expire_at_ms: None,

@@ -5,7 +5,7 @@
 
 use crate::fields::{Field, begin, message_len};
 use bytes::Bytes;
-use predis_shard::{DeleteReason, Effect, Effects, Value};
+use predis_shard::{DeleteReason, Effect, Effects, Kind, Value};
 use predis_types::{
     TenantId,
     planted::{self, Bug},
@@ -24,6 +24,7 @@ const WRITE: u8 = 2;
 const EXPIRE: u8 = 3;
 const DELETE: u8 = 4;
 const FLUSH: u8 = 5;
+const EDIT: u8 = 6;
 
 /// The tag of the value in a set.
 const SET_VALUE: u8 = 2;
@@ -203,9 +204,9 @@ fn read_effect(mut bytes: &[u8]) -> Result<Effect<&[u8]>, ChangeError> {
     let mut effect = None;
     while !bytes.is_empty() {
         let (kind, field) = Field::read(&mut bytes).ok_or(ChangeError::Damaged)?;
-        let Ok(kind @ SET..=FLUSH) = u8::try_from(kind) else { continue };
+        let Ok(kind @ SET..=EDIT) = u8::try_from(kind) else { continue };
         let mut left = field.as_bytes().ok_or(ChangeError::Damaged)?;
-        let mut fields = [Field::Absent; 3];
+        let mut fields = [Field::Absent; 4];
         while !left.is_empty() {
             let (tag, field) = Field::read(&mut left).ok_or(ChangeError::Damaged)?;
             if let Some(known) = (tag as usize).checked_sub(1).and_then(|at| fields.get_mut(at)) {
@@ -218,31 +219,41 @@ fn read_effect(mut bytes: &[u8]) -> Result<Effect<&[u8]>, ChangeError> {
 }
 
 /// The fields of an effect's message, from tag 1 on, and the tag of its kind.
-fn fields_of<'a>(effect: &Effect<&'a [u8]>) -> (u8, [Field<'a>; 3]) {
-    let at = |at_ms: Option<u64>| at_ms.map_or(Field::Absent, Field::Number);
+fn fields_of<'a>(effect: &Effect<&'a [u8]>) -> (u8, [Field<'a>; 4]) {
+    use Field::Absent;
+    let at = |at_ms: Option<u64>| at_ms.map_or(Absent, Field::Number);
     match *effect {
-        Effect::Set { key, value: Value::String(value), expire_at_ms } => {
-            (SET, [Field::bytes(key), Field::bytes(value), at(expire_at_ms)])
+        Effect::Set { key, value, expire_at_ms } => {
+            let (kind, value) = value.parts();
+            (SET, [Field::bytes(key), Field::bytes(value), at(expire_at_ms), Field::number(kind)])
         }
         Effect::Write { key, offset, bytes } => {
-            (WRITE, [Field::bytes(key), Field::number(offset), Field::bytes(bytes)])
+            (WRITE, [Field::bytes(key), Field::number(offset), Field::bytes(bytes), Absent])
         }
-        Effect::Expire { key, at: at_ms } => (EXPIRE, [Field::bytes(key), at(at_ms), Field::Absent]),
+        Effect::Edit { key, kind, fields } => {
+            (EDIT, [Field::bytes(key), Field::number(kind.number()), Field::bytes(fields), Absent])
+        }
+        Effect::Expire { key, at: at_ms } => (EXPIRE, [Field::bytes(key), at(at_ms), Absent, Absent]),
         Effect::Delete { key, reason } => {
-            (DELETE, [Field::bytes(key), Field::number(number_of(reason)), Field::Absent])
+            (DELETE, [Field::bytes(key), Field::number(number_of(reason)), Absent, Absent])
         }
-        Effect::Flush => (FLUSH, [Field::Absent; 3]),
+        Effect::Flush => (FLUSH, [Absent; 4]),
     }
 }
 
-/// The other way; `None`: one of the fields is of the wrong type.
-fn effect_of(kind: u8, [first, second, third]: [Field<'_>; 3]) -> Option<Effect<&[u8]>> {
+/// The other way; `None`: one of the fields cannot be that.
+fn effect_of(kind: u8, [first, second, third, fourth]: [Field<'_>; 4]) -> Option<Effect<&[u8]>> {
     let key = first.as_bytes()?;
     // A time that is not there is none, not 0.
     let at = |field: Field<'_>| field.as_number().map(|at| (field != Field::Absent).then_some(at));
     Some(match kind {
-        SET => Effect::Set { key, value: Value::String(second.as_bytes()?), expire_at_ms: at(third)? },
+        SET => Effect::Set {
+            key,
+            value: Value::new(fourth.as_number()?, second.as_bytes()?)?,
+            expire_at_ms: at(third)?,
+        },
         WRITE => Effect::Write { key, offset: second.as_number()?, bytes: third.as_bytes()? },
+        EDIT => Effect::Edit { key, kind: Kind::numbered(second.as_number()?)?, fields: third.as_bytes()? },
         EXPIRE => Effect::Expire { key, at: at(second)? },
         DELETE => Effect::Delete { key, reason: reason_of(second.as_number()?) },
         _ => Effect::Flush,

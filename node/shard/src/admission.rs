@@ -8,11 +8,12 @@ use predis_policy::Pool;
 use predis_resp::{CommandId, Flag, parse_integer};
 
 use crate::context::Context;
-use crate::cost::Cost;
+use crate::cost::{Cost, of_field};
 use crate::effect::Journal;
 use crate::page::PageEntry;
 use crate::request::Request;
 use crate::shard::Shard;
+use crate::types::Kind;
 
 /// Whether the budget is used up and the tenant's policy lets nothing go: as Redis, what is there may be somewhat more.
 fn is_stuck(pool: &Pool) -> bool {
@@ -59,7 +60,8 @@ impl Shard {
         cost: u64,
         effects: &mut dyn Journal,
     ) -> u64 {
-        if request.command.id != CommandId::Append || request.args.len() < 2 {
+        let grows = request.command.id == CommandId::Append || Kind::written_by(request.command).is_some();
+        if !grows || request.args.len() < 2 {
             return cost;
         }
         let existing = self.with(cx, effects, |store| {
@@ -90,6 +92,10 @@ fn largest_entry(request: &Request<'_>) -> u64 {
         CommandId::Mset | CommandId::Msetnx => {
             let pairs = args.get(1..).unwrap_or_default().chunks_exact(2);
             pairs.map(|pair| cost(pair.first(), pair[1].len())).max().unwrap_or(0)
+        }
+        _ if request.command.flags.contains(Flag::Denyoom) && Kind::written_by(request.command).is_some() => {
+            // As if each argument were a field of a table.
+            cost(args.get(1), 0) + args.iter().skip(2).map(|arg| of_field(0, arg.len())).sum::<u64>()
         }
         _ => 0,
     }

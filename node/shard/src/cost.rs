@@ -47,6 +47,11 @@ fn memory(record_bytes: usize, apart_bytes: usize) -> u64 {
     (record_bytes as u64 + apart) * (SLACK_SHARE + 1) / SLACK_SHARE + INDEX_BYTES + EVICTION_BYTES
 }
 
+/// What a field takes in the table of a collection: as a key does, but that it is not evicted by itself.
+pub(crate) fn of_field(name_bytes: usize, value_bytes: usize) -> u64 {
+    Cost::Memory.of(name_bytes, value_bytes, false) - EVICTION_BYTES
+}
+
 impl Cost {
     /// The cost of an entry with these sizes in bytes.
     pub fn of(self, key_bytes: usize, value_bytes: usize, expires: bool) -> u64 {
@@ -72,7 +77,10 @@ impl Cost {
     /// The cost of a stored entry.
     pub(crate) fn of_entry(self, entry: &Entry<'_>) -> u64 {
         match self {
-            Cost::Memory => self.of(entry.key().len(), entry.value_memory_bytes(), entry.has_expiry_room()),
+            Cost::Memory => {
+                self.of(entry.key().len(), entry.value_memory_bytes(), entry.has_expiry_room())
+                    + entry.table().map_or(0, |table| KEYSPACE_BYTES + table.cost())
+            }
             Cost::Value => entry.value().len() as u64,
             Cost::Object => 1,
         }

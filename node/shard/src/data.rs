@@ -10,9 +10,12 @@ use crate::cost::{Cost, INLINE_BYTES};
 use crate::entry::{Apart, Entry};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::{Index, IndexPage, Keys};
-use crate::record::{self, Parts, Record};
+use crate::record::{self, Form, Parts, Record};
 use crate::slab::Slab;
 use crate::value::overwrite;
+
+/// How many blocks one call empties at most.
+const EMPTIED: usize = 2;
 
 /// The entries themselves, apart from everything that is counted of them.
 pub(crate) struct Data {
@@ -31,8 +34,20 @@ pub(crate) enum Content<'a> {
     Apart(Apart),
 }
 
+impl<'a> Content<'a> {
+    /// A string; `owned` is the same, if it has memory of its own.
+    #[inline]
+    pub(crate) fn string(value: &'a [u8], owned: Option<&Bytes>) -> Content<'a> {
+        if value.len() <= INLINE_BYTES {
+            return Content::Inline(value);
+        }
+        let bytes = owned.cloned().unwrap_or_else(|| Bytes::copy_from_slice(value));
+        Content::Apart(Apart::String { bytes, capacity_bytes: value.len() })
+    }
+}
+
 /// Stored keys, as the index asks for them.
-pub(crate) struct StoredKeys<'a>(pub(crate) KeyHasher, pub(crate) &'a Arena);
+struct StoredKeys<'a>(KeyHasher, &'a Arena);
 
 impl Keys for StoredKeys<'_> {
     fn hash(&self, place: u32) -> u64 {
@@ -108,7 +123,7 @@ impl Data {
         key: &[u8],
         content: Content<'_>,
         expire_at_ms: Option<u64>,
-        is_changed: bool,
+        form: Form,
     ) -> Place {
         let number;
         let (payload, is_apart) = match content {
@@ -118,7 +133,7 @@ impl Data {
                 (&number[..], true)
             }
         };
-        self.arena.add(&Parts { rank, key, payload, is_apart, is_changed, expire_at_ms })
+        self.arena.add(&Parts { rank, key, payload, is_apart, form, expire_at_ms })
     }
 
     /// The string at a place, or an empty one, with something written into it. One that lies apart is changed where it is,
@@ -138,14 +153,44 @@ impl Data {
             scratch[offset..end].copy_from_slice(patch);
             return Content::Inline(scratch);
         }
-        let record = at.map(|at| self.arena.record(at)).filter(|record| record.is_apart());
-        let taken = record.and_then(|record| self.apart.get_mut(apart_number(record.payload())));
-        let old = match taken {
-            Some(apart) => std::mem::take(&mut apart.bytes),
-            None => Bytes::copy_from_slice(at.map_or(&b""[..], |at| self.entry(at).value())),
+        let old = match at.and_then(|at| self.apart_mut(at)) {
+            Some(Apart::String { bytes, .. }) => std::mem::take(bytes),
+            _ => Bytes::copy_from_slice(at.map_or(&b""[..], |at| self.entry(at).value())),
         };
         let written = overwrite(old, offset, patch);
-        Content::Apart(Apart { bytes: written.bytes, capacity_bytes: written.capacity_bytes })
+        Content::Apart(Apart::String { bytes: written.bytes, capacity_bytes: written.capacity_bytes })
+    }
+
+    /// What lies apart of an entry, to be changed.
+    pub(crate) fn apart_mut(&mut self, at: Place) -> Option<&mut Apart> {
+        let record = Some(self.arena.record(at)).filter(|record| record.is_apart())?;
+        self.apart.get_mut(apart_number(record.payload()))
+    }
+
+    /// Has the index find a new record.
+    #[inline]
+    pub(crate) fn enter(&mut self, hash: u64, at: Place) {
+        self.index.insert(hash, at.bits(), &StoredKeys(self.hasher, &self.arena));
+    }
+
+    /// Takes an entry out.
+    #[inline]
+    pub(crate) fn remove(&mut self, hash: u64, at: Place) {
+        self.index.remove(hash, at.bits(), &StoredKeys(self.hasher, &self.arena));
+        self.kill(at);
+    }
+
+    /// Gives back some of the room that dead records take. Others may move.
+    pub(crate) fn compact(&mut self) {
+        for _ in 0..EMPTIED {
+            if !self.arena.is_wasteful() {
+                return;
+            }
+            let Data { index, arena, hasher, .. } = self;
+            arena.empty_one(|arena, from, to| {
+                index.replace(hasher.hash(arena.record(to).key()), from.bits(), to.bits());
+            });
+        }
     }
 
     /// The record at a place, and what lies apart of it, are nobody's any more.
@@ -261,9 +306,8 @@ mod tests {
         let mut data = Data::new(hasher, (Cost::Object, false));
         for number in 0..5_000u32 {
             let key = number.to_le_bytes();
-            let at = data.add(Rank::default(), &key, Content::Inline(b"v"), None, false);
-            let Data { index, arena, .. } = &mut data;
-            index.insert(hasher.hash(&key), at.bits(), &StoredKeys(hasher, arena));
+            let at = data.add(Rank::default(), &key, Content::Inline(b"v"), None, Form::STRING);
+            data.enter(hasher.hash(&key), at);
         }
         for number in 0..5_000u32 {
             let found = Entries::find(&data, hasher.hash(&number.to_le_bytes()), Rank::default());

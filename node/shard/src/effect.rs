@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use crate::types::Kind;
 use crate::value::Value;
 
 /// Why a key was deleted.
@@ -40,6 +41,16 @@ pub enum Effect<B = Bytes> {
         /// What is written.
         bytes: B,
     },
+    /// The collection has these fields set or removed: it is created when absent. When it expires does not change. Whoever
+    /// removes the last field deletes the key in the same step.
+    Edit {
+        /// The key.
+        key: B,
+        /// The collection's type.
+        kind: Kind,
+        /// The fields, [packed](predis_types::packed).
+        fields: B,
+    },
     /// The key, if it is there, expires then.
     Expire {
         /// The key.
@@ -64,6 +75,7 @@ impl<B> Effect<B> {
         match self {
             Effect::Set { key, .. }
             | Effect::Write { key, .. }
+            | Effect::Edit { key, .. }
             | Effect::Expire { key, .. }
             | Effect::Delete { key, .. } => Some(key),
             Effect::Flush => None,
@@ -73,11 +85,14 @@ impl<B> Effect<B> {
     /// The same, with what it names seen otherwise.
     pub fn map<'a, C>(&'a self, see: impl Fn(&'a B) -> C) -> Effect<C> {
         match self {
-            Effect::Set { key, value: Value::String(value), expire_at_ms } => {
-                Effect::Set { key: see(key), value: Value::String(see(value)), expire_at_ms: *expire_at_ms }
+            Effect::Set { key, value, expire_at_ms } => {
+                Effect::Set { key: see(key), value: value.map(&see), expire_at_ms: *expire_at_ms }
             }
             Effect::Write { key, offset, bytes } => {
                 Effect::Write { key: see(key), offset: *offset, bytes: see(bytes) }
+            }
+            Effect::Edit { key, kind, fields } => {
+                Effect::Edit { key: see(key), kind: *kind, fields: see(fields) }
             }
             Effect::Expire { key, at } => Effect::Expire { key: see(key), at: *at },
             Effect::Delete { key, reason } => Effect::Delete { key: see(key), reason: *reason },

@@ -6,16 +6,20 @@ use bytes::Bytes;
 use predis_policy::Rank;
 use predis_types::planted::{self, Bug};
 
+use crate::collection::{Fields, Table};
 use crate::error::CommandError;
-use crate::record::Record;
+use crate::record::{Form, Record};
+use crate::types::Kind;
 use crate::value::Value;
 
 /// A value that is too long to be moved around.
-#[derive(Clone, Debug)]
-pub(crate) struct Apart {
-    pub(crate) bytes: Bytes,
-    /// The size of its allocation.
-    pub(crate) capacity_bytes: usize,
+pub(crate) enum Apart {
+    /// A string, and the size of its allocation.
+    String {
+        bytes: Bytes,
+        capacity_bytes: usize,
+    },
+    Table(Box<Table>),
 }
 
 /// One entry.
@@ -40,40 +44,69 @@ impl<'a> Entry<'a> {
         self.record.key()
     }
 
-    /// The string, for commands on strings. There are no other types yet: of one, this is an error, Redis's WRONGTYPE.
+    /// The string, for commands on strings.
     #[inline]
     pub(crate) fn string(&self) -> Result<&'a [u8], CommandError> {
-        match Value::String(self.value()) {
-            Value::String(bytes) => Ok(bytes),
-        }
+        if self.form().is_string() { Ok(self.value()) } else { Err(CommandError::WrongType) }
     }
 
-    /// The value's bytes.
+    /// The fields, for commands on this type.
+    pub(crate) fn fields(&self, kind: Kind) -> Result<Fields<'a>, CommandError> {
+        if self.form() == Form::of(kind) { Ok(self.any_fields()) } else { Err(CommandError::WrongType) }
+    }
+
+    fn any_fields(&self) -> Fields<'a> {
+        self.table().map_or_else(|| Fields::Packed(self.record.payload()), Fields::Table)
+    }
+
+    /// The table of a large collection.
+    #[inline]
+    pub(crate) fn table(&self) -> Option<&'a Table> {
+        if let Some(Apart::Table(table)) = self.apart { Some(table) } else { None }
+    }
+
+    /// The bytes of a long string.
+    #[inline]
+    fn long(&self) -> Option<&'a Bytes> {
+        if let Some(Apart::String { bytes, .. }) = self.apart { Some(bytes) } else { None }
+    }
+
+    /// The bytes of a value that is known to be a string.
+    #[inline]
     pub(crate) fn value(&self) -> &'a [u8] {
-        self.apart.map_or_else(|| self.record.payload(), |apart| &apart.bytes)
+        self.long().map_or_else(|| self.record.payload(), |bytes| &bytes[..])
     }
 
     /// The string, to be kept: a long one shares its bytes.
     pub(crate) fn to_bytes(self) -> Bytes {
-        self.apart.map_or_else(|| Bytes::copy_from_slice(self.record.payload()), |apart| apart.bytes.clone())
+        self.long().map_or_else(|| Bytes::copy_from_slice(self.record.payload()), Bytes::clone)
+    }
+
+    /// The value of any type, to be kept. A collection is copied whole.
+    pub(crate) fn to_value(self) -> Value {
+        match self.form().kind() {
+            None => Value::String(self.to_bytes()),
+            Some(kind) => Value::Collection(kind, self.any_fields().pack().into()),
+        }
     }
 
     /// Some of the string.
     pub(crate) fn part(self, span: std::ops::Range<usize>) -> Bytes {
-        match self.apart {
-            Some(apart) => apart.bytes.slice(span),
+        match self.long() {
+            Some(bytes) => bytes.slice(span),
             None => Bytes::copy_from_slice(&self.record.payload()[span]),
         }
     }
 
     /// The name TYPE gives its value.
     pub(crate) fn type_name(&self) -> &'static str {
-        "string"
+        self.form().kind().map_or("string", Kind::name)
     }
 
-    /// Whether the value was changed in place since it was set.
-    pub(crate) fn is_changed(&self) -> bool {
-        self.record.is_changed()
+    /// What its value is.
+    #[inline]
+    pub(crate) fn form(&self) -> Form {
+        self.record.form()
     }
 
     /// When the key expires, in milliseconds since the Unix epoch.
@@ -96,9 +129,12 @@ impl<'a> Entry<'a> {
         self.record.size_bytes()
     }
 
-    /// The memory that the value's bytes hold.
+    /// The memory that the value's bytes hold, without a table.
     pub(crate) fn value_memory_bytes(&self) -> usize {
-        self.apart.map_or_else(|| self.record.payload().len(), |apart| apart.capacity_bytes)
+        match self.apart {
+            Some(Apart::String { capacity_bytes, .. }) => *capacity_bytes,
+            _ => self.record.payload().len(),
+        }
     }
 
     /// Whether its record has room for an expiry.

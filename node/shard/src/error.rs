@@ -5,11 +5,22 @@
 
 use predis_resp::{Reply, WrongArity};
 
+use crate::collection::MAX_FIELDS;
+
 /// Why a command did nothing. Displays as Redis's whole error line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommandError {
     #[error(transparent)]
     Arity(#[from] WrongArity),
+    #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
+    WrongType,
+    #[error("ERR a collection may have {MAX_FIELDS} elements and take 512 MiB at most")]
+    CollectionTooLarge,
+    #[error("ERR the reply would have more than 512 MiB")]
+    ReplyTooLong,
+    /// The whole line, of an error that one type alone has.
+    #[error("{0}")]
+    Other(&'static str),
     #[error("ERR syntax error")]
     Syntax,
     #[error("ERR value is not an integer or out of range")]

@@ -11,9 +11,10 @@ use crate::error::CommandError;
 use crate::out::Out;
 use crate::request::Request;
 use crate::store::Store;
+use crate::types;
 
 /// A command's function. The arguments, its name first, are as many as its arity allows.
-type Handler = fn(&mut Store<'_>, &Request<'_>) -> Result<Reply, CommandError>;
+pub(crate) type Handler = fn(&mut Store<'_>, &Request<'_>) -> Result<Reply, CommandError>;
 
 /// Whether a command is on the keys of one partition.
 pub(crate) fn is_on_keys(id: CommandId) -> bool {
@@ -68,7 +69,7 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::ObjectFreq => object::freq,
         CommandId::MemoryUsage => object::memory_usage,
         CommandId::PredisHint => object::hint,
-        _ => return None,
+        _ => return types::handler(id),
     })
 }
 
@@ -119,7 +120,7 @@ pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, mut out: Out<
         _ => run(store, request),
     };
     match answer {
-        Ok(Answer::Reply(reply)) => out.say(reply),
+        Ok(Answer::Reply(reply)) => out.say(command.shape(reply, out.protocol)),
         Ok(Answer::Done) => encode_ok(out.bytes),
         Err(error) => out.say(error.into()),
     }

@@ -28,9 +28,6 @@ use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
 use crate::watched::Watched;
 
-/// How many blocks one call empties at most.
-const EMPTIED: usize = 2;
-
 /// The keys of one tenant in one partition.
 pub(crate) struct Keyspace {
     data: Data,
@@ -214,7 +211,7 @@ impl Keyspace {
             signposts.set_up(&self.data.index);
         }
         if self.data.arena.is_wasteful() {
-            self.compact();
+            self.data.compact();
         }
     }
 
@@ -224,18 +221,6 @@ impl Keyspace {
         match self.standing.take() {
             Some(standing) => cx.pool.release(standing),
             None => cx.pool.hold(*self.standing.insert(self.data.cost.of_keyspace())),
-        }
-    }
-
-    fn compact(&mut self) {
-        for _ in 0..EMPTIED {
-            if !self.data.arena.is_wasteful() {
-                return;
-            }
-            let Data { index, arena, hasher, .. } = &mut self.data;
-            arena.empty_one(|arena, from, to| {
-                index.replace(hasher.hash(arena.record(to).key()), from.bits(), to.bits());
-            });
         }
     }
 

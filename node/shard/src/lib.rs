@@ -13,6 +13,7 @@
 
 mod admission;
 mod arena;
+mod collection;
 mod commands;
 mod context;
 mod cost;
@@ -37,6 +38,7 @@ mod slab;
 mod stats;
 mod store;
 mod time;
+mod types;
 mod value;
 mod walk;
 mod watched;
@@ -58,5 +60,6 @@ pub use request::Request;
 pub use shard::{Evicted, Shard};
 pub use signposts::Signposts;
 pub use stats::{Counters, Stats};
+pub use types::Kind;
 pub use value::Value;
 pub use walk::ScanPage;

@@ -10,7 +10,7 @@ use crate::value::Value;
 pub struct PageEntry {
     /// The key.
     pub key: Bytes,
-    /// Its value; shares its bytes with the shard.
+    /// Its value; a long string shares its bytes with the shard.
     pub value: Value,
     /// When it expires, in milliseconds since the Unix epoch; `None`: never. May have passed.
     pub expire_at_ms: Option<u64>,

@@ -8,6 +8,8 @@
 
 use predis_policy::Rank;
 
+use crate::types::Kind;
+
 /// Records begin and end at multiples of this.
 pub(crate) const UNIT_BYTES: usize = 4;
 
@@ -23,6 +25,33 @@ const EXPIRES: u8 = 2;
 const APART: u8 = 4;
 /// The value was changed in place since it was set.
 const CHANGED: u8 = 8;
+/// From this bit on the flags have the number of the value's type.
+const KIND_SHIFT: u32 = 4;
+const FORM: u8 = CHANGED | u8::MAX << KIND_SHIFT;
+
+/// What a record's value is, as its flags have it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Form(u8);
+
+impl Form {
+    pub(crate) const STRING: Form = Form(0);
+    /// A string that was changed in place since it was set.
+    pub(crate) const CHANGED: Form = Form(CHANGED);
+
+    pub(crate) fn of(kind: Kind) -> Form {
+        Form((kind.number() as u8) << KIND_SHIFT)
+    }
+
+    #[inline]
+    pub(crate) fn is_string(self) -> bool {
+        self.0 >> KIND_SHIFT == 0
+    }
+
+    /// The type of a collection.
+    pub(crate) fn kind(self) -> Option<Kind> {
+        Kind::numbered((self.0 >> KIND_SHIFT).into())
+    }
+}
 
 /// In place of an expiry: never.
 const NEVER: u64 = u64::MAX;
@@ -35,7 +64,7 @@ pub(crate) struct Parts<'a> {
     /// The value, or the number of one that lies elsewhere.
     pub(crate) payload: &'a [u8],
     pub(crate) is_apart: bool,
-    pub(crate) is_changed: bool,
+    pub(crate) form: Form,
     /// In milliseconds since the Unix epoch.
     pub(crate) expire_at_ms: Option<u64>,
 }
@@ -76,9 +105,7 @@ impl Parts<'_> {
     /// Writes the record; `out` has its size.
     pub(crate) fn write(&self, out: &mut [u8]) {
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        let flags = flag(self.expire_at_ms.is_some(), EXPIRES)
-            | flag(self.is_apart, APART)
-            | flag(self.is_changed, CHANGED);
+        let flags = flag(self.expire_at_ms.is_some(), EXPIRES) | flag(self.is_apart, APART) | self.form.0;
         let out = put(&[flags], out);
         let out = put(&self.rank.bits().to_le_bytes(), out);
         let out = put_length(self.key.len(), out);
@@ -147,8 +174,8 @@ impl<'a> Record<'a> {
         self.has(APART)
     }
 
-    pub(crate) fn is_changed(self) -> bool {
-        self.has(CHANGED)
+    pub(crate) fn form(self) -> Form {
+        Form(self.bytes[0] & FORM)
     }
 
     pub(crate) fn has_expiry_room(self) -> bool {
@@ -189,7 +216,7 @@ impl<'a> Record<'a> {
             key: self.key(),
             payload: self.payload(),
             is_apart: self.is_apart(),
-            is_changed: self.is_changed(),
+            form: self.form(),
             // With the room for one where there is none now: it counts in what the entry costs.
             expire_at_ms: self.has(EXPIRES).then(|| word(&self.bytes[self.body..])),
         }
@@ -217,14 +244,14 @@ pub(crate) fn may_expire(bytes: &[u8]) -> bool {
     bytes[0] & EXPIRES != 0
 }
 
-/// Puts another value of the same length in place of one that lies here, if the expiry fits, too; whether it did.
+/// Puts a string in place of a value of the same length that lies here, if the expiry fits, too; whether it did.
 pub(crate) fn overwrite(bytes: &mut [u8], payload: &[u8], expire_at_ms: Option<u64>) -> bool {
     let record = Record::new(bytes);
     let (body, at) = (record.body, record.key_at() + record.key);
     if record.payload != payload.len() || record.is_apart() || record.has(EXPIRES) != expire_at_ms.is_some() {
         return false;
     }
-    bytes[0] &= !CHANGED;
+    bytes[0] &= !FORM;
     if let Some(expire_at_ms) = expire_at_ms {
         bytes[body..body + EXPIRY_BYTES].copy_from_slice(&expire_at_ms.to_le_bytes());
     }
@@ -252,11 +279,11 @@ mod tests {
         fn what_is_written_is_read(
             key in prop::collection::vec(any::<u8>(), 0..300),
             payload in prop::collection::vec(any::<u8>(), 0..300),
-            (is_apart, is_changed, rank) in any::<(bool, bool, u64)>(),
+            (is_apart, form, rank) in any::<(bool, u8, u64)>(),
             expire_at_ms in prop::option::of(0..u64::MAX),
         ) {
-            let rank = Rank::from_bits(rank);
-            let parts = Parts { rank, key: &key, payload: &payload, is_apart, is_changed, expire_at_ms };
+            let (rank, form) = (Rank::from_bits(rank), Form(form & FORM));
+            let parts = Parts { rank, key: &key, payload: &payload, is_apart, form, expire_at_ms };
             let mut bytes = vec![7; parts.size_bytes()];
             parts.write(&mut bytes);
             bytes.extend_from_slice(b"the next one");
@@ -264,7 +291,7 @@ mod tests {
             let record = Record::new(bytes);
             prop_assert_eq!(record.size_bytes(), parts.size_bytes());
             prop_assert_eq!((record.key(), record.payload(), record.rank()), (&key[..], &payload[..], rank));
-            prop_assert_eq!((record.is_apart(), record.is_changed(), record.is_dead()), (is_apart, is_changed, false));
+            prop_assert_eq!((record.is_apart(), record.form(), record.is_dead()), (is_apart, form, false));
             prop_assert_eq!(record.expire_at_ms(), expire_at_ms);
             prop_assert_eq!(set_expiry(bytes, Some(5)), expire_at_ms.is_some());
             let other = vec![1; payload.len()];
@@ -274,7 +301,7 @@ mod tests {
             if fits {
                 let record = Record::new(bytes);
                 prop_assert_eq!((record.payload(), record.expire_at_ms()), (&other[..], Some(6)));
-                prop_assert!(!record.is_changed() && record.key() == key && set_expiry(bytes, Some(5)));
+                prop_assert!(record.form() == Form::STRING && record.key() == key && set_expiry(bytes, Some(5)));
             }
             set_rank(bytes, Rank::default());
             kill(bytes);

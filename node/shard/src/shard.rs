@@ -29,7 +29,6 @@ use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
 use crate::store::Store;
 use crate::time::PartitionTime;
-use crate::value::Value;
 use crate::walk::{self, ScanPage};
 
 /// What came of asking for a victim.
@@ -274,7 +273,7 @@ impl Shard {
             let entry = keyspace.entry(Place::from_bits(place));
             PageEntry {
                 key: Bytes::copy_from_slice(entry.key()),
-                value: Value::String(entry.to_bytes()),
+                value: entry.to_value(),
                 expire_at_ms: entry.expire_at_ms(),
             }
         });

@@ -139,7 +139,7 @@ impl Store<'_> {
 
     /// Carries out an effect on a key with this hash and records it; `owned` is the value of a set, if that has memory of
     /// its own.
-    fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
+    pub(crate) fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
         self.keyspace.apply(&self.cx, hash, &effect, owned);
         self.effects.record(&effect, owned);
     }

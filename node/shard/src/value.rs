@@ -3,6 +3,10 @@
 //! Knows nothing of keys, expiry or commands.
 
 use bytes::{Bytes, BytesMut};
+use predis_types::packed::Unpack;
+
+use crate::collection::MAX_FIELDS;
+use crate::types::Kind;
 
 /// Past this length a growing string gets this much spare room instead of as much again.
 const MAX_SPARE_BYTES: usize = 1024 * 1024;
@@ -12,21 +16,45 @@ const MAX_SPARE_BYTES: usize = 1024 * 1024;
 pub enum Value<B = Bytes> {
     /// A binary-safe string.
     String(B),
+    /// The [packed](predis_types::packed) fields of any other type.
+    Collection(Kind, B),
 }
 
-impl Value {
-    /// The name TYPE gives it.
-    pub fn type_name(&self) -> &'static str {
+impl<B> Value<B> {
+    /// The value of the type with this number, 0 being strings; `None`: there is no such type.
+    pub fn new(kind: u64, bytes: B) -> Option<Value<B>> {
+        Some(if kind == 0 { Value::String(bytes) } else { Value::Collection(Kind::numbered(kind)?, bytes) })
+    }
+
+    /// The other way.
+    pub fn parts(&self) -> (u64, &B) {
         match self {
-            Value::String(_) => "string",
+            Value::String(bytes) => (0, bytes),
+            Value::Collection(kind, bytes) => (kind.number(), bytes),
         }
     }
 
+    /// The same, with its bytes seen otherwise.
+    pub(crate) fn map<'a, C>(&'a self, see: impl FnOnce(&'a B) -> C) -> Value<C> {
+        match self {
+            Value::String(bytes) => Value::String(see(bytes)),
+            Value::Collection(kind, bytes) => Value::Collection(*kind, see(bytes)),
+        }
+    }
+}
+
+impl Value {
     /// The length of what is stored, in bytes.
     pub fn size_bytes(&self) -> usize {
-        match self {
-            Value::String(bytes) => bytes.len(),
-        }
+        self.parts().1.len()
+    }
+
+    /// Whether a key can hold it: a collection from outside must be whole, and neither empty nor too large.
+    pub fn is_sound(&self) -> bool {
+        let Value::Collection(_, packed) = self else { return true };
+        let mut fields = Unpack(packed);
+        let count = fields.try_fold(0, |count, (_, value)| value.map(|_| count + 1));
+        count.is_some_and(|count| (1..=MAX_FIELDS).contains(&count)) && fields.0.is_empty()
     }
 }
 

@@ -77,6 +77,7 @@ fn apply_since(serving: &Serving, published: &Published, before: Option<&Publish
     }
     serving.shards.streams.set_min_in_sync(min_in_sync(&published.state));
     serving.shards.serving.set_max_staleness_us(max_staleness_us(&published.state));
+    serving.shards.serving.set_level(published.state.level());
     let copy_rate = published.state.config().get(COPY_RATE);
     serving.shards.streams.set_copy_rate(copy_rate.and_then(|text| parse_size(text).ok()));
     // Shards first: a request that sees the new topology finds its shard.

@@ -191,7 +191,8 @@ impl backup_server::Backup for Backup {
             let rule = format!("must be of partition {partition}, one is of {}", home(&stray.key));
             return Err(Status::invalid_argument(format!("keys: {rule}")));
         }
-        let entries = keys.into_iter().map(entry).collect::<Result<_, _>>()?;
+        let level = serving.meta.published().state.level();
+        let entries = keys.into_iter().map(|key| entry(key, level)).collect::<Result<_, _>>()?;
         match serving.shards.serving.ask(TenantId(tenant), id, Work::Put(entries)).await {
             Ok(Answer::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
             other => Err(self.unwritten(partition, &gate.name, other.err())),
@@ -237,15 +238,21 @@ fn partition_id(partition: u32) -> Result<PartitionId, Status> {
     id.map_err(|_| Status::invalid_argument(format!("partition: there is no partition {partition}")))
 }
 
-fn entry(key: BackupKey) -> Result<PageEntry, Status> {
-    let BackupKey { key, value, expire_at_ms } = key;
-    match key.len().max(value.len()) {
-        size if size > MAX_BULK_BYTES => {
-            let rule = format!("must be of at most {MAX_BULK_BYTES} bytes, one has {size}");
-            Err(Status::invalid_argument(format!("keys: {rule}")))
-        }
-        _ => Ok(PageEntry { key, value: Value::String(value), expire_at_ms }),
+fn entry(BackupKey { key, value, expire_at_ms, kind }: BackupKey, level: u32) -> Result<PageEntry, Status> {
+    let size = key.len().max(value.len());
+    if size > MAX_BULK_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "keys: must be of at most {MAX_BULK_BYTES} bytes, one has {size}"
+        )));
     }
+    let value = Value::new(kind.into(), value).filter(Value::is_sound);
+    let value = value.ok_or_else(|| {
+        Status::invalid_argument(format!("keys: one is no value of kind {kind}, as this node knows them"))
+    })?;
+    if let Value::Collection(kind, _) = value {
+        kind.ensure_known(level).map_err(Status::failed_precondition)?;
+    }
+    Ok(PageEntry { key, value, expire_at_ms })
 }
 
 /// One partition on its way to a caller.

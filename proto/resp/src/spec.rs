@@ -2,7 +2,9 @@
 //!
 //! Knows nothing of what a command does, nor of the other rows.
 
-use crate::{Categories, Category, CommandId, Flag, Flags, Group, KeyFlag, Retry, Role, WrongArity};
+use crate::{
+    Categories, Category, CommandId, Flag, Flags, Group, KeyFlag, Protocol, Reply, Retry, Role, WrongArity,
+};
 
 /// Where a command's keys are among its arguments, the command's name being argument 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,6 +56,8 @@ pub struct CommandSpec {
     pub key_ranges: [Option<KeyRange>; 2],
     /// By which categories access to it is granted, implied ones included.
     pub categories: Categories,
+    /// Whether its reply may be an array of pairs, which RESP2 has flat.
+    has_pairs: bool,
     /// Its chapter.
     pub group: Group,
     /// The Redis version that brought it.
@@ -102,6 +106,17 @@ impl CommandSpec {
         (first..end).step_by(self.keys.step.max(1))
     }
 
+    /// Its reply in the shape that a protocol has for it.
+    pub fn shape(&self, reply: Reply, protocol: Protocol) -> Reply {
+        match reply {
+            Reply::Array(items) if self.has_pairs && protocol == Protocol::Resp2 => {
+                let flat = |item| if let Reply::Array(pair) = item { pair } else { vec![item] };
+                Reply::Array(items.into_iter().flat_map(flat).collect())
+            }
+            reply => reply,
+        }
+    }
+
     /// Whether this call may be sent again when its answer was lost, options considered.
     pub fn retry_of<A: AsRef<[u8]>>(&self, args: &[A]) -> Retry {
         // From the third argument on, a condition makes the second execution answer, or do, something else.
@@ -128,6 +143,7 @@ impl CommandSpec {
             keys: KeySpec { first: 0, last: 0, step: 0 },
             key_ranges: [None, None],
             categories: Categories::NONE.with(Category::Slow),
+            has_pairs: false,
             group,
             since,
             complexity: "",
@@ -212,6 +228,11 @@ impl CommandSpec {
 
     pub(crate) const fn deprecated(mut self, since: &'static str, replaced_by: &'static str) -> Self {
         self.deprecated = Some(Deprecation { since, replaced_by });
+        self
+    }
+
+    pub(crate) const fn pairs(mut self) -> Self {
+        self.has_pairs = true;
         self
     }
 

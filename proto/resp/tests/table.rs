@@ -270,3 +270,12 @@ fn help_lists_the_subcommands() {
          +    Estimates the memory a key takes. +HELP +    Lists the subcommands. "
     );
 }
+
+#[test]
+fn pairs_are_flat_in_resp2_alone() {
+    let flat = Reply::Array(vec![Reply::text("a"), Reply::text("1")]);
+    let pairs = Reply::Array(vec![flat.clone()]);
+    assert_eq!(spec_of("hrandfield").shape(pairs.clone(), Protocol::Resp2), flat);
+    assert_eq!(spec_of("hrandfield").shape(pairs.clone(), Protocol::Resp3), pairs);
+    assert_eq!(spec_of("hscan").shape(pairs.clone(), Protocol::Resp2), pairs);
+}

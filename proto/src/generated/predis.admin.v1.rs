@@ -636,12 +636,15 @@ pub struct WriteBackupRequest {
 pub struct BackupKey {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// A string.
+    /// A string, or the packed fields of a collection.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
     /// Milliseconds since the Unix epoch; absent: never. A key whose time has come is left out.
     #[prost(uint64, optional, tag = "3")]
     pub expire_at_ms: ::core::option::Option<u64>,
+    /// As in predis.replica.v1.Set. Members below version 5 of the metadata take every value for a string.
+    #[prost(uint32, tag = "4")]
+    pub kind: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteBackupReply {

@@ -143,7 +143,7 @@ pub struct Change {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Effect {
-    #[prost(oneof = "effect::Kind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "effect::Kind", tags = "1, 2, 3, 4, 5, 6")]
     pub kind: ::core::option::Option<effect::Kind>,
 }
 /// Nested message and enum types in `Effect`.
@@ -160,18 +160,35 @@ pub mod effect {
         Delete(super::Delete),
         #[prost(message, tag = "5")]
         Flush(super::Flush),
+        #[prost(message, tag = "6")]
+        Edit(super::Edit),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Set {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// A string.
+    /// A string, or the packed fields of a collection.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
     /// Milliseconds since the Unix epoch; absent: never.
     #[prost(uint64, optional, tag = "3")]
     pub expire_at_ms: ::core::option::Option<u64>,
+    /// The number of its type; 0: a string.
+    #[prost(uint32, tag = "4")]
+    pub kind: u32,
+}
+/// Sets and removes fields of a collection, which is made if the key holds none of this kind.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Edit {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub kind: u32,
+    /// Packed: for each the length of its name, the name, the length of its value plus 1 or 0 to remove it, the value. Lengths
+    /// are varints.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub fields: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Write {

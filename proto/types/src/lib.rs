@@ -7,6 +7,7 @@ mod clock;
 mod cursor;
 mod ids;
 pub mod limits;
+pub mod packed;
 pub mod planted;
 pub mod probe;
 mod rng;

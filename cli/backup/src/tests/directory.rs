@@ -82,7 +82,7 @@ fn what_was_written_is_read_for_its_owner_alone() {
     assert_eq!(opened.index().tenants[1], tenant(3, "together", "colocated"));
     let key = |tenant, key: &str, value: &str, expire_at_ms| {
         let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
-        Key { tenant, key: bytes(key), value: bytes(value), expire_at_ms }
+        Key { kind: 0, tenant, key: bytes(key), value: bytes(value), expire_at_ms }
     };
     let together = key(3, "anywhere", "x", Some(9));
     let wanted = [together.clone(), key(0, "bar", "new", None), together, key(0, "foo", "new", None)];

@@ -16,5 +16,5 @@ fn change(tenant: u32, kinds: Vec<Kind>) -> Bytes {
 
 fn set(key: &str, value: &str, expire_at_ms: Option<u64>) -> Kind {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
-    Kind::Set(Set { key: bytes(key), value: bytes(value), expire_at_ms })
+    Kind::Set(Set { kind: 0, key: bytes(key), value: bytes(value), expire_at_ms })
 }

@@ -24,6 +24,7 @@ use predis_proto::admin::{
     BackupKey, CreateTenantRequest, StatusReply, WriteBackupRequest, tenants_client::TenantsClient,
 };
 use predis_router::colocated_partition;
+use predis_shard::Kind;
 use predis_types::{PartitionCount, TenantId, key_slot};
 use serde_json::json;
 use std::{
@@ -202,9 +203,12 @@ impl Restoring<'_> {
     async fn file(&self, checked: Checked, homes: &BTreeMap<u32, Home>) -> Result<(), Failure> {
         let keys = self.backup.keys(checked).map_err(unusable)?;
         let mut waiting: BTreeMap<(u32, u32), Waiting> = BTreeMap::new();
-        let mut waiting_bytes = 0;
+        let (mut waiting_bytes, level) = (0, self.members.status().metadata_version);
         for key in keys {
-            let Key { tenant, key, value, expire_at_ms } = key.map_err(unusable)?;
+            let Key { tenant, key, kind, value, expire_at_ms } = key.map_err(unusable)?;
+            // An older node would take it for a string.
+            let known = Kind::numbered(kind.into()).map_or(Ok(()), |kind| kind.ensure_known(level));
+            known.map_err(|rule| Failure::failed(anyhow!(rule)))?;
             // Every file was held against the tenants of the index.
             let Some(home) = homes.get(&tenant) else { continue };
             let partition = match home.colocated {
@@ -216,7 +220,7 @@ impl Restoring<'_> {
             let bytes = key.len() + value.len();
             with.bytes += bytes;
             waiting_bytes += bytes;
-            with.keys.push(BackupKey { key, value, expire_at_ms });
+            with.keys.push(BackupKey { key, value, expire_at_ms, kind });
             if with.keys.len() >= CALL_KEYS || with.bytes >= CALL_BYTES {
                 let full = std::mem::take(with);
                 waiting_bytes -= full.bytes;

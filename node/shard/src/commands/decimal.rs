@@ -24,7 +24,7 @@ const MAX_TEXT_BYTES: usize = 5 * 1024;
 ///
 /// # Errors
 /// One of them is no number, or the sum is not finite.
-pub(super) fn add(left: &[u8], right: &[u8]) -> Result<String, CommandError> {
+pub(crate) fn add(left: &[u8], right: &[u8]) -> Result<String, CommandError> {
     let (left, right) = (Number::parse(left)?, Number::parse(right)?);
     if let (Some(left), Some(right)) = (left.exact, right.exact) {
         return Ok(print(left + right));

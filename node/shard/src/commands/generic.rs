@@ -7,7 +7,7 @@ use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
 
-/// `DEL key [key ...]`, `UNLINK key [key ...]`. A string's memory is freed at once in both.
+/// `DEL key [key ...]`, `UNLINK key [key ...]`. Memory is freed at once in both.
 pub(crate) fn del(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let mut deleted = 0;
     for key in store.prefetch(request.args[1..].iter().copied()) {

@@ -83,7 +83,7 @@ fn runs(one: &[u8], other: &[u8]) -> Vec<Run> {
 fn string(store: &mut Store<'_>, key: Key<'_>) -> Result<Bytes, CommandError> {
     let Some(at) = store.read(key) else { return Ok(Bytes::new()) };
     let entry = store.entry(at);
-    entry.string()?;
+    entry.string().map_err(|_| CommandError::Other("ERR The specified keys must contain string values"))?;
     Ok(entry.to_bytes())
 }
 

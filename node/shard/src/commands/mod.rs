@@ -5,7 +5,7 @@
 
 pub(crate) mod counter;
 mod deadline;
-mod decimal;
+pub(crate) mod decimal;
 pub(crate) mod expire;
 pub(crate) mod generic;
 pub(crate) mod glob;
@@ -46,11 +46,11 @@ fn bulk(store: &Store<'_>, at: Option<Place>) -> Result<Reply, CommandError> {
 }
 
 /// An argument that must be a 64-bit integer.
-fn integer(text: &[u8]) -> Result<i64, CommandError> {
+pub(crate) fn integer(text: &[u8]) -> Result<i64, CommandError> {
     parse_integer(text).ok_or(CommandError::NotAnInteger)
 }
 
 /// A length as a reply's integer.
-fn length(len: usize) -> i64 {
+pub(crate) fn length(len: usize) -> i64 {
     i64::try_from(len).unwrap_or(i64::MAX)
 }

@@ -9,6 +9,7 @@ use super::integer;
 use crate::cost::Cost;
 use crate::entry::Entry;
 use crate::error::CommandError;
+use crate::record::Form;
 use crate::request::Request;
 use crate::store::Store;
 
@@ -25,7 +26,11 @@ const MAX_HINT_SECONDS: i64 = 86_400;
 /// What Redis would call the representation of this entry's value.
 fn encoding_of(entry: &Entry<'_>) -> &'static str {
     let bytes = entry.value();
-    if entry.is_changed() {
+    if entry.table().is_some() {
+        "hashtable"
+    } else if !entry.form().is_string() {
+        "listpack"
+    } else if entry.form() == Form::CHANGED {
         "raw"
     } else if parse_integer(bytes).is_some() {
         "int"
@@ -62,7 +67,7 @@ pub(crate) fn freq(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     Ok(Reply::Integer(uses as i64))
 }
 
-/// `MEMORY USAGE key [SAMPLES count]`: key, value and overhead, in bytes. Strings are never sampled.
+/// `MEMORY USAGE key [SAMPLES count]`: key, value and overhead, in bytes. Nothing is sampled.
 pub(crate) fn memory_usage(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     for option in request.args[3..].chunks(2) {
         match option {

@@ -7,15 +7,20 @@ use crate::arena::Place;
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::store::Store;
+use crate::value::Value;
 
 /// How many databases Redis has unless told otherwise; COPY knows them only to refuse all but 0.
 const DATABASES: i64 = 16;
 
 /// Gives `to` the value and the time of expiry of the entry.
-fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) {
+fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), CommandError> {
     let entry = store.entry(at);
-    let (value, expire_at_ms) = (entry.to_bytes(), entry.expire_at_ms());
-    store.set(to, &value, expire_at_ms);
+    let (value, expire_at_ms) = (entry.to_value(), entry.expire_at_ms());
+    match value {
+        Value::String(bytes) => store.set(to, &bytes, expire_at_ms),
+        Value::Collection(kind, fields) => store.set_fields(to, kind, &fields, expire_at_ms)?,
+    }
+    Ok(())
 }
 
 /// Renames unless `only_new` and the new name is taken; whether it did. A key renamed to itself is not.
@@ -25,7 +30,7 @@ fn rename_to(store: &mut Store<'_>, request: &Request<'_>, only_new: bool) -> Re
     if from.bytes == to.bytes || (only_new && store.lookup(to).is_some()) {
         return Ok(false);
     }
-    duplicate(store, at, to);
+    duplicate(store, at, to)?;
     store.delete(from);
     Ok(true)
 }
@@ -76,6 +81,6 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     if store.lookup(to).is_some() && !replaces {
         return Ok(Reply::Integer(0));
     }
-    duplicate(store, at, to);
+    duplicate(store, at, to)?;
     Ok(Reply::Integer(1))
 }

@@ -38,7 +38,7 @@ impl ScanOptions {
         ScanOptions::read(args).map_err(Reply::from)
     }
 
-    fn read(args: &[Bytes]) -> Result<ScanOptions, CommandError> {
+    pub(crate) fn read(args: &[Bytes]) -> Result<ScanOptions, CommandError> {
         let mut options = ScanOptions::default();
         for option in args.chunks(2) {
             let [name, argument] = option else { return Err(CommandError::Syntax) };

@@ -26,7 +26,9 @@ pub(crate) fn get<R>(
 /// `MGET key [key ...]`: `say` is told what is there, key by key.
 pub(crate) fn mget(store: &mut Store<'_>, request: &Request<'_>, mut say: impl FnMut(Option<Entry<'_>>)) {
     for key in store.prefetch(request.args[1..].iter().copied()) {
-        store.read_as(key, |found| say(found.map(|(_, entry)| entry)));
+        store.read_as(key, |found| {
+            say(found.map(|(_, entry)| entry).filter(|entry| entry.form().is_string()))
+        });
     }
 }
 

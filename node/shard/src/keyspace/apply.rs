@@ -6,14 +6,16 @@ use super::Keyspace;
 use bytes::Bytes;
 use predis_policy::{Entries as _, Key, Rank};
 use predis_types::limits::MAX_BULK_BYTES;
+use predis_types::packed::Unpack;
 
 use crate::arena::Place;
+use crate::collection;
 use crate::context::Context;
-use crate::cost::INLINE_BYTES;
-use crate::data::{Content, Data, StoredKeys};
+use crate::data::Content;
 use crate::effect::{DeleteReason, Effect};
 use crate::entry::Apart;
-use crate::record::{self, Parts};
+use crate::record::{self, Form, Parts};
+use crate::types::Kind;
 use crate::value::Value;
 
 impl Keyspace {
@@ -33,6 +35,10 @@ impl Keyspace {
             Effect::Set { key, value: Value::String(value), expire_at_ms } => {
                 self.set(cx, (hash, key), (value, owned), *expire_at_ms)
             }
+            Effect::Set { key, value: Value::Collection(kind, fields), expire_at_ms } => {
+                self.set_collection(cx, (hash, key), (*kind, fields), *expire_at_ms)
+            }
+            Effect::Edit { key, kind, fields } => self.edit(cx, (hash, key), *kind, fields),
             Effect::Write { key, offset, bytes } => self.write(cx, (hash, key), *offset, bytes),
             Effect::Expire { key, at } => self.expire(cx, (hash, key), *at),
             Effect::Delete { key, reason } => self.delete(cx, (hash, key), *reason),
@@ -54,18 +60,56 @@ impl Keyspace {
                 return;
             }
         }
-        let content = if value.len() <= INLINE_BYTES {
-            Content::Inline(value)
-        } else {
-            let bytes = owned.cloned().unwrap_or_else(|| Bytes::copy_from_slice(value));
-            Content::Apart(Apart { bytes, capacity_bytes: value.len() })
-        };
+        self.put(cx, (hash, key), found, (Content::string(value, owned), Form::STRING), expire_at_ms);
+    }
+
+    /// Has a key hold this, in place of the entry that was found.
+    #[inline(always)]
+    fn put(
+        &mut self,
+        cx: &Context<'_>,
+        (hash, key): (u64, &[u8]),
+        found: Option<Place>,
+        (content, form): (Content<'_>, Form),
+        expire_at_ms: Option<u64>,
+    ) {
         match found {
-            Some(at) => {
-                self.rewrite(cx, (hash, at, self.data.cost_of(at)), key, content, expire_at_ms, false)
-            }
-            None => self.insert(cx, (hash, key), content, expire_at_ms, false),
+            Some(at) => self.rewrite(cx, (hash, at, self.data.cost_of(at)), key, content, expire_at_ms, form),
+            None => self.insert(cx, (hash, key), content, expire_at_ms, form),
         }
+    }
+
+    #[inline(never)]
+    fn set_collection(
+        &mut self,
+        cx: &Context<'_>,
+        (hash, key): (u64, &[u8]),
+        (kind, fields): (Kind, &[u8]),
+        expire_at_ms: Option<u64>,
+    ) {
+        let found = self.data.find(hash, key).inspect(|at| self.touch(cx, hash, *at));
+        let mut packed = Vec::new();
+        let content = collection::edit(&mut packed, fields, self.data.hasher);
+        self.put(cx, (hash, key), found, (content, Form::of(kind)), expire_at_ms);
+    }
+
+    /// Changes a table where it is, and writes a small collection anew.
+    #[inline(never)]
+    fn edit(&mut self, cx: &Context<'_>, (hash, key): (u64, &[u8]), kind: Kind, fields: &[u8]) {
+        let Some(at) = self.data.find(hash, key).filter(|at| self.data.entry(*at).form() == Form::of(kind))
+        else {
+            return self.set_collection(cx, (hash, key), (kind, fields), None);
+        };
+        self.touch(cx, hash, at);
+        let before = self.data.cost_of(at);
+        if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
+            Unpack(fields).for_each(|field| table.put(field));
+            return self.recount(cx, self.data.arena.rank(at), before, at);
+        }
+        let record = self.data.arena.record(at);
+        let (mut packed, expire_at_ms) = (record.payload().to_vec(), record.expire_at_ms());
+        let content = collection::edit(&mut packed, fields, self.data.hasher);
+        self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, Form::of(kind));
     }
 
     /// Puts another value in place of one, where it fits so well that the entry costs what it did; whether it does.
@@ -102,8 +146,8 @@ impl Keyspace {
         let mut whole = Vec::new();
         let content = self.data.patched(found, offset, patch, &mut whole);
         match found {
-            Some(at) => self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, true),
-            None => self.insert(cx, (hash, key), content, None, true),
+            Some(at) => self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, Form::CHANGED),
+            None => self.insert(cx, (hash, key), content, None, Form::CHANGED),
         }
     }
 
@@ -113,11 +157,10 @@ impl Keyspace {
         (hash, key): (u64, &[u8]),
         content: Content<'_>,
         expire_at_ms: Option<u64>,
-        is_changed: bool,
+        form: Form,
     ) {
-        let at = self.data.add(Rank::default(), key, content, expire_at_ms, is_changed);
-        let Data { index, arena, hasher, .. } = &mut self.data;
-        index.insert(hash, at.bits(), &StoredKeys(*hasher, arena));
+        let at = self.data.add(Rank::default(), key, content, expire_at_ms, form);
+        self.data.enter(hash, at);
         let cost = self.data.cost_of(at);
         self.used += cost;
         self.expiring.change(None, expire_at_ms);
@@ -133,7 +176,7 @@ impl Keyspace {
         key: &[u8],
         content: Content<'_>,
         expire_at_ms: Option<u64>,
-        is_changed: bool,
+        form: Form,
     ) {
         let entry = self.data.entry(at);
         let (rank, old_expiry, size_bytes) = (entry.rank(), entry.expire_at_ms(), entry.record_bytes());
@@ -143,12 +186,12 @@ impl Keyspace {
                 if !was_apart
                     && record::size_bytes(key.len(), payload.len(), expire_at_ms.is_some()) == size_bytes =>
             {
-                let parts = Parts { rank, key, payload, is_apart: false, is_changed, expire_at_ms };
+                let parts = Parts { rank, key, payload, is_apart: false, form, expire_at_ms };
                 self.data.arena.write_over(at, &parts);
                 at
             }
             content => {
-                let now_at = self.data.add(rank, key, content, expire_at_ms, is_changed);
+                let now_at = self.data.add(rank, key, content, expire_at_ms, form);
                 self.data.index.replace(hash, at.bits(), now_at.bits());
                 self.data.kill(at);
                 now_at
@@ -215,8 +258,6 @@ impl Keyspace {
     pub(super) fn forget(&mut self, hash: u64, at: Place) {
         self.used -= self.data.cost_of(at);
         self.expiring.change(self.data.entry(at).expire_at_ms(), None);
-        let Data { index, arena, hasher, .. } = &mut self.data;
-        index.remove(hash, at.bits(), &StoredKeys(*hasher, arena));
-        self.data.kill(at);
+        self.data.remove(hash, at);
     }
 }

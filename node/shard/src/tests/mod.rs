@@ -1,12 +1,13 @@
 //! Tests of the whole shard: scripts of replies, a model, replayed effects, walks, budgets.
 
 mod budget;
+mod collections;
 mod generate;
 mod long;
 mod model;
 mod model_agreement;
 mod replay;
-mod rig;
+pub(crate) mod rig;
 mod scripts;
 mod scripts_expire;
 mod scripts_keys;

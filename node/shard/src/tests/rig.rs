@@ -7,7 +7,7 @@ use predis_policy::{PolicyKind, Pool};
 use predis_resp::{Reply, lookup};
 use predis_types::{PartitionId, TenantId};
 
-use crate::{Context, Cost, DeleteReason, Effect, Effects, Evicted, HashPosition, KeyHasher, Shard, Value};
+use crate::{Context, Cost, DeleteReason, Effect, Effects, Evicted, HashPosition, KeyHasher, Shard};
 
 pub(super) const HASH_KEY: [u64; 2] = [7, 11];
 pub(super) const TENANT: TenantId = TenantId(0);
@@ -17,7 +17,7 @@ pub(super) const START_MS: u64 = 1_000_000;
 /// A key's value and time of expiry.
 pub(super) type State = BTreeMap<Bytes, (Bytes, Option<u64>)>;
 
-pub(super) struct Rig {
+pub(crate) struct Rig {
     pub(super) shard: Shard,
     pub(super) pool: Pool,
     pub(super) tenant: TenantId,
@@ -43,7 +43,7 @@ macro_rules! cx {
 pub(super) use cx;
 
 impl Rig {
-    pub(super) fn new() -> Rig {
+    pub(crate) fn new() -> Rig {
         Rig::with_budget(Cost::Memory, PolicyKind::Lru, u64::MAX)
     }
 
@@ -77,7 +77,7 @@ impl Rig {
     }
 
     /// Runs lines and compares each reply, written as [`show`] does.
-    pub(super) fn script(&mut self, lines: &[(&str, &str)]) {
+    pub(crate) fn script(&mut self, lines: &[(&str, &str)]) {
         for (line, expected) in lines {
             match line.strip_prefix("SLEEP ") {
                 Some(ms) => self.now_ms += ms.parse::<u64>().unwrap(),
@@ -119,10 +119,10 @@ pub(super) fn state_of(shard: &Shard, tenant: TenantId) -> State {
     let page = shard.iterate(tenant, HashPosition::START, usize::MAX);
     assert!(page.entries.is_sorted_by_key(|entry| shard.position(&entry.key)));
     assert_eq!((page.entries.len(), page.next), (shard.len(tenant), None));
-    let entries = page.entries.into_iter().map(|entry| {
-        let Value::String(bytes) = entry.value;
-        (entry.key, (bytes, entry.expire_at_ms))
-    });
+    let entries = page
+        .entries
+        .into_iter()
+        .map(|entry| (entry.key, (entry.value.parts().1.clone(), entry.expire_at_ms)));
     entries.collect()
 }
 
@@ -134,7 +134,9 @@ pub(super) fn show(reply: &Reply) -> String {
         Reply::Integer(number) => format!(":{number}"),
         Reply::Bulk(bytes) => format!("\"{}\"", bytes.escape_ascii()),
         Reply::Null => "nil".into(),
-        Reply::Array(items) => format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" ")),
+        Reply::Array(items) | Reply::Set(items) => {
+            format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
+        }
         other => format!("{other:?}"),
     }
 }

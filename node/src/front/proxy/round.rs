@@ -161,7 +161,7 @@ impl Connection {
             }
             match came {
                 Came::Here(replied) => self.add(spec, replied).await?,
-                Came::There(reply) => self.say(spec, &reply).await?,
+                Came::There(reply) => self.say(spec, &spec.shape(reply, self.session.protocol())).await?,
                 Came::Refused(error) => self.refuse(Some(spec), error).await?,
             }
         }

@@ -130,6 +130,13 @@ impl Connection {
         Ok(match self.front.proxy.upstream(&self.session)?.call(&args).await {
             // The way there has one kind of nothing only.
             Reply::Null => Reply::NullArray,
+            Reply::Array(replies) => {
+                let shaped = calls
+                    .iter()
+                    .zip(replies)
+                    .map(|(call, reply)| call.spec.shape(reply, self.session.protocol()));
+                Reply::Array(shaped.collect())
+            }
             reply => reply,
         })
     }

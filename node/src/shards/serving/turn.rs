@@ -23,13 +23,13 @@ use arc_swap::Guard;
 use bytes::{Bytes, BytesMut};
 use predis_replica::{Decision, Reading, decide};
 use predis_resp::{CommandSpec, Flag, Protocol, Reply, encode_array_len};
-use predis_shard::{Context, Lines, Long, Out, Shard};
+use predis_shard::{Context, Kind, Lines, Long, Out, Shard};
 use predis_types::{
     Epoch, PartitionId, TenantId,
     limits::MAX_BULK_BYTES,
     planted::{self, Bug},
 };
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// How much the replies of a transaction may come to before the next command is refused: all of them are made at once.
 const REPLY_BYTES: usize = 256 << 20;
@@ -174,7 +174,8 @@ impl Turn<'_> {
                     Reply::error(NO_ROOM).encode(protocol, bytes);
                     continue;
                 }
-                serving.carry_out(shard, cx, asked, ledger, Out { protocol, bytes, long });
+                let cx = Context { rng: cx.rng.wrapping_add(index as u64), ..*cx };
+                serving.carry_out(shard, &cx, asked, ledger, Out { protocol, bytes, long });
             }
             said.for_each(|(_, reply)| bytes.extend_from_slice(reply));
             Ok(starts)
@@ -275,6 +276,7 @@ impl Turn<'_> {
             let (shard, cx) = copy.on(self.tenant, pool, self.now, rng);
             shard.read(&cx, asked.request.command, asked.request.args)
         });
+        let reply = reply.map(|reply| asked.request.command.shape(reply, self.protocol));
         Some(reply.map(|reply| reply.encode(self.protocol, out)).ok_or(Refused::TryAgain))
     }
 
@@ -301,6 +303,11 @@ impl Serving {
         out: Out<'_>,
     ) {
         let request = &asked.request;
+        if let Some(Err(rule)) =
+            Kind::written_by(request.command).map(|kind| kind.ensure_known(self.level.load(Relaxed)))
+        {
+            return Reply::error(format!("ERR {rule}")).encode(out.protocol, out.bytes);
+        }
         shard.answer(cx, request, ledger, out);
         if let (Some(client), Some(sink), true) =
             (asked.reader, self.streams.sink(), request.command.flags.contains(Flag::Readonly))

@@ -33,7 +33,7 @@ const KINDS: [&str; 7] = ["set", "write", "expire", "deleted", "expired", "evict
 fn kind_of(effect: &Effect<&[u8]>) -> usize {
     match effect {
         Effect::Set { .. } => 0,
-        Effect::Write { .. } => 1,
+        Effect::Write { .. } | Effect::Edit { .. } => 1,
         Effect::Expire { .. } => 2,
         Effect::Delete { reason: DeleteReason::Deleted, .. } => 3,
         Effect::Delete { reason: DeleteReason::Expired, .. } => 4,

@@ -2,6 +2,7 @@
 
 mod backup;
 mod budget;
+mod collections;
 mod effects;
 mod expiry;
 mod hand_over;

@@ -10,6 +10,7 @@ mod command;
 mod config;
 mod connection;
 mod expire;
+mod hash;
 mod key;
 mod memory;
 mod object;
@@ -20,7 +21,7 @@ mod transaction;
 
 use crate::CommandSpec;
 
-static FAMILIES: [&[CommandSpec]; 14] = [
+static FAMILIES: &[&[CommandSpec]] = &[
     connection::COMMANDS,
     acl::COMMANDS,
     client::COMMANDS,
@@ -29,6 +30,7 @@ static FAMILIES: [&[CommandSpec]; 14] = [
     config::COMMANDS,
     memory::COMMANDS,
     string::COMMANDS,
+    hash::COMMANDS,
     key::COMMANDS,
     expire::COMMANDS,
     object::COMMANDS,

@@ -1,0 +1,97 @@
+//! What a command may do to a collection. A key that is not there is an empty one, and an empty one is not there.
+
+use predis_types::limits::MAX_BULK_BYTES;
+use predis_types::packed::{Field, Unpack, pack};
+
+use super::{Fields, MAX_FIELDS};
+use crate::arena::Place;
+use crate::cost;
+use crate::effect::Effect;
+use crate::error::CommandError;
+use crate::request::Key;
+use crate::store::Store;
+use crate::types::Kind;
+use crate::value::Value;
+
+impl Store<'_> {
+    /// The fields of what was found.
+    pub(crate) fn fields(&self, at: Option<Place>, kind: Kind) -> Result<Fields<'_>, CommandError> {
+        at.map_or(Ok(Fields::Packed(&[])), |at| self.entry(at).fields(kind))
+    }
+
+    /// The fields of a key, as by [`Store::read`].
+    pub(crate) fn read_fields(&mut self, key: Key<'_>, kind: Kind) -> Result<Fields<'_>, CommandError> {
+        let at = self.read(key);
+        self.fields(at, kind)
+    }
+
+    /// The fields of a key, as by [`Store::lookup`].
+    pub(crate) fn lookup_fields(&mut self, key: Key<'_>, kind: Kind) -> Result<Fields<'_>, CommandError> {
+        let at = self.lookup(key);
+        self.fields(at, kind)
+    }
+
+    /// Sets and removes fields; by how many the collection has grown. Removing what is not there is no change.
+    pub(crate) fn edit<'f>(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        edits: impl IntoIterator<Item = Field<'f>>,
+    ) -> Result<i64, CommandError> {
+        let before = self.lookup_fields(key, kind)?;
+        let fields =
+            pack(edits.into_iter().filter(|(name, value)| value.is_some() || before.get(name).is_some()));
+        if fields.is_empty() {
+            return Ok(0);
+        }
+        ensure_fits(before, &fields)?;
+        let before = before.len();
+        self.commit(key.hash, Effect::Edit { key: key.bytes, kind, fields: &fields }, None);
+        let after = self.lookup_fields(key, kind)?.len();
+        if after == 0 {
+            self.delete(key);
+        }
+        Ok(after as i64 - before as i64)
+    }
+
+    /// Has a key hold these packed fields, whatever it held.
+    pub(crate) fn set_fields(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        fields: &[u8],
+        expire_at_ms: Option<u64>,
+    ) -> Result<(), CommandError> {
+        ensure_fits(Fields::Packed(&[]), fields)?;
+        if !fields.is_empty() {
+            self.commit(
+                key.hash,
+                Effect::Set { key: key.bytes, value: Value::Collection(kind, fields), expire_at_ms },
+                None,
+            );
+        } else if self.lookup(key).is_some() {
+            self.delete(key);
+        }
+        Ok(())
+    }
+}
+
+/// Refuses edits after which a collection would not fit one message to a replica.
+fn ensure_fits(before: Fields<'_>, edits: &[u8]) -> Result<(), CommandError> {
+    let held = match before {
+        Fields::Packed(packed) => (super::PACKED_FIELDS.min(packed.len()), packed.len() as u64),
+        Fields::Table(table) => (before.len(), table.cost()),
+    };
+    let fits = |old_bytes: &dyn Fn(&[u8]) -> Option<usize>| {
+        let (mut count, mut cost) = held;
+        for (name, value) in Unpack(edits).filter_map(|(name, value)| Some((name, value?))) {
+            let old = old_bytes(name).map(|bytes| cost::of_field(name.len(), bytes));
+            count += usize::from(old.is_none());
+            cost += cost::of_field(name.len(), value.len()).saturating_sub(old.unwrap_or(0));
+        }
+        (count, cost) == held || count <= MAX_FIELDS && cost <= MAX_BULK_BYTES as u64
+    };
+    // What is replaced is looked up only near the limits.
+    let fits = fits(&|_| None) || fits(&|name| before.get(name).map(<[u8]>::len));
+    if fits && edits.len() <= MAX_BULK_BYTES { Ok(()) } else { Err(CommandError::CollectionTooLarge) }
+}
