@@ -5,13 +5,14 @@
 
 mod hash;
 mod replies;
+mod set;
 
 use predis_resp::{CommandId, CommandSpec, Flag, Group};
 
 use crate::execute::Handler;
 
 /// All types. A type's number is its place here, from 1 on; backups have it, so new ones come last.
-const TYPES: &[Type] = &[hash::TYPE];
+const TYPES: &[Type] = &[hash::TYPE, set::TYPE];
 
 // A record has four bits for the number.
 const _: () = assert!(TYPES.len() < 16);

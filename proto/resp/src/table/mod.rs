@@ -16,6 +16,7 @@ mod memory;
 mod object;
 mod partition;
 mod server;
+mod set;
 mod string;
 mod transaction;
 
@@ -31,6 +32,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     memory::COMMANDS,
     string::COMMANDS,
     hash::COMMANDS,
+    set::COMMANDS,
     key::COMMANDS,
     expire::COMMANDS,
     object::COMMANDS,

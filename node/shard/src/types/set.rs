@@ -1,0 +1,188 @@
+//! Sets: a member is a field without a value.
+
+use std::collections::BTreeSet;
+
+use predis_resp::{CommandId, Group, Reply, parse_integer};
+use predis_types::packed::{Field, pack};
+
+use super::replies::{self, bulk, ensure_short};
+use super::{Kind, Type};
+use crate::collection::{Fields, MAX_FIELDS};
+use crate::commands::length;
+use crate::error::CommandError;
+use crate::execute::Handler;
+use crate::request::Request;
+use crate::store::Store;
+
+pub(super) const TYPE: Type = Type { name: "set", group: Group::Set, level: 5, handler };
+const SET: Kind = Kind::of(Group::Set).expect("it is among the types");
+
+fn handler(id: CommandId) -> Option<Handler> {
+    Some(match id {
+        CommandId::Sadd => sadd,
+        CommandId::Srem => srem,
+        CommandId::Spop => spop,
+        CommandId::Smove => smove,
+        CommandId::Scard => |store, request| Ok(length(store.read_fields(request.key(), SET)?.len()).into()),
+        CommandId::Sismember => {
+            |store, request| Ok(has(store.read_fields(request.key(), SET)?, request.args[2]))
+        }
+        CommandId::Smismember => smismember,
+        CommandId::Srandmember => srandmember,
+        CommandId::Sscan => |store, request| replies::scan(store, request, SET, |(member, _)| [bulk(member)]),
+        CommandId::Smembers | CommandId::Sinter | CommandId::Sunion | CommandId::Sdiff => answer_combined,
+        CommandId::Sinterstore | CommandId::Sunionstore | CommandId::Sdiffstore => store_combined,
+        _ => return None,
+    })
+}
+
+fn field(member: &[u8]) -> Field<'_> {
+    (member, Some(b""))
+}
+
+fn members(set: Fields<'_>) -> impl Iterator<Item = &[u8]> {
+    set.iter().map(|(member, _)| member)
+}
+
+fn has(set: Fields<'_>, member: &[u8]) -> Reply {
+    Reply::Integer(set.get(member).is_some().into())
+}
+
+/// `SADD key member [member ...]`. Adding what is there is no change.
+fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let set = store.lookup_fields(request.key(), SET)?;
+    let new: Vec<Field<'_>> =
+        request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field).collect();
+    store.edit(request.key(), SET, new).map(Reply::Integer)
+}
+
+/// `SREM key member [member ...]`
+fn srem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(Reply::Integer(-store.edit(
+        request.key(),
+        SET,
+        request.args[2..].iter().map(|member| (*member, None)),
+    )?))
+}
+
+/// The one argument that may follow the key.
+fn optional<'a>(request: &Request<'a>) -> Result<Option<&'a [u8]>, CommandError> {
+    if request.args.len() > 3 { Err(CommandError::Syntax) } else { Ok(request.args.get(2).copied()) }
+}
+
+/// `SPOP key [count]`
+fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let positive = |text| parse_integer(text).and_then(|count| usize::try_from(count).ok());
+    let count = optional(request)?
+        .map(|text| positive(text).ok_or(CommandError::Other("ERR value is out of range, must be positive")));
+    let (count, seed) = (count.transpose()?, store.cx.rng);
+    let drawn = store.lookup_fields(request.key(), SET)?.sample(count.unwrap_or(1), seed);
+    let drawn: Vec<Vec<u8>> = drawn.into_iter().map(|(member, _)| member.to_vec()).collect();
+    store.edit(request.key(), SET, drawn.iter().map(|member| (&member[..], None)))?;
+    let mut said = drawn.into_iter().map(Reply::bulk);
+    Ok(if count.is_some() { Reply::Set(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
+}
+
+/// `SMOVE source destination member`
+fn smove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (from, to, member) = (request.key(), store.key(request.args[2]), request.args[3]);
+    if store.lookup(from).is_none() {
+        return Ok(Reply::Integer(0));
+    }
+    let is_new = store.lookup_fields(to, SET)?.get(member).is_none();
+    let is_there = store.lookup_fields(from, SET)?.get(member).is_some();
+    if is_there && from.bytes != to.bytes {
+        // Adding may be refused, removing never.
+        store.edit(to, SET, is_new.then_some(field(member)))?;
+        store.edit(from, SET, [(member, None)])?;
+    }
+    Ok(Reply::Integer(is_there.into()))
+}
+
+/// `SMISMEMBER key member [member ...]`
+fn smismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let set = store.read_fields(request.key(), SET)?;
+    Ok(Reply::Array(request.args[2..].iter().map(|member| has(set, member)).collect()))
+}
+
+/// `SRANDMEMBER key [count]`
+fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (count, seed) = (optional(request)?.map(replies::count).transpose()?, store.cx.rng);
+    let drawn = replies::drawn(store.read_fields(request.key(), SET)?, count.unwrap_or(-1), seed)?;
+    let mut said = drawn.into_iter().map(|(member, _)| bulk(member));
+    Ok(if count.is_some() { Reply::Array(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
+}
+
+/// The union, difference or intersection of the sets of these keys, unless that would hold their partition for long.
+fn combine<'s>(
+    store: &'s mut Store<'_>,
+    id: CommandId,
+    keys: &[&[u8]],
+) -> Result<Vec<&'s [u8]>, CommandError> {
+    let places: Vec<_> =
+        store.prefetch(keys.iter().copied()).into_iter().map(|key| store.read(key)).collect();
+    let mut sets: Vec<Fields<'s>> =
+        places.into_iter().map(|at| store.fields(at, SET)).collect::<Result<_, _>>()?;
+    let ensure_few = |looks: usize| {
+        let rule = CommandError::Other("ERR a command on sets may look at 2097152 members at most");
+        if looks <= 2 * MAX_FIELDS { Ok(()) } else { Err(rule) }
+    };
+    if matches!(id, CommandId::Sunion | CommandId::Sunionstore) {
+        ensure_few(sets.iter().map(|set| set.len()).sum())?;
+        return Ok(sets.into_iter().flat_map(members).collect::<BTreeSet<_>>().into_iter().collect());
+    }
+    let is_common = !matches!(id, CommandId::Sdiff | CommandId::Sdiffstore);
+    if is_common {
+        sets.sort_by_cached_key(|set| set.len());
+    }
+    let mut left: Vec<&[u8]> = members(sets[0]).collect();
+    let mut looks = left.len();
+    for set in &sets[1..] {
+        looks += left.len();
+        ensure_few(looks)?;
+        left.retain(|member| set.get(member).is_some() == is_common);
+    }
+    Ok(left)
+}
+
+/// `SMEMBERS key`; `SINTER`, `SUNION`, `SDIFF key [key ...]`
+fn answer_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let members = combine(store, request.command.id, &request.args[1..])?;
+    ensure_short(members.iter().map(|member| member.len()))?;
+    Ok(Reply::Set(members.into_iter().map(bulk).collect()))
+}
+
+/// `SINTERSTORE`, `SUNIONSTORE`, `SDIFFSTORE destination key [key ...]`
+fn store_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let members = combine(store, request.command.id, &request.args[2..])?;
+    ensure_short(members.iter().map(|member| member.len())).map_err(|_| CommandError::CollectionTooLarge)?;
+    let (count, fields) = (members.len(), pack(members.into_iter().map(field)));
+    store.set_fields(request.key(), SET, &fields, None)?;
+    Ok(Reply::Integer(length(count)))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::rig::Rig;
+
+    #[test]
+    fn sets_are_changed_and_combined() {
+        Rig::new().script(&[
+            ("SADD a 1 2 3 3", ":3"),
+            ("SADD b 3 4", ":2"),
+            ("TYPE a", "set"),
+            ("HLEN a", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+            ("SMISMEMBER a 1 4", "[:1 :0]"),
+            ("SINTER a b", r#"["3"]"#),
+            ("SDIFF a none b", r#"["1" "2"]"#),
+            ("SUNIONSTORE a a b", ":4"),
+            ("SMOVE b c 4", ":1"),
+            ("SMOVE b b 3", ":1"),
+            ("SRANDMEMBER c -2", r#"["4" "4"]"#),
+            ("SPOP c 5", r#"["4"]"#),
+            ("SREM b 3 3 9", ":1"),
+            ("SINTERSTORE a a none", ":0"),
+            ("EXISTS a b c", ":0"),
+        ]);
+    }
+}
