@@ -130,6 +130,9 @@ impl Cache {
         let kind = shadows.stand_in().unwrap_or(shadows.policy());
         if kind != self.pool.kind() {
             let next = Pool::new(kind, self.shards.len(), self.pool.budget());
+            if let Some(model) = shadows.pool().lesson().model {
+                next.lean_on(Arc::new(model));
+            }
             let before = std::mem::replace(&mut self.pool, next);
             let cx = context(&self.pool, now_ms, self.tally.requests);
             self.shards.iter_mut().for_each(|shard| shard.set_policy(&cx, &before));
@@ -143,7 +146,7 @@ impl Cache {
     }
 
     /// What the requests have taught.
-    pub(crate) fn lesson(&self) -> Option<Lesson> {
+    pub(crate) fn lesson(&self) -> Lesson {
         self.pool.lesson()
     }
 

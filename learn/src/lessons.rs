@@ -12,22 +12,23 @@ use crate::members::{Nodes, answer};
 /// The part that recent traffic has in a model.
 const RECENT: f32 = 0.8;
 
-/// What nodes have learned from a tenant's traffic; with `since_change`, only those that have noticed a change of it. The draft
+/// What nodes have learned from a tenant's traffic; where some have noticed a change of it, only those. The draft
 /// has no date yet.
 ///
 /// # Errors
 /// See [`LearnError`].
-pub async fn lessons(nodes: &Nodes, tenant: &str, since_change: bool) -> Result<(Model, Draft), LearnError> {
+pub async fn lessons(nodes: &Nodes, tenant: &str) -> Result<(Model, Draft), LearnError> {
     let asked =
         nodes.ask(|mut node| async move { node.lesson(LessonRequest { tenant: tenant.to_owned() }).await });
     let (mut lessons, mut failed) = (Vec::new(), None);
     for lesson in asked.await.into_values() {
         match lesson {
-            Ok(lesson) if lesson.since_change || !since_change => lessons.push(lesson),
-            Ok(_) => {}
+            Ok(lesson) => lessons.push(lesson),
             Err(error) => failed = Some(error),
         }
     }
+    let since_change = lessons.iter().any(|lesson| lesson.since_change);
+    lessons.retain(|lesson| lesson.since_change == since_change && !lesson.table.is_empty());
     let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
     let parent = known.iter().find(|model| model.tenant == tenant && model.status == "production");
     let parent = parent.and_then(|parent| Document::read(&parent.document).ok());

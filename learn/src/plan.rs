@@ -98,15 +98,8 @@ impl Plan {
         let (terms, names) = (&self.terms, look.tenants());
         self.tenants.retain(|name, _| names.contains(name.as_str()) || !look.is_whole());
         let steps = names.into_iter().filter_map(|name| {
-            let tenant = self.tenants.entry(name.to_owned()).or_insert_with(|| Tenant {
-                promoted: ["production", "retired"]
-                    .into_iter()
-                    .flat_map(|status| look.ids(name, status))
-                    .map(String::from)
-                    .collect(),
-                due_ms: look.at_ms.saturating_add(terms.every_ms),
-                ..Tenant::default()
-            });
+            let tenant =
+                self.tenants.entry(name.to_owned()).or_insert_with(|| Tenant::new(terms, name, look));
             tenant.next(terms, name, look)
         });
         steps.collect()
@@ -125,6 +118,18 @@ impl Plan {
 }
 
 impl Tenant {
+    /// Goes on from where the trainer before it was, by the dates of the tenant's models.
+    fn new(terms: &Terms, name: &str, look: &Look) -> Tenant {
+        let models = look.models.iter().filter(|model| model.tenant == name);
+        let made_ms = models.clone().map(|model| model.added_at_ms).max().unwrap_or(u64::MAX).min(look.at_ms);
+        let proven = models.filter(|model| {
+            let is_old = model.changed_at_ms.saturating_add(terms.probation_ms) <= look.at_ms;
+            model.status == "retired" || model.status == "production" && is_old
+        });
+        let promoted = proven.map(|model| model.id.clone()).collect();
+        Tenant { promoted, due_ms: made_ms.saturating_add(terms.every_ms), ..Tenant::default() }
+    }
+
     fn next(&mut self, terms: &Terms, name: &str, look: &Look) -> Option<Step> {
         let has_drifted = self.note_drifts(name, look);
         self.note_promotion(terms, name, look);
@@ -149,7 +154,9 @@ impl Tenant {
         self.experiment.take_if(|experiment| Some(experiment.id()) != judged);
         if let Some(id) = judged {
             let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, look.at_ms));
-            return experiment.next(terms, (name, look), tried.is_some(), has_drifted);
+            let step = experiment.next(terms, (name, look), tried.is_some(), has_drifted);
+            let is_in_doubt = terms.heeds_health && self.health.is_worse();
+            return step.filter(|step| !(is_in_doubt && matches!(step, Step::Promote { .. })));
         }
         let is_due = look.at_ms >= self.due_ms;
         (is_due || self.has_changed && look.at_ms >= self.not_before_ms)

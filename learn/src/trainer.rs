@@ -79,8 +79,8 @@ impl Trainer {
     async fn carry_out(&self, nodes: &Nodes, step: Step) -> Result<(), LearnError> {
         let (mut client, token) = (nodes.first.clone(), self.token);
         match step {
-            Step::Learn { tenant, has_changed } => {
-                let (model, draft) = lessons(nodes, &tenant, has_changed).await?;
+            Step::Learn { tenant, .. } => {
+                let (model, draft) = lessons(nodes, &tenant).await?;
                 let document = sign(&Draft { made_at_ms: self.time.wall_ms(), ..draft }, &model, &self.key)?;
                 answer(client.add(AddModelRequest { tenant, document, token })).await.map(drop)
             }

@@ -140,7 +140,7 @@ async fn add(session: &Session, tenant: &str, document: String) -> Result<Answer
 async fn learn(session: &Session, args: &LearnArgs) -> Result<String, Failure> {
     let key = args.key.read()?;
     let nodes = trainer::members(session.target.clone()).find().await.map_err(Failure::failed)?;
-    let (model, draft) = predis_learn::lessons(&nodes, &args.tenant, false).await.map_err(Failure::failed)?;
+    let (model, draft) = predis_learn::lessons(&nodes, &args.tenant).await.map_err(Failure::failed)?;
     sign(&Draft { made_at_ms: now_ms(), ..draft }, &model, &key).map_err(Failure::usage)
 }
 

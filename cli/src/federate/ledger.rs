@@ -31,12 +31,17 @@ pub(super) fn enter(
         .with_context(named)?;
     let others = lines.iter().filter(|line| line.round != round).map(|line| line.noise);
     let epsilon = privacy.map(|privacy| privacy.spend(others)).transpose()?;
-    if lines.iter().any(|line| line.round == round) {
+    let noise = privacy.map_or(0.0, |privacy| privacy.noise);
+    if let Some(known) = lines.iter().find(|line| line.round == round) {
+        anyhow::ensure!(
+            known.noise == noise,
+            "{} has a round {round} on other terms: take another number",
+            named()
+        );
         tracing::warn!("round {round} is in the ledger: nothing is sent again, its result is read");
         return Ok((false, epsilon));
     }
-    let line =
-        serde_json::to_string(&Line { round, noise: privacy.map_or(0.0, |privacy| privacy.noise) })? + "\n";
+    let line = serde_json::to_string(&Line { round, noise })? + "\n";
     file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).with_context(named)?;
     Ok((true, epsilon))
 }

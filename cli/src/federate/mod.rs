@@ -53,7 +53,7 @@ enum FederateCommand {
 
 #[derive(Debug, Args)]
 struct RoundArgs {
-    /// The number of the round, the same for all.
+    /// The number of the round, the same for all. An identity sends once for each number, whatever the roster.
     number: u64,
     /// Who takes part, and on which terms: TOML, the same for all.
     #[arg(long, value_name = "FILE")]

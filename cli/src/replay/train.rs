@@ -68,8 +68,8 @@ pub(crate) fn train(args: &TrainArgs) -> Result<(), Failure> {
         batch.iter().for_each(|request| cache.request(request));
     })?;
     let name = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy().into_owned();
-    let Lesson { model, intervals, .. } =
-        cache.lesson().ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
+    let Lesson { model, intervals, .. } = cache.lesson();
+    let model = model.ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
     let draft = Draft { source: name, made_at_ms: now_ms(), intervals: intervals as u64, parent: None };
     let text = sign(&draft, &model, &key).map_err(Failure::usage)?;
     let out = args.out.display().to_string();

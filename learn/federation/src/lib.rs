@@ -6,7 +6,7 @@
 //!   round                              '--sealed--> each adds up the shares that it got --sealed--^
 //!   privacy   what all rounds together give away
 //! ```
-//! Participants are taken to follow the protocol, and fewer than `threshold` of them to pool what they see. Does not know how
+//! Participants are taken to follow the protocol, and at most a third of them to work with whoever carries messages. Does not know how
 //! messages travel. Whoever calls gives chance that nobody can guess.
 
 mod counts;

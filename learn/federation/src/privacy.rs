@@ -36,7 +36,8 @@ impl Privacy {
 
 /// The epsilon of rounds with these noises together.
 fn epsilon(noises: impl Iterator<Item = f64>, delta: f64) -> f64 {
-    let mu = noises.map(|noise| noise.powi(-2)).sum::<f64>().sqrt();
+    // Two models of length 1 without negative cells are the root of 2 apart at most.
+    let mu = noises.map(|noise| 2.0 / noise.powi(2)).sum::<f64>().sqrt();
     let tail = |from: f64| 0.5 * libm::erfc(from / std::f64::consts::SQRT_2);
     let holds =
         |epsilon: f64| tail(epsilon / mu - mu / 2.0) - epsilon.exp() * tail(epsilon / mu + mu / 2.0) <= delta;
@@ -57,7 +58,7 @@ mod tests {
 
     #[test]
     fn epsilon_is_that_of_a_reference_accountant() {
-        // By the PLD accountant of the Python package dp-accounting.
+        // By the PLD accountant of the Python package dp-accounting, for a sensitivity of 1.
         let known = [
             (1.0, 1, 1e-6, 4.88655),
             (4.0, 10, 1e-6, 3.74722),
@@ -66,14 +67,14 @@ mod tests {
             (50.0, 1, 1e-5, 0.05863),
         ];
         for (noise, rounds, delta, known) in known {
-            let found = epsilon(repeat_n(noise, rounds), delta);
+            let found = epsilon(repeat_n(noise * std::f64::consts::SQRT_2, rounds), delta);
             assert!((found / known - 1.0).abs() < 0.001, "{found} {known}");
         }
     }
 
     #[test]
     fn the_budget_stops_the_rounds_and_a_round_without_noise_spends_all() {
-        let privacy = Privacy { noise: 1.0, epsilon: 8.0, delta: 1e-6 };
+        let privacy = Privacy { noise: 1.0, epsilon: 12.0, delta: 1e-6 };
         assert_eq!([0, 1, 2].map(|before| privacy.spend(repeat_n(1.0, before)).is_ok()), [true, true, false]);
         assert!(privacy.spend([0.0].into_iter()).is_err());
     }

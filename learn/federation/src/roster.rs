@@ -84,8 +84,8 @@ impl Roster {
                 StaticSecret::from([1; 32]).diffie_hellman(&PublicKey::from(*key)).was_contributory();
             ensure(is_key && keys.insert(key), "a participant", "one with an X25519 key of its own", name)?;
         }
-        // Each answers once a round: with a majority no two different sums can be had.
-        let least = FEWEST.max(count / 2 + 1);
+        // Each answers once a round: two different sums can be had only with the help of 2 * threshold - count of them.
+        let least = FEWEST.max(count * 2 / 3 + 1);
         ensure(
             (least..=count).contains(&self.threshold),
             "threshold",

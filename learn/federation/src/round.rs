@@ -156,8 +156,8 @@ mod tests {
 
     fn roster() -> Roster {
         Roster {
-            participants: (1..=5).map(|at| (format!("p{at}"), public_key(&[at; 32]))).collect(),
-            threshold: 3,
+            participants: (1..=7).map(|at| (format!("p{at}"), public_key(&[at; 32]))).collect(),
+            threshold: 5,
             privacy: None,
         }
     }
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_round_survives_one_who_never_came_and_one_who_left() {
         let (roster, rng) = (roster(), &mut SplitMix64::new(1));
-        let rounds = [1, 2, 3, 4].map(|at| Round::new(&roster, 7, &[at; 32]).unwrap());
+        let rounds = [1, 2, 3, 4, 5, 6].map(|at| Round::new(&roster, 7, &[at; 32]).unwrap());
         let only =
             |cell| Model::from_cells((0..Model::BYTES).map(|at| f32::from(at == cell)).collect()).unwrap();
         let shares: Vec<_> =
@@ -181,13 +181,13 @@ mod tests {
         let (last, mut contributors) =
             (&rounds[3], rounds.iter().map(|round| round.name.to_owned()).collect());
         let model = last.finish(&contributors, &inbox(&sums, last)).unwrap();
-        assert_eq!(model.cells().take(5).collect::<Vec<f32>>(), [0.25, 0.25, 0.25, 0.25, 0.0]);
+        assert!(model.cells().enumerate().all(|(at, cell)| (6.0 * cell - f32::from(at < 6)).abs() < 1e-6));
 
         assert_eq!(
             last.finish(&contributors, &inbox(&sums[1..], last)).err(),
-            Some(FederationError::TooFew(2, 3))
+            Some(FederationError::TooFew(4, 5))
         );
-        assert_eq!(last.add_up(&inbox(&shares[2..], last), rng), Err(FederationError::TooFew(2, 3)));
+        assert_eq!(last.add_up(&inbox(&shares[2..], last), rng), Err(FederationError::TooFew(4, 5)));
         let damaged = Err(FederationError::Damaged("p1".into()));
         assert_eq!(last.add_up(&inbox(&shares, &rounds[2]), rng), damaged, "they are another's");
         assert_eq!(Round::new(&roster, 8, &[4; 32]).unwrap().add_up(&inbox(&shares, last), rng), damaged);
@@ -200,7 +200,7 @@ mod tests {
         let refused =
             |roster: Roster, secret| Round::new(&roster, 1, &[secret; 32]).err().unwrap().to_string();
         assert!(refused(roster(), 9).contains("no participant"));
-        assert_eq!(refused(Roster { threshold: 2, ..roster() }, 1), "threshold: must be 3 to 5, got 2");
+        assert_eq!(refused(Roster { threshold: 4, ..roster() }, 1), "threshold: must be 5 to 7, got 4");
         for (name, key) in [("../x", public_key(&[9; 32])), ("twin", public_key(&[1; 32])), ("zero", [0; 32])]
         {
             let mut roster = roster();

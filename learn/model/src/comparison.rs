@@ -78,12 +78,7 @@ impl Comparison {
         }
     }
 
-    /// How many blocks there were.
-    pub fn blocks(&self) -> u64 {
-        self.blocks
-    }
-
-    /// How many requests there were in them.
+    /// How many requests there were.
     pub fn requests(&self) -> u64 {
         self.requests as u64
     }
@@ -208,6 +203,6 @@ mod tests {
         assert_eq!(Comparison::new(0.05).verdict(0.0), Verdict::Open);
         let mut few = Comparison::new(0.05);
         few.add(0, 0, 0);
-        assert_eq!((few.blocks(), few.requests(), few.difference()), (0, 0, None));
+        assert_eq!((few.blocks, few.requests(), few.difference()), (0, 0, None));
     }
 }

@@ -40,8 +40,8 @@ const BLOCK: u64 = 500;
 /// The allowance of so many calls may be used up at once.
 const BURST: usize = 16;
 
-/// The share is doubled after so many calls in a row that used a quarter of their allowance at most.
-const CALM: u32 = 600;
+/// The share is doubled after so many calls that together used a quarter of their allowance at most.
+const CALM: usize = 600;
 
 /// A fork has chosen most of what it holds itself after so many reads for each entry.
 const SETTLES: u64 = 2;
@@ -57,9 +57,10 @@ pub struct Shadows {
     runners: Vec<Runner>,
     /// While miniatures lack keys that the real cache has: nothing counts until LRU has evicted more than so many.
     warm_after: Option<u64>,
-    /// What was seen beyond the allowance, and for how many calls there has been little.
+    /// What was seen beyond the allowance.
     owed: usize,
-    calm: u32,
+    /// The calls since the share was last looked at, and what they saw.
+    calls: (usize, usize),
     in_block: u64,
     /// What the last key took that was there: a miss has no size.
     size: u64,
@@ -81,7 +82,7 @@ impl Shadows {
             runners: kinds.map(runner).collect(),
             warm_after: (pool.items() > 0).then_some(0),
             owed: 0,
-            calm: 0,
+            calls: (0, 0),
             in_block: 0,
             size: 0,
             guard: Guard::default(),
@@ -166,6 +167,15 @@ impl Shadows {
         pool.learn_with(|seen| count = self.see(seen, allowance, now_ms));
         if self.drifts != drifts {
             pool.note_change();
+            self.pool().note_change();
+        }
+        // Keys that are flushed, or go with their partition, leave unseen.
+        let lacks =
+            |of: fn(&Pool) -> u64| 2.0 * self.share * (of(pool) as f64) < of(self.lru().pool()) as f64;
+        if self.entries() >= FEWEST && lacks(Pool::items) && lacks(Pool::used) {
+            self.runners.iter_mut().for_each(|runner| runner.cache.resize(0, 0));
+            self.set_share(self.share);
+            self.warm_up();
         }
         self.pace(count, allowance);
         pool.ask_to_see(self.share);
@@ -212,15 +222,24 @@ impl Shadows {
     /// Doubles the share once the load that halved it is long over.
     fn pace(&mut self, count: usize, allowance: usize) {
         self.owed = self.owed.saturating_sub(allowance);
-        self.calm = if count <= allowance / 4 { self.calm.saturating_add(1) } else { 0 };
+        self.calls = (self.calls.0 + 1, self.calls.1 + count);
+        if self.calls.0 < CALM {
+            return;
+        }
+        let is_calm = std::mem::take(&mut self.calls).1 / CALM <= allowance / 4;
         let when_full = self.entries() as f64 * self.lru().pool().budget() as f64
             / self.lru().pool().used().max(1) as f64;
-        if self.calm >= CALM && self.share < 1.0 && when_full < (ENTRIES / 4) as f64 {
+        if is_calm && self.share < 1.0 && when_full < (ENTRIES / 4) as f64 {
             self.set_share(self.share * 2.0);
-            (self.calm, self.warm_after) = (0, Some(self.lru().evictions()));
-            self.ages = Ages::default();
-            self.drift.begin_anew();
+            self.warm_up();
         }
+    }
+
+    /// Has nothing count until the miniatures are full again.
+    fn warm_up(&mut self) {
+        self.warm_after = Some(self.lru().evictions());
+        self.ages = Ages::default();
+        self.drift.begin_anew();
     }
 
     fn see_one(&mut self, sight: &Seen, now_ms: u64) {

@@ -25,14 +25,14 @@ pub(super) struct Experiment {
     ready_ms: u64,
     blocks: Blocks,
     comparison: Comparison,
-    /// How many blocks had been compared when its trial began.
-    tried_at: u64,
+    /// How many blocks were compared during its trial, and by how many hits it was ahead in them.
+    trial: (u64, i64),
 }
 
 impl Experiment {
     pub(super) fn new(id: &str, at_ms: u64) -> Experiment {
         let (blocks, comparison) = (Blocks::default(), Comparison::new(ALPHA));
-        Experiment { id: id.to_owned(), began_ms: at_ms, ready_ms: at_ms, blocks, comparison, tried_at: 0 }
+        Experiment { id: id.to_owned(), began_ms: at_ms, ready_ms: at_ms, blocks, comparison, trial: (0, 0) }
     }
 
     pub(super) fn id(&self) -> &str {
@@ -49,7 +49,7 @@ impl Experiment {
     ) -> Option<Step> {
         self.compare(tenant, look);
         if !is_tried {
-            self.tried_at = self.comparison.blocks();
+            self.trial = (0, 0);
         }
         let (id, reason, age_ms) = (self.id.clone(), self.found(), look.at_ms - self.began_ms);
         if let Some(node) = look.unready(&id) {
@@ -59,20 +59,22 @@ impl Experiment {
         self.ready_ms = look.at_ms;
         let &Terms { share, longest_ms, .. } = terms;
         match self.comparison.verdict(terms.least_gain) {
-            Verdict::Better if !look.is_whole() => None,
-            Verdict::Better if !is_tried => Some(Step::Try { id, share, longest_ms, reason }),
-            Verdict::Better => (self.comparison.blocks() >= self.tried_at + TRIAL_BLOCKS)
-                .then_some(Step::Promote { id, reason }),
+            Verdict::Better if look.is_whole() && !is_tried => {
+                Some(Step::Try { id, share, longest_ms, reason })
+            }
+            Verdict::Better if look.is_whole() && self.trial.0 >= TRIAL_BLOCKS && self.trial.1 >= 0 => {
+                Some(Step::Promote { id, reason })
+            }
             Verdict::Worse | Verdict::Alike => Some(Step::Refuse { id, reason }),
             // The cluster itself ends a trial in time.
-            Verdict::Open if is_tried => None,
-            Verdict::Open if age_ms >= longest_ms => {
+            _ if is_tried => None,
+            _ if age_ms >= longest_ms => {
                 Some(Step::Refuse { id, reason: format!("no verdict in time: {reason}") })
             }
-            Verdict::Open if has_drifted && age_ms >= terms.pause_ms => {
+            _ if has_drifted && age_ms >= terms.pause_ms => {
                 Some(Step::Refuse { id, reason: format!("the traffic has changed again: {reason}") })
             }
-            Verdict::Open => None,
+            _ => None,
         }
     }
 
@@ -85,6 +87,7 @@ impl Experiment {
             });
         if let Some([reads, control, candidate]) = self.blocks.add(counters, BLOCK) {
             self.comparison.add(reads, control, candidate);
+            self.trial = (self.trial.0 + 1, self.trial.1 + candidate as i64 - control as i64);
         }
     }
 

@@ -30,6 +30,11 @@ pub(super) struct Health {
 }
 
 impl Health {
+    /// Whether the last block was worse.
+    pub(super) fn is_worse(&self) -> bool {
+        self.worse > 0
+    }
+
     /// What has become worse, while a new model decides.
     pub(super) fn harm(&mut self, look: &Look, is_exposed: bool) -> Option<String> {
         let counters =

@@ -154,3 +154,21 @@ fn a_model_is_made_now_and_then_and_not_for_every_change() {
     assert_eq!(world.pass(179, 0), "");
     world.says(1, 0, "drift is noticed");
 }
+
+#[test]
+fn an_earlier_lead_does_not_win_a_trial() {
+    let mut world = World::with("candidate");
+    (0..500).for_each(|_| drop(world.pass(1, 8)));
+    world.has("trial");
+    assert_eq!(world.pass(40, -2), "");
+}
+
+#[test]
+fn the_next_trainer_goes_on_with_probation_and_schedule() {
+    let mut world = World { plan: Plan::new(Terms::default()), ..World::with("production") };
+    assert_eq!(world.pass(1, 0), "");
+    world.node().judgements[0].stand_in = "lru".into();
+    world.says(1, 0, "rolled back");
+    world.look.at_ms = Terms::default().every_ms;
+    World { plan: Plan::new(Terms::default()), ..world }.says(1, 0, "it is time");
+}

@@ -228,11 +228,11 @@ impl Learning {
 
     /// The traffic has changed: the next lesson is of what comes from now on.
     pub(crate) fn note_change(&self) {
-        self.learner().note_change();
+        self.arms.iter().for_each(|arm| arm.learner().note_change());
     }
 
     /// What the traffic has taught in a cache of so many entries.
-    pub(crate) fn lesson(&self, entries: u64) -> Option<Lesson> {
+    pub(crate) fn lesson(&self, entries: u64) -> Lesson {
         self.learner().lesson(entries)
     }
 }

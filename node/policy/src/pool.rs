@@ -8,7 +8,7 @@
 mod learning;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use crate::ages::Ages;
 use crate::evictor::Evictor;
@@ -52,6 +52,8 @@ pub struct Pool {
     items: [AtomicU64; CLASSES],
     /// What is used besides entries, which no eviction of single ones gives back.
     standing: AtomicU64,
+    /// The pool that it replaces, until the last entries have left that: they count against this budget.
+    before: Weak<Pool>,
     ghosts: [GhostWindow; GHOSTS],
     /// When counts of uses are halved.
     ages: Ages,
@@ -89,6 +91,12 @@ impl Pool {
         Pool { is_of_copies: true, ..Pool::with(self.kind, self.partitions, u64::MAX, self.learning.clone()) }
     }
 
+    /// The same in the place of another, whose entries come over bit by bit.
+    #[must_use]
+    pub fn replacing(self, before: Weak<Pool>) -> Pool {
+        Pool { before, ..self }
+    }
+
     fn with(kind: PolicyKind, partitions: usize, budget: u64, learning: Option<Arc<Learning>>) -> Pool {
         let pool = Pool {
             kind,
@@ -97,6 +105,7 @@ impl Pool {
             used: Default::default(),
             items: Default::default(),
             standing: AtomicU64::new(0),
+            before: Weak::new(),
             ghosts: Default::default(),
             ages: Ages::default(),
             aim: AtomicU64::new(0),
@@ -163,7 +172,8 @@ impl Pool {
 
     /// All that is used: the summed cost of all entries, and what is taken besides.
     pub fn used(&self) -> u64 {
-        self.usage().total().saturating_add(self.standing.load(Relaxed))
+        let own = |pool: &Pool| pool.usage().total().saturating_add(pool.standing.load(Relaxed));
+        own(self).saturating_add(self.before.upgrade().map_or(0, |before| own(&before)))
     }
 
     /// Accounts for what is used whatever entries there are, as long as there are some.
@@ -242,6 +252,7 @@ impl Pool {
     /// Whether anything could be evicted.
     pub fn has_victims(&self) -> bool {
         (0..CLASSES).any(|class| self.kind.evicts(class) && self.items[class].load(Relaxed) > 0)
+            || self.before.upgrade().is_some_and(|before| before.has_victims())
     }
 
     /// Writes into the table who is next in a partition. To be called after each change there, while its shard is

@@ -9,7 +9,7 @@ use crate::{
 };
 use predis_meta::{Action, ClusterState, Outcome, limits::MAX_SHARE};
 use predis_model::Document;
-use predis_policy::PolicyKind;
+use predis_policy::{Lesson, PolicyKind};
 use predis_proto::admin::{
     self, AccessEvent, AddModelReply, AddModelRequest, CollectReply, CollectRequest, JudgeModelsReply,
     JudgeModelsRequest, LessonReply, LessonRequest, ListModelsReply, ListModelsRequest, ModelTrial,
@@ -119,12 +119,9 @@ impl models_server::Models for Models {
         Permit::of(&request)?;
         let (running, state) = (self.running()?, self.0.shared.meta.published().state);
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
-        let lesson = running.serving.shards.memory.lesson(tenant);
-        Ok(Response::new(lesson.map_or_else(LessonReply::default, |lesson| LessonReply {
-            table: lesson.model.to_bytes().into(),
-            intervals: lesson.intervals.into(),
-            since_change: lesson.since_change,
-        })))
+        let Lesson { model, intervals, since_change } = running.serving.shards.memory.lesson(tenant);
+        let table = model.map(|model| model.to_bytes()).unwrap_or_default().into();
+        Ok(Response::new(LessonReply { table, intervals: intervals.into(), since_change }))
     }
 
     async fn add(&self, request: Request<AddModelRequest>) -> Result<Response<AddModelReply>, Status> {

@@ -102,7 +102,17 @@ fn the_share_shrinks_under_load_and_comes_back() {
     rig.ask(skewed(20_000, 5_000));
     assert_eq!(rig.shadows.share(), 0.25);
     rig.allowance = 1_000;
-    rig.ask(skewed(100_000, 5_000));
+    rig.ask(skewed(150_000, 5_000));
     assert_eq!(rig.shadows.share(), 1.0);
     assert!(rig.score(Who::Policy(PolicyKind::Lru)).recent_gain.abs() < 0.01);
+}
+
+#[test]
+fn what_was_flushed_is_no_hit_in_a_shadow() {
+    let mut rig = Rig::new(PolicyKind::Lru, 1_000);
+    rig.ask(0..500);
+    rig.cache.resize(0, 1_000);
+    rig.shadows.follow(rig.cache.pool(), 1_000, 0);
+    rig.ask(0..500);
+    assert_eq!(rig.score(Who::Policy(PolicyKind::Lru)).more_hits, 0.0);
 }

@@ -180,17 +180,15 @@ impl Learner {
     }
 
     /// What the traffic has taught in a cache of so many entries; since it has changed, if that is not long ago.
-    pub(super) fn lesson(&self, entries: u64) -> Option<Lesson> {
+    pub(super) fn lesson(&self, entries: u64) -> Lesson {
         let mut recent = self.counts.clone();
         if let Some(before) = &self.before {
             recent.less(before);
         }
         let intervals = recent.intervals();
-        if intervals < FEWEST {
-            return None;
-        }
-        let model = Model::of([(&recent, entries, 1.0)].into_iter())?;
-        Some(Lesson { model, intervals, since_change: self.before.is_some() })
+
+        let model = Model::of([(&recent, entries, 1.0)].into_iter()).filter(|_| intervals >= FEWEST);
+        Lesson { model, intervals, since_change: self.before.is_some() }
     }
 }
 

@@ -21,10 +21,10 @@ const STEPS: f32 = 8.0;
 pub struct Model(Counts);
 
 /// What one cache has learned from its traffic.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Lesson {
-    /// What it says.
-    pub model: Model,
+    /// What it says; `None`: too little yet.
+    pub model: Option<Model>,
     /// In how many intervals between two uses of a key it was learned.
     pub intervals: f32,
     /// Whether all of them are of the time since the traffic has changed.

@@ -117,7 +117,7 @@ mod tests {
             pool.publish(0, &mut evictor);
             pool.learn();
         }
-        pool.lesson().expect("the trace teaches something").model
+        pool.lesson().model.expect("the trace teaches something")
     }
 
     #[test]

@@ -159,8 +159,8 @@ impl Pool {
         }
     }
 
-    /// What the traffic has taught; `None`: too little yet, or the policy does not learn.
-    pub fn lesson(&self) -> Option<Lesson> {
-        self.learning.as_ref()?.lesson(self.items())
+    /// What the traffic has taught; nothing where the policy does not learn.
+    pub fn lesson(&self) -> Lesson {
+        self.learning.as_ref().map(|learning| learning.lesson(self.items())).unwrap_or_default()
     }
 }

@@ -124,6 +124,7 @@ impl Memory {
             let Some(of) = watched.get_mut(&id) else {
                 pool.ask_to_see(0.0);
                 pool.learn();
+                changed.extend(stand_in.map(|_| (id, None)));
                 continue;
             };
             if let Some(models) = tenants.models(id).filter(|_| policy == PolicyKind::Learned) {
@@ -145,8 +146,12 @@ impl Memory {
 
     /// Has another policy stand in for the one that a tenant has, or nobody any more.
     fn stand_in(&self, tenant: TenantId, stand_in: Option<PolicyKind>) {
+        let learned = self.lesson(tenant).model;
         let _changing = self.tenants.change();
         if self.tenants.set_stand_in(tenant, stand_in) {
+            if let Some((pool, model)) = self.tenants.load().pool(tenant).zip(learned) {
+                pool.lean_on(Arc::new(model));
+            }
             let now = stand_in.unwrap_or(PolicyKind::Learned).name();
             tracing::info!(%tenant, policy = now, "another policy does better on this traffic, and takes over");
             // The housekeeping puts the keys under it.
@@ -181,9 +186,12 @@ impl Memory {
         self.tenants.load().pool(tenant).is_some_and(|pool| pool.is_on_trial(hash))
     }
 
-    /// What a tenant's traffic has taught here.
-    pub fn lesson(&self, tenant: TenantId) -> Option<Lesson> {
-        self.tenants.load().pool(tenant)?.lesson()
+    /// What a tenant's traffic has taught here. While a plain policy stands in, only the shadow of `learned` learns.
+    pub fn lesson(&self, tenant: TenantId) -> Lesson {
+        match self.tenants.load().pool(tenant).filter(|pool| pool.kind() == PolicyKind::Learned) {
+            Some(pool) => pool.lesson(),
+            None => self.watched.lock().get(&tenant).map(|of| of.shadows.pool().lesson()).unwrap_or_default(),
+        }
     }
 
     /// What the shadows of a tenant say; `None`: it has none.
@@ -211,7 +219,7 @@ impl Memory {
     }
 }
 
-/// Gives shadows to tenants that have a budget and may lose any key. Where there are too many, those that evict come first.
+/// Gives shadows to tenants that have a budget and may lose any key. Where there are too many, the full ones come first.
 fn choose(watched: &mut BTreeMap<TenantId, Of>, tenants: &Table) {
     let worth_it = |id: TenantId| -> Option<(&Pool, PolicyKind)> {
         let (pool, (policy, _)) = tenants.pool(id).zip(tenants.terms(id))?;
@@ -220,9 +228,10 @@ fn choose(watched: &mut BTreeMap<TenantId, Of>, tenants: &Table) {
     watched.retain(|id, of| worth_it(*id).is_some_and(|(_, policy)| policy == of.shadows.policy()));
     for id in tenants.ids() {
         let Some((pool, policy)) = worth_it(id).filter(|_| !watched.contains_key(&id)) else { continue };
-        let has_room = |id: &TenantId| tenants.pool(*id).is_some_and(|pool| !pool.has_evicted());
+        let has_room =
+            |id: &TenantId| worth_it(*id).is_some_and(|(pool, _)| pool.used() < pool.budget() / 10 * 9);
         if watched.len() == MOST
-            && pool.has_evicted()
+            && !has_room(&id)
             && let Some(other) = watched.keys().copied().find(has_room)
         {
             watched.remove(&other);

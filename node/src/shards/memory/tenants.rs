@@ -221,8 +221,10 @@ impl Tenants {
         let kept = before.filter(|tenant| tenant.policy == kind);
         let put = if kept.is_some() { Put::Budget } else { Put::Pool };
         let room = before.map_or(WHOLE, |tenant| tenant.room);
-        let (pool, replicas) =
-            kept.map_or_else(|| self.pools(kind), |tenant| (tenant.pool.clone(), tenant.replicas.clone()));
+        let (pool, replicas) = kept.map_or_else(
+            || self.pools(kind, before),
+            |tenant| (tenant.pool.clone(), tenant.replicas.clone()),
+        );
         let tenant = Tenant {
             policy: kind,
             stand_in: kept.and_then(|tenant| tenant.stand_in),
@@ -244,8 +246,9 @@ impl Tenants {
     }
 
     /// Empty pools for a policy. Nothing fits before the budgets are shared out, which is to follow at once.
-    fn pools(&self, kind: PolicyKind) -> (Arc<Pool>, Arc<Pool>) {
-        let pool = Pool::new(kind, self.partitions, 0);
+    fn pools(&self, kind: PolicyKind, before: Option<&Tenant>) -> (Arc<Pool>, Arc<Pool>) {
+        let before = before.map(|tenant| Arc::downgrade(&tenant.pool)).unwrap_or_default();
+        let pool = Pool::new(kind, self.partitions, 0).replacing(before);
         let replicas = pool.for_copies();
         (Arc::new(pool), Arc::new(replicas))
     }
@@ -261,7 +264,7 @@ impl Tenants {
             return false;
         };
         tenant.stand_in = stand_in;
-        (tenant.pool, tenant.replicas) = self.pools(stand_in.unwrap_or(tenant.policy));
+        (tenant.pool, tenant.replicas) = self.pools(stand_in.unwrap_or(tenant.policy), Some(tenant));
         Models::default().become_in(&tenant.models, &tenant.pool);
         table.share_out();
         self.store(table);

@@ -41,9 +41,11 @@ fn many_keys_come_under_another_policy_in_steps_and_are_served_meanwhile() {
     rig.shards.memory.configure_tenant(TENANT, PolicyKind::Learned, None, false);
     assert_eq!(rig.shards.memory.expire(0).next_due_ms, Some(0), "there is more to do");
     assert!((0..100).all(|key| rig.call(&format!("SET k{key} other")) == Came::Reply(Reply::ok())));
-    assert!(rig.used() < used * 3 / 4, "requests do not move them");
+    let moved = || rig.shards.memory.tenants.load().pool(TENANT).unwrap().items();
+    assert!(moved() < 30_000, "requests do not move them");
+    assert_eq!(rig.used(), used, "all count against the budget");
     while rig.shards.memory.expire(0).next_due_ms.is_some() {}
-    assert_eq!(rig.used(), used);
+    assert_eq!((moved(), rig.used()), (40_000, used));
 }
 
 #[test]
