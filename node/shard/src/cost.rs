@@ -24,6 +24,9 @@ const APART_BYTES: u64 = 112;
 /// What the keys of a tenant in a partition take besides, as soon as there is one: counts, an index, a first block.
 const KEYSPACE_BYTES: u64 = 1024;
 
+/// What the table of a collection takes besides its fields: an index, and a block that is not full.
+const TABLE_BYTES: u64 = 3 * 1024;
+
 /// How the cost of an entry is counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cost {
@@ -79,7 +82,7 @@ impl Cost {
         match self {
             Cost::Memory => {
                 self.of(entry.key().len(), entry.value_memory_bytes(), entry.has_expiry_room())
-                    + entry.table().map_or(0, |table| KEYSPACE_BYTES + table.cost())
+                    + entry.table().map_or(0, |table| TABLE_BYTES + table.cost())
             }
             Cost::Value => entry.value().len() as u64,
             Cost::Object => 1,

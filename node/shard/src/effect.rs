@@ -113,6 +113,9 @@ pub trait Journal {
     /// This was done. What it names is gone when this returns, but for `owned`: the value of a set, if that is long and has
     /// memory of its own.
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>);
+
+    /// A command went over so many fields, long ones counting as several: work that the length of its request does not bound.
+    fn worked(&mut self, _fields: usize) {}
 }
 
 impl Journal for Effects {

@@ -14,7 +14,7 @@ pub(crate) enum CommandError {
     Arity(#[from] WrongArity),
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
-    #[error("ERR a collection may have {MAX_FIELDS} elements and take 512 MiB at most")]
+    #[error("ERR a collection may have {MAX_FIELDS} elements and take 128 MiB at most")]
     CollectionTooLarge,
     #[error("ERR the reply would have more than 512 MiB")]
     ReplyTooLong,

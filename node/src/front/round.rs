@@ -245,7 +245,7 @@ impl Connection {
                 };
                 said.push(Said { spec: one.spec, partition: one.partition, start, executed });
                 *next += 1;
-                if self.is_much() || turn.owes_room() || Shard::takes_long(one.spec.id) {
+                if self.is_much() || turn.is_over() || Shard::takes_long(one.spec.id) {
                     return (Stop::Full, turn.end());
                 }
             }

@@ -86,10 +86,12 @@ fn a_flipped_bit_anywhere_is_noticed() {
 #[test]
 fn strange_files_are_refused_with_the_rule() {
     let mut newer = file(&good());
-    newer[8] = 2;
+    newer[8] = 1;
+    assert_eq!(read(&newer).unwrap(), (2, 1), "format 1 opens");
+    newer[8] = 3;
     assert_eq!(
         read(&newer).unwrap_err().to_string(),
-        "is of format 2, and this program reads up to 1: upgrade it"
+        "is of format 3, and this program reads up to 2: upgrade it"
     );
     assert!(matches!(read(b"something else").unwrap_err(), Damage::NotABackup));
     let good = good();

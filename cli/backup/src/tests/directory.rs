@@ -209,7 +209,7 @@ fn what_is_foreign_newer_or_missing_is_said_by_name() {
 
     let text = String::from_utf8(index).unwrap();
     for (from, to, words) in [
-        ("\"format\": 1", "\"format\": 2", "index.json is of format 2, and this program reads up to 1"),
+        ("\"format\": 2", "\"format\": 3", "index.json is of format 3, and this program reads up to 2"),
         ("\"default\"", "\"defaults\"", "index.json is damaged: it fails its checksum"),
         ("\"files\"", "\"filed\"", "index.json is damaged: unknown field"),
         ("{", "", "index.json is damaged"),

@@ -27,6 +27,15 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// The [work](crate::Journal::worked) of going over all of them.
+    pub(crate) fn work(self) -> usize {
+        self.len()
+            + super::work(match self {
+                Fields::Packed(packed) => packed.len(),
+                Fields::Table(table) => table.cost() as usize,
+            })
+    }
+
     pub(crate) fn get(self, name: &[u8]) -> Option<&'a [u8]> {
         match self {
             Fields::Packed(packed) => Unpack(packed).find(|(known, _)| *known == name)?.1,

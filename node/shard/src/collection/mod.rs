@@ -18,11 +18,20 @@ use crate::hashing::KeyHasher;
 pub(crate) use fields::{Fields, Pair};
 pub(crate) use table::Table;
 
-/// The most fields of a collection. A replica or a backup gets it in one step, which must be well within a lease.
-pub(crate) const MAX_FIELDS: usize = 1 << 20;
+/// The most fields of a collection, and what they may cost. A replica or a backup gets it in one step, which must be well within a lease.
+pub(crate) const MAX_FIELDS: usize = 1 << 18;
+const MAX_BYTES: usize = 128 << 20;
+
+/// Going over so many bytes takes about as long as going over one field.
+const BYTES_PER_FIELD: usize = 512;
 
 /// The most fields that are searched one by one.
 const PACKED_FIELDS: usize = 128;
+
+/// The [work](crate::Journal::worked) of going over a field of so many bytes.
+pub(crate) fn work(size_bytes: usize) -> usize {
+    1 + size_bytes / BYTES_PER_FIELD
+}
 
 /// A small collection with these fields set or removed.
 pub(crate) fn edit<'a>(packed: &'a mut Vec<u8>, fields: &[u8], hasher: KeyHasher) -> Content<'a> {

@@ -1,9 +1,8 @@
 //! What a command may do to a collection. A key that is not there is an empty one, and an empty one is not there.
 
-use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::{Field, Unpack, pack};
 
-use super::{Fields, MAX_FIELDS};
+use super::{Fields, MAX_BYTES, MAX_FIELDS};
 use crate::arena::Place;
 use crate::cost;
 use crate::effect::Effect;
@@ -15,13 +14,27 @@ use crate::value::Value;
 
 impl Store<'_> {
     /// The fields of what was found.
-    pub(crate) fn fields(&self, at: Option<Place>, kind: Kind) -> Result<Fields<'_>, CommandError> {
+    fn fields(&self, at: Option<Place>, kind: Kind) -> Result<Fields<'_>, CommandError> {
         at.map_or(Ok(Fields::Packed(&[])), |at| self.entry(at).fields(kind))
     }
 
     /// The fields of a key, as by [`Store::read`].
     pub(crate) fn read_fields(&mut self, key: Key<'_>, kind: Kind) -> Result<Fields<'_>, CommandError> {
         let at = self.read(key);
+        self.fields(at, kind)
+    }
+
+    /// The same for a command that goes over so many of them, or all if they are fewer.
+    pub(crate) fn walk_fields(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        count: usize,
+    ) -> Result<Fields<'_>, CommandError> {
+        let at = self.read(key);
+        let fields = self.fields(at, kind)?;
+        let work = fields.work() * count.min(fields.len()) / fields.len().max(1);
+        self.effects.worked(work);
         self.fields(at, kind)
     }
 
@@ -64,6 +77,7 @@ impl Store<'_> {
     ) -> Result<(), CommandError> {
         ensure_fits(Fields::Packed(&[]), fields)?;
         if !fields.is_empty() {
+            self.effects.worked(Fields::Packed(fields).work());
             self.commit(
                 key.hash,
                 Effect::Set { key: key.bytes, value: Value::Collection(kind, fields), expire_at_ms },
@@ -76,7 +90,7 @@ impl Store<'_> {
     }
 }
 
-/// Refuses edits after which a collection would not fit one message to a replica.
+/// Refuses edits after which a collection would be too large.
 fn ensure_fits(before: Fields<'_>, edits: &[u8]) -> Result<(), CommandError> {
     let held = match before {
         Fields::Packed(packed) => (super::PACKED_FIELDS.min(packed.len()), packed.len() as u64),
@@ -89,9 +103,9 @@ fn ensure_fits(before: Fields<'_>, edits: &[u8]) -> Result<(), CommandError> {
             count += usize::from(old.is_none());
             cost += cost::of_field(name.len(), value.len()).saturating_sub(old.unwrap_or(0));
         }
-        (count, cost) == held || count <= MAX_FIELDS && cost <= MAX_BULK_BYTES as u64
+        (count, cost) == held || count <= MAX_FIELDS && cost <= MAX_BYTES as u64
     };
     // What is replaced is looked up only near the limits.
     let fits = fits(&|_| None) || fits(&|name| before.get(name).map(<[u8]>::len));
-    if fits && edits.len() <= MAX_BULK_BYTES { Ok(()) } else { Err(CommandError::CollectionTooLarge) }
+    if fits && edits.len() <= MAX_BYTES { Ok(()) } else { Err(CommandError::CollectionTooLarge) }
 }

@@ -6,7 +6,7 @@ use predis_types::packed::Field;
 
 use super::Pair;
 use crate::arena::Place;
-use crate::cost::{self, Cost};
+use crate::cost::{self, Cost, INLINE_BYTES};
 use crate::data::{Content, Data};
 use crate::hashing::KeyHasher;
 use crate::record::{self, Form};
@@ -25,6 +25,11 @@ impl Table {
     /// What the fields take of a budget: more than they take packed.
     pub(crate) fn cost(&self) -> u64 {
         self.cost
+    }
+
+    /// Whether it has shrunk so far that it is to be packed again: well below where it became a table.
+    pub(crate) fn is_small(&self) -> bool {
+        self.data.index.len() <= super::PACKED_FIELDS * 3 / 4 && self.cost <= INLINE_BYTES as u64 * 7 / 8
     }
 
     pub(super) fn pair(&self, at: Place) -> Pair<'_> {

@@ -9,7 +9,7 @@ use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::Unpack;
 
 use crate::arena::Place;
-use crate::collection;
+use crate::collection::{self, Fields};
 use crate::context::Context;
 use crate::data::Content;
 use crate::effect::{DeleteReason, Effect};
@@ -102,12 +102,16 @@ impl Keyspace {
         };
         self.touch(cx, hash, at);
         let before = self.data.cost_of(at);
-        if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
+        let (mut packed, fields) = if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
             Unpack(fields).for_each(|field| table.put(field));
-            return self.recount(cx, self.data.arena.rank(at), before, at);
-        }
-        let record = self.data.arena.record(at);
-        let (mut packed, expire_at_ms) = (record.payload().to_vec(), record.expire_at_ms());
+            if !table.is_small() {
+                return self.recount(cx, self.data.arena.rank(at), before, at);
+            }
+            (Fields::Table(table).pack(), &[][..])
+        } else {
+            (self.data.arena.record(at).payload().to_vec(), fields)
+        };
+        let expire_at_ms = self.data.entry(at).expire_at_ms();
         let content = collection::edit(&mut packed, fields, self.data.hasher);
         self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, Form::of(kind));
     }

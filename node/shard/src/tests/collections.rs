@@ -61,7 +61,8 @@ fn hashes_agree_with_a_model_and_with_their_replayed_effects() {
         rig.take_effects()
             .iter()
             .for_each(|effect| replica.shard.apply(&cx!(replica), &effect.borrowed(), None));
-        assert!(hashes(&rig) == model && rig.state() == replica.state(), "seed {seed}");
+        assert!(hashes(&rig) == model && hashes(&replica) == model, "seed {seed}");
+        assert!(rig.state().values().map(|held| held.1).eq(replica.state().values().map(|held| held.1)));
         assert_eq!(rig.pool.used(), replica.pool.used());
         rig.call("DEL k0 k1 k2");
         assert_eq!(rig.pool.used(), 0);
@@ -108,7 +109,7 @@ fn one_field_of_the_largest_hash_travels_alone_and_no_other_fits() {
     rig.script(&[
         ("HSET h 7 seven", ":0"),
         ("HDEL h none", ":0"),
-        ("HSET h more v", "-ERR a collection may have 1048576 elements and take 512 MiB at most"),
+        ("HSET h more v", "-ERR a collection may have 262144 elements and take 128 MiB at most"),
         ("HRANDFIELD h -9223372036854775807", "-ERR value is out of range"),
     ]);
     assert!(matches!(&rig.take_effects()[..], [Effect::Edit { fields, .. }] if fields == "\x017\x06seven"));
@@ -132,6 +133,15 @@ fn a_scan_meets_every_field_once_while_others_come() {
         }
     }
     assert_eq!(met.len(), 2_000);
+}
+
+#[test]
+fn a_table_that_has_shrunk_is_packed_again() {
+    let mut rig = Rig::new();
+    (0..200).for_each(|name| drop(rig.call(&format!("HSET h {name} v"))));
+    rig.script(&[("OBJECT ENCODING h", "\"hashtable\"")]);
+    (1..200).for_each(|name| drop(rig.call(&format!("HDEL h {name}"))));
+    rig.script(&[("OBJECT ENCODING h", "\"listpack\""), ("HKEYS h", "[\"0\"]")]);
 }
 
 #[test]

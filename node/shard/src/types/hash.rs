@@ -107,7 +107,7 @@ fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
 
 /// `HGETALL key`, `HKEYS key`, `HVALS key`
 fn all(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let fields = store.read_fields(request.key(), HASH)?.iter();
+    let fields = store.walk_fields(request.key(), HASH, usize::MAX)?.iter();
     Ok(match request.command.id {
         CommandId::Hkeys => Reply::Array(fields.map(|(name, _)| bulk(name)).collect()),
         CommandId::Hvals => Reply::Array(fields.map(|(_, value)| bulk(value)).collect()),
@@ -117,13 +117,13 @@ fn all(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandErr
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (count, seed) = (request.args.get(2).copied().map(replies::count).transpose()?, store.cx.rng);
+    let count = request.args.get(2).copied().map(replies::count).transpose()?;
     let with_values = match request.args[2..] {
         [] | [_] => false,
         [_, option] if option.eq_ignore_ascii_case(b"WITHVALUES") => true,
         _ => return Err(CommandError::Syntax),
     };
-    let drawn = replies::drawn(store.read_fields(request.key(), HASH)?, count.unwrap_or(-1), seed)?;
+    let drawn = replies::drawn(store, request.key(), HASH, count.unwrap_or(-1))?;
     let mut said = drawn.into_iter().map(|(name, value)| {
         if with_values { Reply::Array(vec![bulk(name), bulk(value)]) } else { bulk(name) }
     });

@@ -5,12 +5,12 @@ use predis_resp::Reply;
 use predis_types::limits::MAX_BULK_BYTES;
 
 use super::Kind;
-use crate::collection::{Fields, MAX_FIELDS, Pair};
+use crate::collection::{MAX_FIELDS, Pair};
 use crate::commands::integer;
 use crate::commands::scan::{ScanOptions, key_matches};
 use crate::error::CommandError;
 use crate::hashing::HashPosition;
-use crate::request::Request;
+use crate::request::{Key, Request};
 use crate::store::Store;
 
 pub(super) fn bulk(bytes: &[u8]) -> Reply {
@@ -30,8 +30,15 @@ pub(super) fn count(text: &[u8]) -> Result<i64, CommandError> {
 }
 
 /// So many different fields; of a negative count, so many that may repeat.
-pub(super) fn drawn(fields: Fields<'_>, count: i64, seed: u64) -> Result<Vec<Pair<'_>>, CommandError> {
-    let wanted = count.unsigned_abs() as usize;
+pub(super) fn drawn<'s>(
+    store: &'s mut Store<'_>,
+    key: Key<'_>,
+    kind: Kind,
+    count: i64,
+) -> Result<Vec<Pair<'s>>, CommandError> {
+    let (wanted, seed) = (count.unsigned_abs() as usize, store.cx.rng);
+    store.effects.worked(if count < 0 { wanted } else { 0 });
+    let fields = store.walk_fields(key, kind, wanted)?;
     let drawn =
         if count < 0 { fields.draws(seed).take(wanted).collect() } else { fields.sample(wanted, seed) };
     ensure_short(drawn.iter().map(|(name, value)| name.len() + value.len()))?;
@@ -47,14 +54,13 @@ pub(super) fn scan<const N: usize>(
 ) -> Result<Reply, CommandError> {
     let cursor = std::str::from_utf8(request.args[2]).ok().and_then(|text| text.parse().ok());
     let from = cursor.and_then(HashPosition::from_bits).ok_or(CommandError::Other("ERR invalid cursor"))?;
-    let fields = store.read_fields(request.key(), kind)?;
     // Redis reads no options for a key that is not there.
-    let options = if fields.len() == 0 { &[] } else { &request.args[3..] };
+    let options = if store.lookup_fields(request.key(), kind)?.len() == 0 { &[] } else { &request.args[3..] };
     let options: Vec<Bytes> = options.iter().map(|option| Bytes::copy_from_slice(option)).collect();
     let ScanOptions { pattern, count, type_name: None } = ScanOptions::read(&options)? else {
         return Err(CommandError::Syntax);
     };
-    let (page, next) = fields.page(from, count);
+    let (page, next) = store.walk_fields(request.key(), kind, count)?.page(from, count);
     let found = page
         .into_iter()
         .filter(|(name, _)| pattern.as_ref().is_none_or(|pattern| key_matches(pattern, name)));

@@ -1,13 +1,11 @@
 //! Sets: a member is a field without a value.
 
-use std::collections::BTreeSet;
-
 use predis_resp::{CommandId, Group, Reply, parse_integer};
 use predis_types::packed::{Field, pack};
 
-use super::replies::{self, bulk, ensure_short};
+use super::replies::{self, bulk};
 use super::{Kind, Type};
-use crate::collection::{Fields, MAX_FIELDS};
+use crate::collection::{self, Fields, MAX_FIELDS};
 use crate::commands::length;
 use crate::error::CommandError;
 use crate::execute::Handler;
@@ -78,6 +76,7 @@ fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
     let (count, seed) = (count.transpose()?, store.cx.rng);
     let drawn = store.lookup_fields(request.key(), SET)?.sample(count.unwrap_or(1), seed);
     let drawn: Vec<Vec<u8>> = drawn.into_iter().map(|(member, _)| member.to_vec()).collect();
+    store.effects.worked(drawn.len());
     store.edit(request.key(), SET, drawn.iter().map(|member| (&member[..], None)))?;
     let mut said = drawn.into_iter().map(Reply::bulk);
     Ok(if count.is_some() { Reply::Set(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
@@ -107,8 +106,8 @@ fn smismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Com
 
 /// `SRANDMEMBER key [count]`
 fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (count, seed) = (optional(request)?.map(replies::count).transpose()?, store.cx.rng);
-    let drawn = replies::drawn(store.read_fields(request.key(), SET)?, count.unwrap_or(-1), seed)?;
+    let count = optional(request)?.map(replies::count).transpose()?;
+    let drawn = replies::drawn(store, request.key(), SET, count.unwrap_or(-1))?;
     let mut said = drawn.into_iter().map(|(member, _)| bulk(member));
     Ok(if count.is_some() { Reply::Array(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
 }
@@ -121,25 +120,36 @@ fn combine<'s>(
 ) -> Result<Vec<&'s [u8]>, CommandError> {
     let places: Vec<_> =
         store.prefetch(keys.iter().copied()).into_iter().map(|key| store.read(key)).collect();
-    let mut sets: Vec<Fields<'s>> =
-        places.into_iter().map(|at| store.fields(at, SET)).collect::<Result<_, _>>()?;
-    let ensure_few = |looks: usize| {
-        let rule = CommandError::Other("ERR a command on sets may look at 2097152 members at most");
-        if looks <= 2 * MAX_FIELDS { Ok(()) } else { Err(rule) }
+    let Store { keyspace, effects, .. } = store;
+    let sets =
+        places.into_iter().map(|at| at.map_or(Ok(Fields::Packed(&[])), |at| keyspace.entry(at).fields(SET)));
+    let mut sets: Vec<Fields<'s>> = sets.collect::<Result<_, _>>()?;
+    let mut allowed = 3 * MAX_FIELDS;
+    let mut spend = |work: usize| {
+        let rule = CommandError::Other(
+            "ERR a command on sets may look at 786432 members at most, long ones counting as several",
+        );
+        allowed = allowed.checked_sub(work).ok_or(rule)?;
+        effects.worked(work);
+        Ok::<(), CommandError>(())
     };
     if matches!(id, CommandId::Sunion | CommandId::Sunionstore) {
-        ensure_few(sets.iter().map(|set| set.len()).sum())?;
-        return Ok(sets.into_iter().flat_map(members).collect::<BTreeSet<_>>().into_iter().collect());
+        spend(sets.iter().map(|set| set.work()).sum())?;
+        // Hashes are compared sooner than members, which lie anywhere.
+        let mut all: Vec<(u64, &[u8])> =
+            sets.into_iter().flat_map(members).map(|member| (keyspace.hash(member), member)).collect();
+        all.sort_unstable();
+        all.dedup();
+        return Ok(all.into_iter().map(|(_, member)| member).collect());
     }
     let is_common = !matches!(id, CommandId::Sdiff | CommandId::Sdiffstore);
     if is_common {
         sets.sort_by_cached_key(|set| set.len());
     }
+    spend(sets[0].work())?;
     let mut left: Vec<&[u8]> = members(sets[0]).collect();
-    let mut looks = left.len();
     for set in &sets[1..] {
-        looks += left.len();
-        ensure_few(looks)?;
+        spend(left.iter().map(|member| collection::work(member.len())).sum())?;
         left.retain(|member| set.get(member).is_some() == is_common);
     }
     Ok(left)
@@ -148,14 +158,12 @@ fn combine<'s>(
 /// `SMEMBERS key`; `SINTER`, `SUNION`, `SDIFF key [key ...]`
 fn answer_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let members = combine(store, request.command.id, &request.args[1..])?;
-    ensure_short(members.iter().map(|member| member.len()))?;
     Ok(Reply::Set(members.into_iter().map(bulk).collect()))
 }
 
 /// `SINTERSTORE`, `SUNIONSTORE`, `SDIFFSTORE destination key [key ...]`
 fn store_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let members = combine(store, request.command.id, &request.args[2..])?;
-    ensure_short(members.iter().map(|member| member.len())).map_err(|_| CommandError::CollectionTooLarge)?;
     let (count, fields) = (members.len(), pack(members.into_iter().map(field)));
     store.set_fields(request.key(), SET, &fields, None)?;
     Ok(Reply::Integer(length(count)))
@@ -164,6 +172,18 @@ fn store_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
 #[cfg(test)]
 mod tests {
     use crate::tests::rig::Rig;
+
+    #[test]
+    fn a_long_member_that_is_named_often_is_too_much_work() {
+        let refused =
+            "-ERR a command on sets may look at 786432 members at most, long ones counting as several";
+        let (add, often) = (format!("SADD s {}", "m".repeat(1 << 20)), " s".repeat(500));
+        Rig::new().script(&[
+            (&add, ":1"),
+            (&format!("SINTER{often}"), refused),
+            (&format!("SUNION{often}"), refused),
+        ]);
+    }
 
     #[test]
     fn sets_are_changed_and_combined() {

@@ -37,6 +37,11 @@ const REPLY_BYTES: usize = 256 << 20;
 /// What a command gets in a transaction that has written or read as much as it may.
 const TOO_MUCH: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
 
+/// Over how many fields of collections a turn goes before others have theirs, and a transaction before its next command is refused.
+const TURN_FIELDS: usize = 1 << 14;
+const TRANSACTION_FIELDS: usize = 1 << 19;
+const TOO_LONG: &str = "ERR a transaction may go over at most 524288 elements of collections";
+
 /// How far beyond the budget, and a quarter of it, a transaction may get.
 const OVERSHOOT_BYTES: u64 = 1 << 20;
 
@@ -170,6 +175,10 @@ impl Turn<'_> {
                     Reply::error(TOO_MUCH).encode(protocol, bytes);
                     continue;
                 }
+                if ledger.work > TRANSACTION_FIELDS {
+                    Reply::error(TOO_LONG).encode(protocol, bytes);
+                    continue;
+                }
                 if asked.writes() && cx.pool.used() > most {
                     Reply::error(NO_ROOM).encode(protocol, bytes);
                     continue;
@@ -280,9 +289,14 @@ impl Turn<'_> {
         Some(reply.map(|reply| reply.encode(self.protocol, out)).ok_or(Refused::TryAgain))
     }
 
-    /// Whether it is to be ended before the next step: what it wrote takes more than the tenant may have.
-    pub fn owes_room(&self) -> bool {
-        self.rests.owed.is_some()
+    /// Whether it is to be ended before the next step: what it wrote takes more than the tenant may have, or it took long.
+    pub fn is_over(&self) -> bool {
+        self.rests.owed.is_some() || self.took_long()
+    }
+
+    /// Whether others on this thread should come before its client goes on.
+    pub(super) fn took_long(&self) -> bool {
+        self.ledger.work > TURN_FIELDS
     }
 
     /// Ends it: what its answers rest on.

@@ -91,22 +91,25 @@ impl Serving {
         let mut done: Vec<Result<R, Refused>> = Vec::with_capacity(count);
         while done.len() < count {
             let begun = done.len();
-            let (is_held, rests) = {
+            let (is_held, took_long, rests) = {
                 let mut turn = self.turn(tenant, protocol, self.partitions.clock.mono_us());
                 let mut is_held = false;
-                while done.len() < count && !is_held && !turn.owes_room() {
+                while done.len() < count && !is_held && !turn.is_over() {
                     match attempt(&mut turn, done.len()) {
                         Err(Refused::Held) => is_held = true,
                         Err(refused) if !refused.is_final() => done.resize_with(count, || Err(refused)),
                         other => done.push(other),
                     }
                 }
-                (is_held, turn.end())
+                (is_held, turn.took_long(), turn.end())
             };
             if self.withheld(rests).await.0 != Withheld::Nothing {
                 let answered = done[begun..].iter_mut().filter(|one| one.is_ok());
                 answered.for_each(|one| *one = Err(Refused::Withheld));
                 done.resize_with(count, || Err(Refused::TryAgain));
+            }
+            if took_long {
+                tokio::task::yield_now().await;
             }
             if is_held && !self.let_go(partition, since_us).await {
                 done.resize_with(count, || Err(Refused::TryAgain));

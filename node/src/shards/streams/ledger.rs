@@ -68,6 +68,8 @@ pub(in crate::shards) struct Occasion {
 pub(in crate::shards) struct Ledger {
     counts: [u64; KINDS.len()],
     is_empty: bool,
+    /// How many fields all steps so far went over.
+    pub(in crate::shards) work: usize,
     /// For replicas, if there are any.
     pub(in crate::shards) draft: Option<Draft>,
     /// For the sink, if it listens.
@@ -80,6 +82,7 @@ impl Ledger {
         Ledger {
             counts: [0; KINDS.len()],
             is_empty: true,
+            work: 0,
             draft: is_told.then(Draft::default),
             heard: is_heard.then(Effects::new),
         }
@@ -120,6 +123,10 @@ impl Ledger {
 }
 
 impl Journal for Ledger {
+    fn worked(&mut self, fields: usize) {
+        self.work += fields;
+    }
+
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         self.is_empty = false;
         self.counts[kind_of(effect)] += 1;

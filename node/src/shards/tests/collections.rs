@@ -24,3 +24,25 @@ fn a_collection_stops_growing_before_it_would_evict_itself() {
     assert!((1_000..2_000).contains(&added) && rig.used() <= 50_000, "{added}");
     assert_eq!(rig.call("HLEN h"), Came::Reply(Reply::Integer(added)));
 }
+
+#[test]
+fn a_turn_that_went_over_a_large_collection_is_over() {
+    let rig = Rig::with_memory(1, 1 << 30);
+    rig.shards.serving.set_level(5);
+    rig.call(&(0..20_000).fold("SADD s".to_owned(), |line, member| line + " " + &member.to_string()));
+    for (line, is_over) in
+        [("SSCAN s 0", false), ("SINTER s none", false), ("SMEMBERS s", true), ("RENAME s t", true)]
+    {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let mut turn = rig.shards.serving.turn(TENANT, Protocol::Resp2, 0);
+        let request = Request {
+            command: predis_resp::lookup(&args).unwrap(),
+            args: &args,
+            owned: &[],
+            hash: turn.hash(b"s"),
+        };
+        let asked = Asked { partition: PartitionId(0), request, reader: None, from_copy: false };
+        turn.command(&asked, (&mut Default::default(), &mut Vec::new())).unwrap();
+        assert_eq!(turn.is_over(), is_over, "{line}");
+    }
+}
