@@ -1,4 +1,4 @@
-"""Federated rounds among five. Part of learning.py."""
+"""Federated rounds among seven. Part of learning.py."""
 
 import json
 from pathlib import Path
@@ -6,11 +6,11 @@ from pathlib import Path
 import lab
 from learning_lab import Place
 
-NAMES = ("eu", "us", "ap", "af", "sa")
+NAMES = ("eu", "us", "ap", "uk", "jp", "af", "sa")
 
 
 class Federation:
-    """Five identities, each with a model."""
+    """Seven identities, each with a model."""
 
     def __init__(self, place: Place, name: str) -> None:
         self.place, self.folder = place, place.folder / name
@@ -19,7 +19,7 @@ class Federation:
         self.keys = {who: place.run("federate", "key", "--identity", self.folder / who).strip() for who in NAMES}
         self.models = {who: place.model(seed) for seed, who in enumerate(NAMES)}
         entries = ", ".join(f'{who} = "{key}"' for who, key in self.keys.items())
-        self.text = f"threshold = 3\nparticipants = {{ {entries} }}\n"
+        self.text = f"threshold = 5\nparticipants = {{ {entries} }}\n"
         self.roster.write_text(self.text)
 
     def out(self, number: int, who: str) -> Path:
@@ -60,11 +60,11 @@ def leaving(place: Place) -> None:
     victim = group.start(1, "af")
     lab.until("it has shared", 10, (group.folder / "shared" / "1.share.af").exists)
     victim.kill()
-    mean = group.mean(1, NAMES[:3])
+    mean = group.mean(1, NAMES[:5])
     place.run("replay", place.folder / "1.csv", "--cache-size", "10%", "--policy", "learned", "--model", group.out(1, "eu"))
     group.roster.write_bytes(group.text.replace("\n", "\r\n").encode("utf-8-sig"))
-    that(mean == group.mean(2, NAMES[:4]), "the mean differs by whether a contributor stays")
-    that(mean != group.mean(3, NAMES), "a fifth model changes nothing")
+    that(mean == group.mean(2, NAMES[:6]), "the mean differs by whether a contributor stays")
+    that(mean != group.mean(3, NAMES), "a seventh model changes nothing")
     that(mean == group.mean(1, ("af", "sa")), "who comes back, or late, gets another mean")
     other = group.start(4, "us")
     place.refuses("too few", "too few", *group.command(4, "eu"))
@@ -72,9 +72,9 @@ def leaving(place: Place) -> None:
 
 
 def budget(place: Place) -> None:
-    """With a noise of 1, two rounds take an epsilon of 7 to 8 and three more than 9."""
+    """With a noise of 1, two rounds take an epsilon of 11 and three more than 13."""
     group = Federation(place, "noisy")
-    group.roster.write_text(group.text + "privacy = { noise = 1.0, epsilon = 8, delta = 1e-6 }\n")
+    group.roster.write_text(group.text + "privacy = { noise = 1.0, epsilon = 12, delta = 1e-6 }\n")
     place.checks.that(group.mean(1, NAMES) != group.mean(2, NAMES), "two noisy means are the same")
     place.refuses("beyond the budget", "epsilon", *group.command(3, "eu"))
     place.checks.that(not list((group.folder / "shared").glob("3.*")), "something was shared beyond the budget")
@@ -86,8 +86,8 @@ def rosters(place: Place) -> None:
     text, keys = group.text, group.keys
     for what, cause, content in (
         ("empty", "threshold", ""),
-        ("a minority", "threshold", text.replace("= 3", "= 2")),
-        ("more than all", "threshold", text.replace("= 3", "= 6")),
+        ("a bare majority", "threshold", text.replace("= 5", "= 4")),
+        ("more than all", "threshold", text.replace("= 5", "= 8")),
         ("a short key", "64 hex", text.replace(keys["us"], "abc")),
         ("one key twice", "key", text.replace(keys["us"], keys["ap"])),
         ("without oneself", "no participant", text.replace(f'eu = "{keys["eu"]}", ', "")),

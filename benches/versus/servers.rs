@@ -221,7 +221,16 @@ fn command(kind: Kind, path: &Path, ports: [u16; 3], threads: usize) -> Command 
         }
         Kind::Predis => {
             let [listen, grpc, metrics] = ports.map(|port| format!("127.0.0.1:{port}"));
-            command.args(["server", "--bootstrap", "--copies", "1", "--policy", "s3fifo", "--data-dir", "data"]);
+            command.args([
+                "server",
+                "--bootstrap",
+                "--copies",
+                "1",
+                "--policy",
+                "s3fifo",
+                "--data-dir",
+                "data",
+            ]);
             command.args(["--listen", &listen, "--grpc", &grpc, "--metrics", &metrics]);
             command.env("TOKIO_WORKER_THREADS", threads);
         }

@@ -50,7 +50,7 @@ fn a_seed_gives_one_report_and_the_cluster_recovers() {
             "hit_ratio",
             "hits",
             "kill",
-            "learned",
+            "learning",
             "mode",
             "requests",
             "seed",

@@ -32,7 +32,7 @@ const CHANGES_PER_RUN: u64 = 2;
 
 /// How many scans there are in one run, and which part of the catalogue each reads.
 const SCANS: u64 = 6;
-const SCANNED: u64 = 8;
+const SCANNED: u64 = 64;
 
 /// How many days a run has, and how far the rate swings from its mean.
 const DAYS: f64 = 2.0;
@@ -167,7 +167,7 @@ impl Iterator for Generator {
 }
 
 /// An object's size, which never changes: as many objects between 64 and 127 bytes as between 2048 and 4095.
-pub(super) fn size_bytes(seed: u64, object: u32) -> u64 {
+fn size_bytes(seed: u64, object: u32) -> u64 {
     let word = mix64(seed ^ mix64(u64::from(object)));
     let smallest = SMALLEST_BYTES << (word % SIZE_CLASSES);
     smallest + (word >> 8) % smallest

@@ -7,7 +7,6 @@
 //! ```
 //! Tickets teach a cache to wait for new keys: it then keeps searches in the room that reports need. Does not know the catalogue.
 
-use super::generator::size_bytes;
 use crate::trace::Request;
 use bytes::Bytes;
 
@@ -15,21 +14,23 @@ use bytes::Bytes;
 const CHANGES_AFTER: (u64, u64) = (3, 8);
 
 /// A ticket comes back after one part in so many of the run, and a report.
-const TICKET_PARTS: u64 = 60;
-const REPORT_PARTS: u64 = 30;
+const TICKET_PARTS: u64 = 100;
+const REPORT_PARTS: u64 = 40;
+
+/// All are as large as an object of the catalogue is on average, about.
+const SIZE_BYTES: u64 = 768;
 
 /// The requests of a catalogue, with others among them.
 pub(super) struct Season<I> {
     catalogue: I,
-    seed: u64,
     requests: u64,
     issued: u64,
 }
 
 impl<I: Iterator<Item = Request>> Season<I> {
     /// A run of so many requests.
-    pub(super) fn new(catalogue: I, seed: u64, requests: u64) -> Season<I> {
-        Season { catalogue, seed, requests, issued: 0 }
+    pub(super) fn new(catalogue: I, requests: u64) -> Season<I> {
+        Season { catalogue, requests, issued: 0 }
     }
 
     /// What is asked for besides.
@@ -68,7 +69,7 @@ impl<I: Iterator<Item = Request>> Iterator for Season<I> {
         }
         let (kind, number) = self.other();
         let key = Bytes::from(format!("{kind}:{number:07}"));
-        Some(Request { key, size_bytes: size_bytes(self.seed, number as u32), ..request })
+        Some(Request { key, size_bytes: SIZE_BYTES, ..request })
     }
 }
 
@@ -80,7 +81,7 @@ mod tests {
     #[test]
     fn half_of_the_requests_are_for_tickets_and_then_for_searches_and_reports() {
         let plain = |_| Request { time_ms: 0, key: Bytes::from_static(b"object"), size_bytes: 1 };
-        let keys = || Season::new((0..40_000).map(plain), 1, 40_000).map(|request| request.key);
+        let keys = || Season::new((0..40_000).map(plain), 40_000).map(|request| request.key);
         assert!(keys().eq(keys()));
         let count = |kind: &str, requests: &[Bytes]| {
             let of_kind = requests.iter().filter(|key| key.starts_with(kind.as_bytes()));
@@ -89,7 +90,7 @@ mod tests {
         let keys: Vec<Bytes> = keys().collect();
         let (before, after) = keys.split_at(15_000);
         let kinds = ["ticket", "search", "report"];
-        assert_eq!(kinds.map(|kind| count(kind, before)), [(7_500, 3_750 + 166), (0, 0), (0, 0)]);
-        assert_eq!(kinds.map(|kind| count(kind, after)), [(0, 0), (9_375, 9_375), (3_125, 166)]);
+        assert_eq!(kinds.map(|kind| count(kind, before)), [(7_500, 3_750 + 100), (0, 0), (0, 0)]);
+        assert_eq!(kinds.map(|kind| count(kind, after)), [(0, 0), (9_375, 9_375), (3_125, 125)]);
     }
 }

@@ -74,7 +74,7 @@ impl Workload {
         match self {
             Workload::Generated { seed } => {
                 let catalogue = Generator::new(*seed, requests, seconds);
-                Ok(Source::Generated(Box::new(Season::new(catalogue, *seed, requests))))
+                Ok(Source::Generated(Box::new(Season::new(catalogue, requests))))
             }
             Workload::Trace { path } => Ok(Source::Trace(Lines::open(path, requests, seconds)?)),
         }

@@ -5,7 +5,7 @@ mod ledger;
 mod roster;
 
 use crate::{
-    ctl::time::{now_ms, parse_duration},
+    ctl::time::parse_duration,
     failure::Failure,
     home,
     key_file::{self, KeyArgs},
@@ -111,7 +111,7 @@ fn round(args: &RoundArgs, identity: &Path) -> Result<(String, serde_json::Value
     let (model, contributors) =
         take_part(&round, &roster, &exchange, own, args.wait).map_err(Failure::failed)?;
     let source = format!("round {} of {} participants", args.number, contributors.len());
-    let draft = Draft { source: source.clone(), made_at_ms: now_ms(), ..Draft::default() };
+    let draft = Draft { source: source.clone(), ..Draft::default() };
     let id = model_file::write(&args.out, &sign(&draft, &model, &key).map_err(Failure::usage)?)?.id;
     let out = args.out.display().to_string();
     let spent = epsilon

@@ -18,7 +18,7 @@ use super::survey::survey;
 use super::{absolute, for_each_batch};
 use crate::cache::Cache;
 use crate::failure::Failure;
-use crate::{ctl::time::now_ms, key_file::KeyArgs, model_file, output};
+use crate::{key_file::KeyArgs, model_file, output};
 
 /// Teach a model with a trace, for the eviction policy learned.
 ///
@@ -70,7 +70,8 @@ pub(crate) fn train(args: &TrainArgs) -> Result<(), Failure> {
     let name = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy().into_owned();
     let Lesson { model, intervals, .. } = cache.lesson();
     let model = model.ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
-    let draft = Draft { source: name, made_at_ms: now_ms(), intervals: intervals as u64, parent: None };
+    // Without a date the same trace gives the same bytes.
+    let draft = Draft { source: name, made_at_ms: 0, intervals: intervals as u64, parent: None };
     let text = sign(&draft, &model, &key).map_err(Failure::usage)?;
     let out = args.out.display().to_string();
     let Document { id, signer, draft, .. } = model_file::write(&args.out, &text)?;

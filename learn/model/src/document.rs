@@ -65,7 +65,7 @@ pub enum Unusable {
 pub struct Draft {
     /// What taught it.
     pub source: String,
-    /// When, in milliseconds since the Unix epoch.
+    /// When, in milliseconds since the Unix epoch; 0: it has no date.
     pub made_at_ms: u64,
     /// In how many intervals between two uses of a key.
     pub intervals: u64,

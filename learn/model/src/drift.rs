@@ -254,13 +254,18 @@ impl Drift {
         let (one, other) =
             if scores.ages >= scores.sizes { (&ages, &now.ages) } else { (&sizes, &now.sizes) };
         tests[0] = tests[0] && kolmogorov_smirnov(one, other).is_some_and(|test| test.p_value < SIGNIFICANT);
-        let is_agreed = tests.into_iter().chain([scores.has_turned]).filter(|vote| *vote).count() >= votes;
+        // Predictions and hits also move while a model learns, and after a scan: features must have changed.
+        let is_agreed = (tests[0] || tests[1])
+            && tests.into_iter().chain([scores.has_turned]).filter(|vote| *vote).count() >= votes;
         if !is_agreed {
             // What changes slowly is usual in time.
             self.usual.iter_mut().zip(found).for_each(|(usual, score)| usual.add_warily(score));
         }
         self.agreed = if is_agreed { self.agreed + 1 } else { 0 };
-        if found.into_iter().zip(least).filter(|(score, least)| score > least).count() >= votes {
+        let large = found.into_iter().zip(least).filter(|(score, least)| score > least).count();
+        // ADWIN sees a fall once, however long that lasts.
+        let has_fallen = scores.loss > loss && (scores.has_turned || self.lasted > 0.0);
+        if large + usize::from(has_fallen) >= votes {
             self.lasted += 1.0;
         } else {
             self.note_end();

@@ -66,10 +66,10 @@ impl Arm {
     }
 
     /// Changes its learner; the table follows at once.
-    fn change(&self, entries: u64, change: impl FnOnce(&mut Learner)) {
+    fn change(&self, now: u64, entries: u64, change: impl FnOnce(&mut Learner)) {
         let mut learner = self.learner();
         change(&mut learner);
-        learner.conclude(&self.worth, entries);
+        learner.conclude(&self.worth, now, entries);
     }
 }
 
@@ -196,19 +196,20 @@ impl Learning {
 
     /// Begins anew with a model, in a cache of so many entries.
     pub(crate) fn begin_with(&self, model: Arc<Model>, is_fixed: bool, entries: u64) {
-        self.arms[CONTROL].change(entries, |learner| learner.begin_with(model, is_fixed));
+        self.arms[CONTROL]
+            .change(self.now(), entries, |learner| learner.begin_with(model, is_fixed, self.now()));
     }
 
     /// Goes on with another model behind what was counted.
     pub(crate) fn lean_on(&self, model: Arc<Model>, entries: u64) {
-        self.arms[CONTROL].change(entries, |learner| learner.lean_on(model));
+        self.arms[CONTROL].change(self.now(), entries, |learner| learner.lean_on(model));
     }
 
     /// Has another model decide for some keys.
     pub(crate) fn begin_trial(&self, model: Arc<Model>, (share, salt): (u16, u64), entries: u64) {
         let mut tried = self.learner().clone();
-        tried.begin_with(model, false);
-        self.arms[TRIAL].change(entries, |learner| *learner = tried);
+        tried.begin_with(model, false, self.now());
+        self.arms[TRIAL].change(self.now(), entries, |learner| *learner = tried);
         self.split.set(share, salt);
     }
 
@@ -221,19 +222,19 @@ impl Learning {
     pub(crate) fn end_trial(&self, is_promoted: bool, entries: u64) {
         let tried = std::mem::take(&mut *self.arms[TRIAL].learner());
         if is_promoted {
-            self.arms[CONTROL].change(entries, |learner| *learner = tried);
+            self.arms[CONTROL].change(self.now(), entries, |learner| *learner = tried);
         }
         self.split.set(0, 0);
     }
 
     /// The traffic has changed: the next lesson is of what comes from now on.
     pub(crate) fn note_change(&self) {
-        self.arms.iter().for_each(|arm| arm.learner().note_change());
+        self.arms.iter().for_each(|arm| arm.learner().note_change(self.now()));
     }
 
     /// What the traffic has taught in a cache of so many entries.
     pub(crate) fn lesson(&self, entries: u64) -> Lesson {
-        self.learner().lesson(entries)
+        self.learner().lesson(self.now(), entries)
     }
 }
 

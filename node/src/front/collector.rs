@@ -22,9 +22,6 @@ const RING: usize = 1 << 20;
 /// Sampling ends so long after events were last taken.
 const UNASKED_US: u64 = 600_000_000;
 
-/// A connection looks at the rate again after so many commands at the latest.
-const LONGEST_GAP: u32 = 4_096;
-
 /// One command on keys; see `AccessEvent` in `admin.proto`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Event {
@@ -83,43 +80,48 @@ impl Collector {
 pub(super) struct Countdown {
     /// So many commands are passed over.
     gap: usize,
-    /// Whether the one after them is sampled; otherwise the gap goes on.
-    ends: bool,
+    /// The rate that the gap was drawn for.
+    one_in: u32,
     rng: SplitMix64,
 }
 
+/// A gap that no connection lives to pass.
+const NEVER: usize = usize::MAX / 2;
+
 impl Countdown {
     pub(super) fn new(seed: u64) -> Countdown {
-        Countdown { gap: 0, ends: false, rng: SplitMix64::new(mix64(seed)) }
+        Countdown { gap: NEVER, one_in: 0, rng: SplitMix64::new(mix64(seed)) }
     }
 
     /// Passes so many commands; `sample` gets the places of those that are sampled.
     #[inline]
     pub(super) fn pass(&mut self, commands: usize, collector: &Collector, mut sample: impl FnMut(usize)) {
-        if self.gap < commands {
-            self.draw(commands, collector.one_in.load(Relaxed), &mut sample);
+        let one_in = collector.one_in.load(Relaxed);
+        if self.one_in != one_in {
+            self.one_in = one_in;
+            self.gap = self.draw();
+        }
+        while self.gap < commands {
+            sample(self.gap);
+            self.gap += 1 + self.draw();
         }
         self.gap -= commands;
     }
 
     #[cold]
-    fn draw(&mut self, commands: usize, one_in: u32, sample: &mut dyn FnMut(usize)) {
-        while self.gap < commands {
-            if self.ends {
-                sample(self.gap);
-                self.gap += 1;
-            }
-            let chance = (self.rng.next_u64() | 1) as f64 / u64::MAX as f64;
-            let gap =
-                if one_in == 0 { f64::INFINITY } else { chance.ln() / (-1.0 / f64::from(one_in)).ln_1p() };
-            self.ends = gap < f64::from(LONGEST_GAP);
-            self.gap += gap.min(f64::from(LONGEST_GAP)) as usize;
+    fn draw(&mut self) -> usize {
+        let chance = (self.rng.next_u64() | 1) as f64 / u64::MAX as f64;
+        if self.one_in == 0 {
+            NEVER
+        } else {
+            (chance.ln() / (-1.0 / f64::from(self.one_in)).ln_1p()) as usize
         }
     }
 }
 
 impl Front {
     /// Keeps an event of a command that was carried out here, with the beginning of its reply.
+    #[cold]
     pub(super) fn collect<A: AsRef<[u8]>>(
         &self,
         tenant: TenantId,

@@ -59,13 +59,8 @@ impl Models {
     }
 }
 
-/// Refuses a trial in which nothing would be compared with the model.
-fn ensure_control(state: &ClusterState, id: &str, share: u32) -> Result<(), Status> {
-    if share > u32::from(MAX_SHARE) {
-        return Err(Status::invalid_argument(format!(
-            "share: must be 1 to {MAX_SHARE} of 10000 keys, so that the others are the control, got {share}"
-        )));
-    }
+/// Refuses a trial, or its promotion, where nothing is compared with the model.
+fn ensure_control(state: &ClusterState, id: &str) -> Result<(), Status> {
     let tenant = state.models().get(id).and_then(|model| state.tenants().get(&model.tenant));
     match tenant.filter(|tenant| tenant.settings.policy != PolicyKind::Learned.name()) {
         None => Ok(()),
@@ -147,11 +142,16 @@ impl models_server::Models for Models {
         let permit = Permit::of(&request)?;
         let TryModelRequest { id, share, longest_ms, token } = request.into_inner();
         let share = if share == 0 { USUAL_SHARE } else { share };
+        if share > u32::from(MAX_SHARE) {
+            return Err(Status::invalid_argument(format!(
+                "share: must be 1 to {MAX_SHARE} of 10000 keys, so that the others are the control, got {share}"
+            )));
+        }
         let longest_ms = if longest_ms == 0 { USUAL_LONGEST_MS } else { longest_ms };
         // Every model has keys of its own, the same whoever asks.
         let salt = id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or_default();
         let tried = self.agree((&permit, token), |state, at_ms| {
-            ensure_control(state, &id, share)?;
+            ensure_control(state, &id)?;
             let ends_at_ms = at_ms.saturating_add(longest_ms);
             Ok(Action::TryModel { id: id.clone(), share: share as u16, salt, ends_at_ms })
         });
@@ -165,7 +165,8 @@ impl models_server::Models for Models {
     ) -> Result<Response<PromoteModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let PromoteModelRequest { id, reason: why, token } = request.into_inner();
-        self.agree((&permit, token), |_, _| {
+        self.agree((&permit, token), |state, _| {
+            ensure_control(state, &id)?;
             Ok(Action::PromoteModel { id: id.clone(), reason: reason(&why) })
         })
         .await?;

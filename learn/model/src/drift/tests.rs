@@ -67,6 +67,17 @@ fn among_bursts_a_change_is_one_that_lasts() {
     let (mut traffic, mut drift) = (Traffic::new(1), Drift::new(Thresholds::default()));
     let mut drifts =
         |windows: usize, skew| (0..windows * WINDOW).filter(|_| drift.see(&traffic.read(skew))).count();
-    assert_eq!((0..50).map(|_| drifts(6, 3) + drifts(4, 1)).sum::<usize>() + drifts(6, 3), 0);
-    assert_eq!(drifts(12, 1), 1);
+    assert_eq!((0..50).map(|_| drifts(5, 3) + drifts(4, 1) + drifts(5, 3)).sum::<usize>(), 0);
+    // With the misses after it a burst lasts for up to 14 windows.
+    assert_eq!(drifts(28, 1), 1);
+}
+
+#[test]
+fn hits_that_fall_for_good_are_a_drift_and_a_model_that_improves_is_none() {
+    for (hit, expected) in [(false, 1), (true, 0)] {
+        let (mut traffic, mut drift) = (Traffic::new(1), Drift::new(Thresholds::default()));
+        assert!(!(0..20_000).any(|_| drift.see(&traffic.read(3))));
+        let mut read = || Read { hit, prediction: hit.then_some(1.0), ..traffic.read(3) };
+        assert_eq!((0..10_500).filter(|_| drift.see(&read())).count(), expected);
+    }
 }

@@ -89,7 +89,8 @@ impl Default for Learner {
 
 impl Learner {
     /// Forgets its counts and begins with this model, which alone counts if it is fixed. The same keys are watched on.
-    pub(super) fn begin_with(&mut self, model: Arc<Model>, is_fixed: bool) {
+    pub(super) fn begin_with(&mut self, model: Arc<Model>, is_fixed: bool, now: u64) {
+        self.catch_up(now);
         let (watched, most_hash) = (std::mem::take(&mut self.watched), self.most_hash);
         *self = Learner { model, is_fixed, watched, most_hash, ..Learner::default() };
     }
@@ -142,15 +143,11 @@ impl Learner {
     /// Draws conclusions from what was counted in a cache of so many entries, which is full or still fills up; after how many
     /// requests to do so again.
     pub(super) fn learn(&mut self, worth: &Worth, now: u64, (entries, is_full): (u64, bool)) -> u64 {
-        let Learner { counts, watched, .. } = self;
-        watched.retain(|watched| {
-            watched.age(counts, now);
-            Past::of(watched.rank).age(now) <= FORGOTTEN * entries
-        });
+        self.conclude(worth, now, entries);
+        self.watched.retain(|watched| Past::of(watched.rank).age(now) <= FORGOTTEN * entries);
         if self.watched.len() < self.most / 4 {
             self.most_hash = self.most_hash.saturating_mul(2).min(self.ceiling);
         }
-        self.conclude(worth, entries);
         let epoch = (entries * EPOCH).clamp(SHORTEST, LONGEST);
         let pause = epoch.min(now * 3 / 10).max(FIRST / 4);
         let kept = self.kept.powf(pause as f32 / epoch as f32);
@@ -165,7 +162,8 @@ impl Learner {
     }
 
     /// Writes the table for a cache of so many entries.
-    pub(super) fn conclude(&self, worth: &Worth, entries: u64) {
+    pub(super) fn conclude(&mut self, worth: &Worth, now: u64, entries: u64) {
+        self.catch_up(now);
         if self.beginning < 1.0 {
             return worth.learn(&self.counts);
         }
@@ -174,13 +172,22 @@ impl Learner {
         worth.learn(&all);
     }
 
+    /// Counts how long keys have stayed away until now. Those that came back are counted at once: alone they say that all do.
+    fn catch_up(&mut self, now: u64) {
+        for watched in &mut self.watched {
+            watched.age(&mut self.counts, now);
+        }
+    }
+
     /// The traffic has changed.
-    pub(super) fn note_change(&mut self) {
+    pub(super) fn note_change(&mut self, now: u64) {
+        self.catch_up(now);
         self.before = Some(self.counts.clone());
     }
 
     /// What the traffic has taught in a cache of so many entries; since it has changed, if that is not long ago.
-    pub(super) fn lesson(&self, entries: u64) -> Lesson {
+    pub(super) fn lesson(&mut self, now: u64, entries: u64) -> Lesson {
+        self.catch_up(now);
         let mut recent = self.counts.clone();
         if let Some(before) = &self.before {
             recent.less(before);

@@ -190,3 +190,15 @@ fn while_models_are_suspended_recency_decides() {
         assert_eq!(cache.evict(9), Some(victim));
     }
 }
+
+#[test]
+fn a_lesson_counts_the_keys_that_have_not_come_back() {
+    let mut cache = Cache::new(PolicyKind::Learned, 1, 10_000);
+    cache.pool.study();
+    // One key in four comes twice, all before the first conclusions are drawn.
+    (0..3_200).chain(0..800).for_each(|key| cache.insert(key, 1, 0));
+    cache.pool.learn();
+    let model = cache.pool.lesson().model.unwrap();
+    let came_back: f32 = model.cells().take(predis_policy::Model::BYTES / 2).sum();
+    assert!((came_back - 0.25).abs() < 0.01, "{came_back}");
+}
