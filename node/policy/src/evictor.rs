@@ -151,13 +151,13 @@ impl Evictor {
     }
 
     /// The key with this hash was read; what it costs is asked for only where that counts.
-    #[inline]
+    #[inline(always)]
     pub fn hit(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
         self.used(pool, entry, rank, tick, Deed::Hit)
     }
 
     /// The same for a key that was changed: a use, but no hit.
-    #[inline]
+    #[inline(always)]
     pub fn written(&mut self, pool: &Pool, entry: (u64, &dyn Fn() -> u64), rank: Rank, tick: u64) -> Rank {
         self.used(pool, entry, rank, tick, Deed::Written)
     }

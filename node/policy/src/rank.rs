@@ -19,6 +19,7 @@ pub struct Rank(u64);
 
 impl Rank {
     /// In `class`, by this order; beyond 62 bits all are last.
+    #[inline]
     pub(crate) fn new(class: usize, order: u64) -> Rank {
         Rank((class as u64) << ORDER_BITS | order.min(MAX_ORDER))
     }

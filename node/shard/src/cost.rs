@@ -50,6 +50,12 @@ fn memory(record_bytes: usize, apart_bytes: usize) -> u64 {
     (record_bytes as u64 + apart) * (SLACK_SHARE + 1) / SLACK_SHARE + INDEX_BYTES + EVICTION_BYTES
 }
 
+/// What an entry takes that is a record of so many bytes and no more.
+#[inline]
+pub(crate) fn of_record(size_bytes: usize) -> u64 {
+    memory(size_bytes, 0)
+}
+
 /// What a field takes in the table of a collection: as a key does, but that it is not evicted by itself.
 pub(crate) fn of_field(name_bytes: usize, value_bytes: usize) -> u64 {
     Cost::Memory.of(name_bytes, value_bytes, false) - EVICTION_BYTES

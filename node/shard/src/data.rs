@@ -6,7 +6,7 @@ use bytes::Bytes;
 use predis_policy::{Entries, Rank, Shown};
 
 use crate::arena::{Arena, Place};
-use crate::cost::{Cost, INLINE_BYTES};
+use crate::cost::{self, Cost, INLINE_BYTES};
 use crate::entry::{Apart, Entry};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::{Index, IndexPage, Keys};
@@ -82,8 +82,19 @@ impl Data {
         Entry::new(record, number.and_then(|number| self.apart.get(number)))
     }
 
+    /// Eviction asks this of many entries for each that goes, so a value in its record takes a short way.
+    #[inline]
     pub(crate) fn cost_of(&self, at: Place) -> u64 {
-        let entry = self.entry(at);
+        let record = self.arena.record(at);
+        match self.cost {
+            Cost::Object => 1,
+            Cost::Memory if !record.is_apart() && !self.declares => cost::of_record(record.size_bytes()),
+            _ => self.cost_of_any(self.entry_of(record)),
+        }
+    }
+
+    #[inline(never)]
+    fn cost_of_any(&self, entry: Entry<'_>) -> u64 {
         if self.declares {
             return self.cost.of(entry.key().len(), declared_bytes(entry.value()), entry.has_expiry_room());
         }

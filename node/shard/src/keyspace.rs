@@ -121,6 +121,7 @@ impl Keyspace {
     }
 
     /// Notes that the entry whose key has this hash is changed: that is a use.
+    #[inline(always)]
     pub(crate) fn touch(&mut self, cx: &Context<'_>, hash: u64, at: Place) {
         let before = self.data.arena.rank(at);
         let now = self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), before, cx.tick);
@@ -130,7 +131,7 @@ impl Keyspace {
     }
 
     /// Notes that an entry with this rank was read.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, before: Rank) {
         let now = self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), before, cx.tick);
         if now != before {

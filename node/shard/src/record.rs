@@ -245,6 +245,7 @@ pub(crate) fn may_expire(bytes: &[u8]) -> bool {
 }
 
 /// Puts a string in place of a value of the same length that lies here, if the expiry fits, too; whether it did.
+#[inline(always)]
 pub(crate) fn overwrite(bytes: &mut [u8], payload: &[u8], expire_at_ms: Option<u64>) -> bool {
     let record = Record::new(bytes);
     let (body, at) = (record.body, record.key_at() + record.key);

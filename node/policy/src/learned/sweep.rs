@@ -36,7 +36,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    #[inline]
+    #[inline(always)]
     fn place(&self, places: &impl Places) -> u64 {
         self.hint.map_or_else(|| places.place(self.rank, self.cost), Hint::place)
     }

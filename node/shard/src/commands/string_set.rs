@@ -53,6 +53,7 @@ impl<'a> SetOptions<'a> {
 }
 
 /// Stores a value until a time; a time that has passed leaves no key behind.
+#[inline(always)]
 fn put(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_ms: Option<u64>) {
     if expire_at_ms.is_some_and(|at| at <= store.now_ms()) {
         if store.lookup(key).is_some() {
