@@ -12,6 +12,7 @@ Parts, all of them unless some are named:
   federate  rounds with participants who leave, the privacy budget, bad rosters
   trainer   two trainers; the one at work is killed, then the other's node
   drift     the load shifts: seconds until drift, candidate, trial and verdict
+  demo      `predis demo --sabotage` refuses one model and promotes another, twice alike
 
 Run it with a Python that has redis-py and cryptography.
 """
@@ -39,6 +40,7 @@ PARTS = {
     "federate": learning_federate.federate,
     "trainer": learning_trainer.trainer,
     "drift": learning_trainer.drift,
+    "demo": learning_trainer.demo,
 }
 
 

@@ -127,9 +127,9 @@ class Load(threading.Thread):
         for at, key in enumerate(catalogue(0)):
             yield key
             if self.shifted:
-                yield f"search:{at}" if at % 4 else f"report:{at // 4 % 2500}"
+                yield f"search:{at}" if at % 4 else f"report:{at // 4 % 1500}"
             else:
-                yield f"ticket:{at // 2 + at % 2 * 2500}"
+                yield f"ticket:{at // 2 + at % 2 * 1250}"
 
     def run(self) -> None:
         keys, due = self.keys(), time.monotonic()

@@ -1,5 +1,7 @@
 """Trainers that die, and traffic that shifts. Part of learning.py."""
 
+import json
+import subprocess
 import time
 
 import lab
@@ -74,3 +76,12 @@ def drift(place: Place) -> None:
         if that(seen["status"] == "production", f"relearning does not pay: {process.tail()}"):
             place.everywhere(production=model)
     that(not load.errors, f"clients meanwhile: {load.errors[:3]}")
+
+
+def demo(place: Place) -> None:
+    """The whole story in one run, the same for a seed."""
+    command = [place.predis, "demo", "--json", "--sabotage"]
+    first, second = (json.loads(subprocess.check_output(command, stderr=subprocess.DEVNULL)) | {"measured": 0} for _ in "12")
+    steps = [step["step"] for step in first["learning"]]
+    place.checks.that(steps == ["refuse", "learn", "try", "promote"], f"the demo's steps: {steps}")
+    place.checks.that(first == second, "one seed gives two reports")

@@ -134,3 +134,11 @@ fn what_is_wrong_is_said_before_anything_starts() {
         assert!(!said.contains("is up") && output.stdout.is_empty(), "{args}: {said}");
     }
 }
+
+#[test]
+fn the_trainer_refuses_a_bad_model() {
+    let (report, _) = report("--json --seconds 5 --sabotage");
+    let first = &report["learning"][0];
+    assert_eq!(first["step"], "refuse", "{first}");
+    assert!(first["words"].as_str().unwrap().contains("is refused: -"), "{first}");
+}

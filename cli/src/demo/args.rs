@@ -42,7 +42,7 @@ pub(crate) struct DemoArgs {
     /// What everything random begins with.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) seed: u64,
-    /// How much memory each node's keys may take, as 512kb or 8mb [default: a 120th of all that is asked for; of a trace, a 15th].
+    /// How much memory each node's keys may take, as 512kb or 8mb [default: a 120th of all that is asked for; of a trace, a 15th; 256kb at least].
     #[arg(long, value_name = "SIZE", value_parser = memory)]
     pub(super) memory: Option<u64>,
     /// How the nodes evict. With learned they learn from the workload, and have to prove what they have learned.
@@ -89,6 +89,9 @@ impl DemoArgs {
 /// The least memory a node can be given: enough for sixteen of the largest objects.
 const MIN_MEMORY_BYTES: u64 = 64 * 1024;
 
+/// The least that it gets when nothing is said: its partitions take up to half of this by themselves.
+const LEAST_USUAL_BYTES: u64 = 256 * 1024;
+
 fn memory(text: &str) -> Result<u64, String> {
     let bytes = parse_size(text)?;
     if bytes < MIN_MEMORY_BYTES {
@@ -100,7 +103,7 @@ fn memory(text: &str) -> Result<u64, String> {
 /// What a node gets when nothing is said: all nodes together a part of what the workload asks for. Most generated keys come once.
 pub(super) fn usual_memory(workload: &Workload, footprint_bytes: u64) -> u64 {
     let parts = if matches!(workload, Workload::Generated { .. }) { 40 } else { 5 };
-    (footprint_bytes / parts / NODES as u64).max(MIN_MEMORY_BYTES)
+    (footprint_bytes / parts / NODES as u64).max(LEAST_USUAL_BYTES)
 }
 
 /// Reads the name of a policy, or Redis's for it; help and errors list the names there are.
