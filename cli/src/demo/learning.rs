@@ -18,14 +18,17 @@ use predis_policy::Model;
 use predis_proto::admin::{AddModelRequest, models_client::ModelsClient};
 use predis_types::{Clock, ManualClock};
 use serde::Serialize;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, mpsc::Sender},
+    time::Duration,
+};
 
 /// After how many requests nodes learn, and after how many the trainer looks, where both are driven.
 const LEARN_EVERY: u64 = 64;
 const LOOK_EVERY: u64 = 640;
 
 /// How often it looks in the live demo, and when a bad model comes there.
-const LIVE: Duration = Duration::from_millis(500);
+const LIVE: Duration = Duration::from_millis(100);
 const BAD_AFTER: Duration = Duration::from_secs(8);
 
 /// How long nodes may take to go by what was agreed on.
@@ -45,30 +48,21 @@ pub(super) struct Learned {
 
 /// The demo's trainer. The run is short, and shares its cores with the load: it pauses less, and latency says nothing.
 pub(super) fn trainer(watch: &Watch, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
-    let terms = Terms { pause_ms: 10_000, heeds_health: false, ..Terms::default() };
+    let terms = Terms { pause_ms: 20_000, heeds_health: false, ..Terms::default() };
     Ok(Trainer::new(open_members(watch.admin_addr())?, key_of_seed(seed), clock, terms))
 }
 
-fn name(step: &Step) -> &'static str {
-    match step {
-        Step::Learn { .. } => "learn",
-        Step::Try { .. } => "try",
-        Step::Promote { .. } => "promote",
-        Step::Refuse { .. } => "refuse",
-        Step::RollBack { .. } => "roll_back",
-    }
-}
-
-/// Notes what the trainer did.
-pub(super) fn note(journal: &Journal, steps: &[Step]) {
-    for step in steps {
-        let weight = match step {
-            Step::Learn { .. } | Step::Try { .. } => Weight::Plain,
-            Step::Promote { .. } => Weight::Good,
-            Step::Refuse { .. } | Step::RollBack { .. } => Weight::Bad,
-        };
-        journal.note(weight, step.words());
-    }
+/// Notes what the trainer did after so many requests.
+fn note(journal: &Journal, step: &Step, after_requests: u64) -> Learned {
+    let (name, weight) = match step {
+        Step::Learn { .. } => ("learn", Weight::Plain),
+        Step::Try { .. } => ("try", Weight::Plain),
+        Step::Promote { .. } => ("promote", Weight::Good),
+        Step::Refuse { .. } => ("refuse", Weight::Bad),
+        Step::RollBack { .. } => ("roll_back", Weight::Bad),
+    };
+    journal.note(weight, step.words());
+    Learned { after_requests, step: name, words: step.words() }
 }
 
 /// A model that is wrong in everything: what comes back soon goes first.
@@ -87,7 +81,13 @@ async fn add(addr: &str, document: String, journal: &Journal) -> Result<(), Fail
 }
 
 /// Trains beside the load for as long as that lasts; adds a bad model early, if there is one.
-pub(super) async fn beside(mut trainer: Trainer, addr: String, bad: Option<String>, journal: Arc<Journal>) {
+pub(super) async fn beside(
+    mut trainer: Trainer,
+    (addr, bad): (String, Option<String>),
+    journal: Arc<Journal>,
+    requests: impl Fn() -> u64,
+    learned: Sender<Learned>,
+) {
     if let Some(document) = bad {
         tokio::time::sleep(BAD_AFTER).await;
         if let Err(failure) = add(&addr, document, &journal).await {
@@ -96,8 +96,10 @@ pub(super) async fn beside(mut trainer: Trainer, addr: String, bad: Option<Strin
     }
     loop {
         // While a node is missing it may not do its work; it tries again.
-        if let Ok(steps) = trainer.step().await {
-            note(&journal, &steps);
+        for step in trainer.step().await.unwrap_or_default() {
+            if learned.send(note(&journal, &step, requests())).is_err() {
+                return;
+            }
         }
         tokio::time::sleep(LIVE).await;
     }
@@ -140,13 +142,7 @@ impl Driven {
         }
         self.clock.advance_ms(time_ms.saturating_sub(self.clock.wall_ms()));
         let steps = self.look().await?;
-        note(&self.journal, &steps);
-        let learned = steps.iter().map(|step| Learned {
-            after_requests: requests,
-            step: name(step),
-            words: step.words(),
-        });
-        self.learned.extend(learned);
+        self.learned.extend(steps.iter().map(|step| note(&self.journal, step, requests)));
         if !steps.is_empty() {
             self.settle().await;
         }

@@ -78,11 +78,6 @@ impl Comparison {
         }
     }
 
-    /// How many requests there were.
-    pub fn requests(&self) -> u64 {
-        self.requests as u64
-    }
-
     /// Adds a block: the requests, and how many of them each cache had. One without requests says nothing.
     pub fn add(&mut self, requests: u64, one: u64, other: u64) {
         if requests == 0 {
@@ -135,6 +130,54 @@ impl Comparison {
     }
 }
 
+/// A candidate beside its control. A gain that is large at first and then shrinks, as the control learns too, looks like noise
+/// around its mean: so who wins the blocks is tested as well, each test with half of the chance to be wrong.
+#[derive(Clone, Debug)]
+pub struct Contest {
+    hits: Comparison,
+    wins: Comparison,
+    won: u64,
+}
+
+impl Contest {
+    /// Nothing is known yet; equals may be told apart in this share of all contests.
+    pub fn new(alpha: f64) -> Contest {
+        Contest { hits: Comparison::new(alpha / 2.0), wins: Comparison::new(alpha / 2.0), won: 0 }
+    }
+
+    /// Adds a block: the reads, and the hits of each.
+    pub fn add(&mut self, reads: u64, control: u64, candidate: u64) {
+        self.hits.add(reads, control, candidate);
+        self.wins.add(1, (control > candidate).into(), (candidate > control).into());
+        self.won += u64::from(candidate > control);
+    }
+
+    /// What follows, if the candidate is to be better by so much at least.
+    pub fn verdict(&self, least: f64) -> Verdict {
+        let mean = self.hits.difference().map_or(0.0, |difference| difference.mean);
+        match (self.hits.verdict(least), self.wins.verdict(0.0)) {
+            (Verdict::Open, Verdict::Better) if mean >= least => Verdict::Better,
+            (Verdict::Open, Verdict::Worse) if mean < 0.0 => Verdict::Worse,
+            (verdict, _) => verdict,
+        }
+    }
+}
+
+impl std::fmt::Display for Contest {
+    /// What was found.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Some(found) = self.hits.difference() else {
+            return f.write_str("too little was read to compare");
+        };
+        let (points, reads) = (100.0 * found.mean, self.hits.requests);
+        write!(
+            f,
+            "{points:+.2} points over {reads} reads, ahead in {} of {} blocks",
+            self.won, self.hits.blocks
+        )
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -156,16 +199,15 @@ mod tests {
         let mut rng = SplitMix64::new(5);
         let mut first = [0; 3];
         for _ in 0..count {
-            let (mut comparison, mut mood) = (Comparison::new(0.05), 0.0);
+            let (mut comparison, mut mood) = (Contest::new(0.05), 0.0);
             for _ in 0..minutes {
                 mood = 0.5 * mood + normal(&mut rng);
                 let disputed = (REQUESTS as f64 * DISPUTED).sqrt();
                 let more = (REQUESTS as f64 * gain + disputed * mood).round();
                 comparison.add(REQUESTS, 500, (500.0 + more) as u64);
-                let verdict = comparison.difference().map(|found| (found.low > 0.0, found.high < 0.0));
-                match verdict {
-                    Some((true, _)) => first[0] += 1,
-                    Some((_, true)) => first[1] += 1,
+                match comparison.verdict(0.0) {
+                    Verdict::Better => first[0] += 1,
+                    Verdict::Worse => first[1] += 1,
                     _ => continue,
                 }
                 break;
@@ -190,6 +232,18 @@ mod tests {
     }
 
     #[test]
+    fn a_gain_that_shrinks_is_found_and_many_small_wins_do_not_outweigh_a_loss() {
+        let contest = |hits: fn(u64) -> u64| {
+            let mut contest = Contest::new(0.05);
+            (0..40).for_each(|block| contest.add(1_000, 500, hits(block)));
+            (contest.hits.verdict(0.001), contest.verdict(0.001))
+        };
+        assert_eq!(contest(|block| if block < 8 { 650 } else { 520 }), (Verdict::Open, Verdict::Better));
+        assert_eq!(contest(|block| if block < 8 { 350 } else { 480 }), (Verdict::Open, Verdict::Worse));
+        assert_eq!(contest(|block| if block == 20 { 0 } else { 502 }).1, Verdict::Open);
+    }
+
+    #[test]
     fn a_verdict_needs_an_effect() {
         let verdict = |more: [u64; 2], least| {
             let mut comparison = Comparison::new(0.05);
@@ -203,6 +257,6 @@ mod tests {
         assert_eq!(Comparison::new(0.05).verdict(0.0), Verdict::Open);
         let mut few = Comparison::new(0.05);
         few.add(0, 0, 0);
-        assert_eq!((few.blocks, few.requests(), few.difference()), (0, 0, None));
+        assert_eq!((few.blocks, few.difference()), (0, None));
     }
 }

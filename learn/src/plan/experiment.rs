@@ -1,6 +1,6 @@
 //! One model beside its control, from candidate to verdict. Does not know other models.
 
-use predis_model::comparison::{Comparison, Verdict};
+use predis_model::comparison::{Contest, Verdict};
 
 use super::look::{Blocks, Look};
 use super::{Step, Terms};
@@ -24,15 +24,15 @@ pub(super) struct Experiment {
     /// When no node was last known to lack it.
     ready_ms: u64,
     blocks: Blocks,
-    comparison: Comparison,
+    contest: Contest,
     /// How many blocks were compared during its trial, and by how many hits it was ahead in them.
     trial: (u64, i64),
 }
 
 impl Experiment {
     pub(super) fn new(id: &str, at_ms: u64) -> Experiment {
-        let (blocks, comparison) = (Blocks::default(), Comparison::new(ALPHA));
-        Experiment { id: id.to_owned(), began_ms: at_ms, ready_ms: at_ms, blocks, comparison, trial: (0, 0) }
+        let (blocks, contest) = (Blocks::default(), Contest::new(ALPHA));
+        Experiment { id: id.to_owned(), began_ms: at_ms, ready_ms: at_ms, blocks, contest, trial: (0, 0) }
     }
 
     pub(super) fn id(&self) -> &str {
@@ -51,14 +51,14 @@ impl Experiment {
         if !is_tried {
             self.trial = (0, 0);
         }
-        let (id, reason, age_ms) = (self.id.clone(), self.found(), look.at_ms - self.began_ms);
+        let (id, reason, age_ms) = (self.id.clone(), self.contest.to_string(), look.at_ms - self.began_ms);
         if let Some(node) = look.unready(&id) {
             let reason = format!("node {node} cannot verify it");
             return (look.at_ms >= self.ready_ms + READY_MS).then_some(Step::Refuse { id, reason });
         }
         self.ready_ms = look.at_ms;
         let &Terms { share, longest_ms, .. } = terms;
-        match self.comparison.verdict(terms.least_gain) {
+        match self.contest.verdict(terms.least_gain) {
             Verdict::Better if look.is_whole() && !is_tried => {
                 Some(Step::Try { id, share, longest_ms, reason })
             }
@@ -86,19 +86,8 @@ impl Experiment {
                 Some((node, [candidate.requests, control.hits, candidate.hits]))
             });
         if let Some([reads, control, candidate]) = self.blocks.add(counters, BLOCK) {
-            self.comparison.add(reads, control, candidate);
+            self.contest.add(reads, control, candidate);
             self.trial = (self.trial.0 + 1, self.trial.1 + candidate as i64 - control as i64);
         }
-    }
-
-    fn found(&self) -> String {
-        let Some(found) = self.comparison.difference() else {
-            return "too little was read to compare".to_owned();
-        };
-        let [mean, low, high] = [found.mean, found.low, found.high].map(|ratio| 100.0 * ratio);
-        format!(
-            "{mean:+.2} points of hit ratio ({low:+.2} to {high:+.2}) over {} reads",
-            self.comparison.requests()
-        )
     }
 }

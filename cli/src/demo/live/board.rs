@@ -72,6 +72,11 @@ impl Board {
         }
     }
 
+    /// How many requests there were.
+    pub(super) fn requests(&self) -> u64 {
+        self.lock().total.requests
+    }
+
     /// All latencies.
     pub(super) fn latencies(&self) -> Latencies {
         let inner = self.lock();

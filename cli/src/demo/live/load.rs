@@ -100,11 +100,8 @@ impl Feed {
         let scanning = self.source.is_scanning();
         if scanning != self.scanning {
             self.scanning = scanning;
-            let text = if scanning {
-                "a scan reads an eighth of the catalogue in order"
-            } else {
-                "the scan is over"
-            };
+            let text =
+                if scanning { "a scan reads a part of the catalogue in order" } else { "the scan is over" };
             self.journal.note(Weight::Plain, text);
         }
     }
@@ -163,7 +160,7 @@ impl Load {
     }
 
     /// What it has come to so far.
-    pub(super) fn board(&self) -> &Board {
+    pub(super) fn board(&self) -> &Arc<Board> {
         &self.board
     }
 

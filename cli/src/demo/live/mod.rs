@@ -84,11 +84,9 @@ impl Live<'_> {
         let watch = self.cluster.watch();
         let load = Load::start(self.source, self.shadows, &watch.addrs(), self.journal.clone())?;
         let stop = on_signal(&load, self.signals);
-        if self.policy == PolicyKind::Learned {
-            let trainer = learning::trainer(&watch, self.seed, Arc::new(SystemClock))?;
-            let addr = watch.admin_addr();
-            load.runtime().spawn(learning::beside(trainer, addr, self.sabotage, self.journal.clone()));
-        }
+        let learns = self.policy == PolicyKind::Learned;
+        let learned =
+            learns.then(|| train(&load, &watch, self.seed, self.sabotage, self.journal)).transpose()?;
         let mut screen =
             Screen::open(self.journal.clone()).context("cannot use the terminal").map_err(Failure::failed)?;
         self.journal.echo(false);
@@ -144,8 +142,29 @@ impl Live<'_> {
             retries: 0,
             disturbed: look.disturbed,
         };
-        Ok(Outcome { score: seen.score, killed, learned: Vec::new(), measured })
+        let learned = learned.iter().flat_map(Receiver::try_iter).collect();
+        Ok(Outcome { score: seen.score, killed, learned, measured })
     }
+}
+
+/// Starts a trainer beside the load; what it does.
+fn train(
+    load: &Load,
+    watch: &super::cluster::Watch,
+    seed: u64,
+    bad: Option<String>,
+    journal: &Arc<Journal>,
+) -> Result<Receiver<learning::Learned>, Failure> {
+    let trainer = learning::trainer(watch, seed, Arc::new(SystemClock))?;
+    let ((tell, learned), board) = (std::sync::mpsc::channel(), load.board().clone());
+    load.runtime().spawn(learning::beside(
+        trainer,
+        (watch.admin_addr(), bad),
+        journal.clone(),
+        move || board.requests(),
+        tell,
+    ));
+    Ok(learned)
 }
 
 impl Seen {
