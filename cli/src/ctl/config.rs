@@ -1,6 +1,6 @@
 //! `predis ctl config`: the settings that the whole cluster agrees on.
 
-use super::{answer::Answer, session::Session, table, words::setting};
+use super::{answer::Answer, session::Session, words::setting};
 use crate::failure::Failure;
 use anyhow::anyhow;
 use clap::Subcommand;
@@ -54,10 +54,11 @@ pub(super) async fn run(session: &Session, command: &ConfigCommand) -> Result<An
 
 fn show(settings: &[Setting], name: Option<&str>) -> Result<Answer, Failure> {
     let Some(name) = name else {
-        let head = ["NAME", "VALUE", "DEFAULT", "RULE", "SUMMARY"];
-        let row =
-            |s: &Setting| [&s.name, &s.value, &s.default, &s.rule, &s.summary].map(Clone::clone).to_vec();
-        let text = table::render(&head, &settings.iter().map(row).collect::<Vec<_>>());
+        let entry = |Setting { name, value, default, rule, summary }: &Setting| {
+            format!("{name} = {value}\n    {summary}\n    rule: {rule}\n    default: {default}")
+        };
+        let entries: Vec<String> = settings.iter().map(entry).collect();
+        let text = format!("Settings of the cluster:\n\n{}", entries.join("\n"));
         return Ok(Answer::new(text, json!({ "settings": settings.iter().map(json).collect::<Vec<_>>() })));
     };
     let setting = settings.iter().find(|setting| setting.name == name);
