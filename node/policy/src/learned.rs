@@ -21,7 +21,7 @@ mod worth;
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::ghost::Ghost;
 use crate::policy::{Key, Policy, Verdict};
@@ -54,13 +54,20 @@ const CLOCK_PARTS: u64 = 32;
 const CLOCK_STEP: u64 = 64;
 
 /// What one model says, and what is learned on top of it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Arm {
     worth: Worth,
     learner: Mutex<Learner>,
 }
 
 impl Arm {
+    /// One that has counted nothing yet.
+    fn new() -> Arm {
+        let worth = Worth::default();
+        worth.learn(&counts::Counts::default());
+        Arm { worth, learner: Mutex::default() }
+    }
+
     fn learner(&self) -> MutexGuard<'_, Learner> {
         self.learner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -80,8 +87,9 @@ pub(crate) struct Learning {
     clock: AtomicU64,
     /// When to learn next.
     due: AtomicU64,
-    /// Of all keys; and of those that another model is tried on.
-    arms: [Arm; ARMS],
+    /// Of all keys; and of those that another model is tried on. Each is made at its first use: its tables are large, and many
+    /// tenants never evict or have a trial.
+    arms: [OnceLock<Arm>; ARMS],
     split: Split,
     /// Whether recency alone decides for now.
     is_suspended: AtomicBool,
@@ -90,16 +98,14 @@ pub(crate) struct Learning {
 
 impl Default for Learning {
     fn default() -> Learning {
-        let learning = Learning {
+        Learning {
             clock: AtomicU64::new(0),
             due: AtomicU64::new(learner::FIRST),
             arms: Default::default(),
             split: Split::default(),
             is_suspended: AtomicBool::new(false),
             sweep: Mutex::default(),
-        };
-        learning.arms.iter().for_each(|arm| arm.worth.learn(&counts::Counts::default()));
-        learning
+        }
     }
 }
 
@@ -108,8 +114,16 @@ impl Learning {
         self.clock.load(Relaxed)
     }
 
+    fn arm(&self, arm: usize) -> &Arm {
+        self.arms[arm].get_or_init(Arm::new)
+    }
+
     fn learner(&self) -> MutexGuard<'_, Learner> {
-        self.arms[CONTROL].learner()
+        self.arm(CONTROL).learner()
+    }
+
+    fn arms_in_use(&self) -> impl Iterator<Item = &Arm> {
+        (0..if self.split.is_on() { ARMS } else { TRIAL }).map(|arm| self.arm(arm))
     }
 
     pub(crate) fn sweep(&self) -> MutexGuard<'_, Sweep> {
@@ -121,7 +135,7 @@ impl Learning {
         // Entries keep the class of a trial that has ended until their next use.
         let tried = if self.split.is_on() { TRIAL } else { CONTROL };
         Now {
-            tables: [CONTROL, tried].map(|arm| &self.arms[arm].worth),
+            tables: [CONTROL, tried].map(|arm| &self.arm(arm).worth),
             now: self.now(),
             is_suspended: self.is_suspended(),
         }
@@ -156,7 +170,7 @@ impl Learning {
 
     /// Keys with a hash up to this are to be seen.
     pub(crate) fn most_hash(&self) -> u64 {
-        self.learner().most_hash()
+        self.arms[CONTROL].get().map_or(learner::FIRST_MOST_HASH, |arm| arm.learner().most_hash())
     }
 
     /// Whether it is time to draw conclusions.
@@ -167,8 +181,7 @@ impl Learning {
     /// Counts what was seen, and draws conclusions if it is time, in a cache of so many entries.
     pub(crate) fn learn(&self, seen: &[Seen], entries: u64, is_full: bool) {
         let (now, is_due) = (self.now(), self.is_due());
-        let arms = if self.split.is_on() { &self.arms[..] } else { &self.arms[..TRIAL] };
-        for arm in arms {
+        for arm in self.arms_in_use() {
             let mut learner = arm.learner();
             for sight in seen.iter().filter(|sight| !matches!(sight.deed, Deed::Left | Deed::Missed)) {
                 learner.note(sight.hash, sight.rank);
@@ -196,20 +209,20 @@ impl Learning {
 
     /// Begins anew with a model, in a cache of so many entries.
     pub(crate) fn begin_with(&self, model: Arc<Model>, is_fixed: bool, entries: u64) {
-        self.arms[CONTROL]
+        self.arm(CONTROL)
             .change(self.now(), entries, |learner| learner.begin_with(model, is_fixed, self.now()));
     }
 
     /// Goes on with another model behind what was counted.
     pub(crate) fn lean_on(&self, model: Arc<Model>, entries: u64) {
-        self.arms[CONTROL].change(self.now(), entries, |learner| learner.lean_on(model));
+        self.arm(CONTROL).change(self.now(), entries, |learner| learner.lean_on(model));
     }
 
     /// Has another model decide for some keys.
     pub(crate) fn begin_trial(&self, model: Arc<Model>, (share, salt): (u16, u64), entries: u64) {
         let mut tried = self.learner().clone();
         tried.begin_with(model, false, self.now());
-        self.arms[TRIAL].change(self.now(), entries, |learner| *learner = tried);
+        self.arm(TRIAL).change(self.now(), entries, |learner| *learner = tried);
         self.split.set(share, salt);
     }
 
@@ -220,16 +233,16 @@ impl Learning {
 
     /// Ends the trial. What was tried decides for all keys, with what it has learned since, or for none.
     pub(crate) fn end_trial(&self, is_promoted: bool, entries: u64) {
-        let tried = std::mem::take(&mut *self.arms[TRIAL].learner());
+        let tried = std::mem::take(&mut *self.arm(TRIAL).learner());
         if is_promoted {
-            self.arms[CONTROL].change(self.now(), entries, |learner| *learner = tried);
+            self.arm(CONTROL).change(self.now(), entries, |learner| *learner = tried);
         }
         self.split.set(0, 0);
     }
 
     /// The traffic has changed: the next lesson is of what comes from now on.
     pub(crate) fn note_change(&self) {
-        self.arms.iter().for_each(|arm| arm.learner().note_change(self.now()));
+        self.arms_in_use().for_each(|arm| arm.learner().note_change(self.now()));
     }
 
     /// What the traffic has taught in a cache of so many entries.

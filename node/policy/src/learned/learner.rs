@@ -15,8 +15,8 @@ use crate::rank::Rank;
 /// The most keys that are watched. Beyond, half of them are let go, and fewer are taken up.
 const MOST: usize = 1 << 16;
 
-/// At first one key of so many is watched.
-const ONE_OF: u64 = 10;
+/// At first keys with a hash up to this are watched: one in ten.
+pub(super) const FIRST_MOST_HASH: u64 = u64::MAX / 10;
 
 /// A key that was not used for so many times the number of entries is watched no more.
 const FORGOTTEN: u64 = 64;
@@ -76,8 +76,8 @@ impl Default for Learner {
             counts: Counts::default(),
             before: None,
             watched: HashTable::new(),
-            most_hash: u64::MAX / ONE_OF,
-            ceiling: u64::MAX / ONE_OF,
+            most_hash: FIRST_MOST_HASH,
+            ceiling: FIRST_MOST_HASH,
             most: MOST,
             model: Model::start(),
             beginning: BEGINNING,
