@@ -18,7 +18,7 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::Hset => hset,
         CommandId::Hmset => |store, request| hset(store, request).map(|_| Reply::ok()),
         CommandId::Hsetnx => hsetnx,
-        CommandId::Hdel => hdel,
+        CommandId::Hdel => |store, request| replies::remove(store, request, HASH),
         CommandId::Hincrby => hincrby,
         CommandId::Hincrbyfloat => hincrbyfloat,
         CommandId::Hget => |store, request| Ok(value(store, request)?.map_or(Reply::Null, bulk)),
@@ -60,15 +60,6 @@ fn hset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 /// `HSETNX key field value`
 fn hsetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     if old_value(store, request)?.is_some() { Ok(Reply::Integer(0)) } else { hset(store, request) }
-}
-
-/// `HDEL key field [field ...]`
-fn hdel(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    Ok(Reply::Integer(-store.edit(
-        request.key(),
-        HASH,
-        request.args[2..].iter().map(|name| (*name, None)),
-    )?))
 }
 
 /// `HINCRBY key field increment`
@@ -123,9 +114,7 @@ fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Com
         [_, option] if option.eq_ignore_ascii_case(b"WITHVALUES") => true,
         _ => return Err(CommandError::Syntax),
     };
-    let drawn = replies::drawn(store, request.key(), HASH, count.unwrap_or(-1))?;
-    let mut said = drawn.into_iter().map(|(name, value)| {
+    replies::drawn(store, request.key(), HASH, count, |(name, value)| {
         if with_values { Reply::Array(vec![bulk(name), bulk(value)]) } else { bulk(name) }
-    });
-    Ok(if count.is_some() { Reply::Array(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
+    })
 }

@@ -1,4 +1,4 @@
-//! What several types answer in the same way: fields as replies, random ones, a step of a scan.
+//! What several types answer in the same way: fields as replies, random ones, a removal, a step of a scan.
 
 use bytes::Bytes;
 use predis_resp::Reply;
@@ -29,20 +29,33 @@ pub(super) fn count(text: &[u8]) -> Result<i64, CommandError> {
         .ok_or(CommandError::Other("ERR value is out of range"))
 }
 
-/// So many different fields; of a negative count, so many that may repeat.
-pub(super) fn drawn<'s>(
-    store: &'s mut Store<'_>,
+/// So many different fields; of a negative count, so many that may repeat; without one, a single field or nil.
+pub(super) fn drawn(
+    store: &mut Store<'_>,
     key: Key<'_>,
     kind: Kind,
-    count: i64,
-) -> Result<Vec<Pair<'s>>, CommandError> {
-    let (wanted, seed) = (count.unsigned_abs() as usize, store.cx.rng);
-    store.effects.worked(if count < 0 { wanted } else { 0 });
+    count: Option<i64>,
+    say: impl Fn(Pair<'_>) -> Reply,
+) -> Result<Reply, CommandError> {
+    let (wanted, seed) = (count.map_or(1, i64::unsigned_abs) as usize, store.cx.rng);
+    let may_repeat = count.is_none_or(i64::is_negative);
+    store.effects.worked(if may_repeat { wanted } else { 0 });
     let fields = store.walk_fields(key, kind, wanted)?;
     let drawn =
-        if count < 0 { fields.draws(seed).take(wanted).collect() } else { fields.sample(wanted, seed) };
+        if may_repeat { fields.draws(seed).take(wanted).collect() } else { fields.sample(wanted, seed) };
     ensure_short(drawn.iter().map(|(name, value)| name.len() + value.len()))?;
-    Ok(drawn)
+    let mut said = drawn.into_iter().map(say);
+    Ok(if count.is_some() { Reply::Array(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
+}
+
+/// `key name [name ...]`: removes these fields, and answers how many were there.
+pub(super) fn remove(
+    store: &mut Store<'_>,
+    request: &Request<'_>,
+    kind: Kind,
+) -> Result<Reply, CommandError> {
+    let grown = store.edit(request.key(), kind, request.args[2..].iter().map(|name| (*name, None)))?;
+    Ok(Reply::Integer(-grown))
 }
 
 /// `key cursor [MATCH pattern] [COUNT count]`; `say` makes the replies of a field.

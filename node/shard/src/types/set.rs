@@ -18,7 +18,7 @@ const SET: Kind = Kind::of(Group::Set).expect("it is among the types");
 fn handler(id: CommandId) -> Option<Handler> {
     Some(match id {
         CommandId::Sadd => sadd,
-        CommandId::Srem => srem,
+        CommandId::Srem => |store, request| replies::remove(store, request, SET),
         CommandId::Spop => spop,
         CommandId::Smove => smove,
         CommandId::Scard => |store, request| Ok(length(store.read_fields(request.key(), SET)?.len()).into()),
@@ -52,15 +52,6 @@ fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
     let new: Vec<Field<'_>> =
         request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field).collect();
     store.edit(request.key(), SET, new).map(Reply::Integer)
-}
-
-/// `SREM key member [member ...]`
-fn srem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    Ok(Reply::Integer(-store.edit(
-        request.key(),
-        SET,
-        request.args[2..].iter().map(|member| (*member, None)),
-    )?))
 }
 
 /// The one argument that may follow the key.
@@ -107,9 +98,7 @@ fn smismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Com
 /// `SRANDMEMBER key [count]`
 fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let count = optional(request)?.map(replies::count).transpose()?;
-    let drawn = replies::drawn(store, request.key(), SET, count.unwrap_or(-1))?;
-    let mut said = drawn.into_iter().map(|(member, _)| bulk(member));
-    Ok(if count.is_some() { Reply::Array(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
+    replies::drawn(store, request.key(), SET, count, |(member, _)| bulk(member))
 }
 
 /// The union, difference or intersection of the sets of these keys, unless that would hold their partition for long.
