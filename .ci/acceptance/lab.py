@@ -4,6 +4,7 @@ Only the standard library. Nothing here waits for a fixed time: `until` looks ag
 can be observed, and fails with what it last saw. Everything listens on 127.0.0.1.
 """
 
+import argparse
 import binascii
 import collections
 import contextlib
@@ -396,6 +397,27 @@ def workplace(name):
             print(f"logs are kept in {folder}", flush=True)
         else:
             shutil.rmtree(folder, ignore_errors=True)
+
+
+def run_parts(name, parts, base_port, run):
+    """A whole script of parts, each with ports and a folder of its own: `run(part, predis, base, folder, checks)`."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("predis", type=binary)
+    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(parts))
+    parser.add_argument("--base-port", type=int, default=base_port)
+    args = parser.parse_args()
+    if unknown := set(args.parts) - set(parts):
+        parser.error(f"there is no part {', '.join(sorted(unknown))}")
+    checks = Checks(name)
+    with workplace(name) as folder:
+        for number, part in enumerate(args.parts or parts):
+            began, failed = time.monotonic(), len(checks.failed)
+            (folder / part).mkdir()
+            run(parts[part], args.predis, args.base_port + 10 * number, folder / part, checks)
+            print(f"  {part}: {len(checks.failed) - failed} failed, {time.monotonic() - began:.1f} s", flush=True)
+        for log in sorted(folder.rglob("*.log")):
+            checks.that("panicked" not in log.read_text(encoding="utf-8", errors="replace"), f"{log.name}: it panicked")
+        checks.finish()
 
 
 @contextlib.contextmanager

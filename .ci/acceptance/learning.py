@@ -17,11 +17,11 @@ Parts, all of them unless some are named:
 Run it with a Python that has redis-py and cryptography.
 """
 
-import argparse
 import contextlib
 import os
 import subprocess
-import time
+from collections.abc import Callable
+from pathlib import Path
 
 import lab
 import learning_collect
@@ -44,31 +44,15 @@ PARTS = {
 }
 
 
-def main() -> None:
-    """Runs the parts, one after the other."""
-    parser = argparse.ArgumentParser()
-    parser.add_argument("predis", type=lab.binary)
-    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
-    parser.add_argument("--base-port", type=int, default=25501)
-    args = parser.parse_args()
-    if unknown := set(args.parts) - set(PARTS):
-        parser.error(f"there is no part {', '.join(sorted(unknown))}")
-    checks = lab.Checks("learning")
-    with lab.workplace("learning") as folder:
-        os.environ["XDG_CONFIG_HOME"] = str(folder / "config")
-        for number, part in enumerate(args.parts or PARTS):
-            began, failed = time.monotonic(), len(checks.failed)
-            (folder / part).mkdir()
-            try:
-                with contextlib.ExitStack() as stack:
-                    PARTS[part](Place(args.predis, args.base_port + 10 * number, folder / part, checks, stack))
-            except (lab.Failed, lab.Ended, OSError, ValueError, KeyError, subprocess.SubprocessError, redis.RedisError) as error:
-                checks.that(False, f"{part}: {error!r}"[:900])
-            print(f"  {part}: {len(checks.failed) - failed} failed, {time.monotonic() - began:.1f} s", flush=True)
-        for log in sorted(folder.rglob("*.log")):
-            checks.that("panicked" not in log.read_text(encoding="utf-8", errors="replace"), f"{log.name}: it panicked")
-        checks.finish()
+def attempt(part: Callable[[Place], None], predis: str, base: int, folder: Path, checks: lab.Checks) -> None:
+    """One part: whatever goes wrong in it has failed, and its processes end."""
+    os.environ["XDG_CONFIG_HOME"] = str(folder.parent / "config")
+    try:
+        with contextlib.ExitStack() as stack:
+            part(Place(predis, base, folder, checks, stack))
+    except (lab.Failed, lab.Ended, OSError, ValueError, KeyError, subprocess.SubprocessError, redis.RedisError) as error:
+        checks.that(False, f"{part.__name__}: {error!r}"[:900])
 
 
 if __name__ == "__main__":
-    main()
+    lab.run_parts("learning", PARTS, 25501, attempt)

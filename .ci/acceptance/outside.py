@@ -18,10 +18,8 @@ Parts, all of them unless some are named:
 Run it with a Python that has redis-py, grpcio, grpcio-reflection and grpcio-health-checking.
 """
 
-import argparse
 import contextlib
 import subprocess
-import time
 
 import lab
 import outside_clock
@@ -85,27 +83,5 @@ PARTS = {
 }
 
 
-def main():
-    """Runs the parts, one after the other."""
-    parser = argparse.ArgumentParser()
-    parser.add_argument("predis", type=lab.binary)
-    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
-    parser.add_argument("--base-port", type=int, default=25001)
-    args = parser.parse_args()
-    if unknown := set(args.parts) - set(PARTS):
-        parser.error(f"there is no part {', '.join(sorted(unknown))}")
-    checks = lab.Checks("outside")
-    with lab.workplace("outside") as folder:
-        for number, part in enumerate(args.parts or PARTS):
-            began, failed = time.monotonic(), len(checks.failed)
-            (folder / part).mkdir()
-            place = Place(args.predis, args.base_port + 10 * number, folder / part, checks)
-            place.attempt(PARTS[part])
-            print(f"  {part}: {len(checks.failed) - failed} failed, {time.monotonic() - began:.1f} s", flush=True)
-        for log in sorted(folder.rglob("*.log")):
-            checks.that("panicked" not in log.read_text(encoding="utf-8", errors="replace"), f"{log.name}: it panicked")
-        checks.finish()
-
-
 if __name__ == "__main__":
-    main()
+    lab.run_parts("outside", PARTS, 25001, lambda part, *where: Place(*where).attempt(part))
