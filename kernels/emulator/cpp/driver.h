@@ -1,0 +1,136 @@
+// The state of the emulated driver, and what its parts ask of each other. One lock guards all of it.
+#pragma once
+#include <cstdlib>
+#include <cstring>
+#include <ctime>
+#include <functional>
+#include <list>
+#include <mutex>
+#include <vector>
+
+#include "errors.h"
+#include "faults.h"
+#include "launch.h"
+#include "random.h"
+#include "usage.h"
+
+// Never given out twice, so that use after destruction is an error.
+using Handle = uintptr_t;
+using Address = uintptr_t;
+using Work = std::function<Result()>;
+
+constexpr Handle DEFAULT_STREAM = 0;
+
+// Reached when a stream has done this many operations.
+struct Mark {
+    Handle stream = DEFAULT_STREAM;
+    uint64_t operations = 0;
+};
+
+struct Operation {
+    Mark after;
+    Work work;
+};
+
+struct Stream {
+    // Whether it takes turns with the default stream.
+    bool blocking = false;
+    bool destroyed = false;
+    uint64_t done = 0;
+    std::list<Operation> queue;
+};
+
+struct Event {
+    bool timed = false;
+    Mark mark;
+    uint64_t records = 0, reached_ns = 0;
+};
+
+struct Function {
+    Handle module;
+    const simt::Kernel* kernel;
+};
+
+enum class Kind { DEVICE, PINNED, IMPORTED };
+
+struct Allocation {
+    Kind kind;
+    size_t bytes;
+    // Open for DEVICE alone; otherwise -1.
+    int file;
+    uint64_t inode;
+    unsigned references;
+};
+
+// A device's primary context.
+struct Context {
+    unsigned retained = 0;
+    // Set by a kernel's fault; every later call returns it.
+    Result error = SUCCESS;
+    uint64_t used_bytes = 0;
+    uint64_t busy_ns = 0, sampled_ns = 0;
+    unsigned busy_percent = 0;
+    std::map<Address, Allocation> allocations;
+    std::map<Handle, Stream> streams;
+    std::map<Handle, Event> events;
+    std::map<Handle, std::string> modules;
+    std::map<Handle, Function> functions;
+};
+
+struct Driver {
+    std::mutex lock;
+    bool initialized = false;
+    Random random{settings().seed};
+    // Above 32 bits, to show up callers that cut handles short.
+    Handle next_handle = 1ull << 40;
+    std::vector<Context> contexts = std::vector<Context>(settings().devices);
+};
+
+#define TRY(call) \
+    do { \
+        if (const Result failed = (call)) return failed; \
+    } while (false)
+
+enum class Needs { NOTHING, INIT, CONTEXT };
+
+// Begins a driver call.
+#define ENTER(needs) \
+    const std::lock_guard<std::mutex> held(driver().lock); \
+    TRY(admit(__func__, Needs::needs))
+
+// context.cpp
+Driver& driver();
+Result admit(const char* function, Needs needs);
+Context& current();
+
+// memory.cpp
+bool device_can_reach(const void* pointer);
+void free_all(Context& context);
+
+// streams.cpp
+Result enqueue(Handle stream, Work work, Mark after = {});
+Result finish_stream(Handle stream);
+Result finish_all();
+
+template <class T, class Value> Result give(T* out, Value value) {
+    if (!out) return INVALID_VALUE;
+    *out = value;
+    return SUCCESS;
+}
+
+template <class T> T* find_in(std::map<Handle, T>& all, Handle handle) {
+    const auto found = all.find(handle);
+    return found == all.end() ? nullptr : &found->second;
+}
+
+template <class T> Result create_in(std::map<Handle, T>& all, Handle* handle, T made) {
+    TRY(give(handle, driver().next_handle++));
+    all[*handle] = std::move(made);
+    return SUCCESS;
+}
+
+inline uint64_t now_ns() {
+    timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1'000'000'000ull + now.tv_nsec;
+}
