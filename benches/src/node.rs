@@ -54,6 +54,7 @@ impl Node {
             hand_over: HandOverConfig::default(),
             stream: StreamConfig::default(),
             sink: None,
+            device: None,
         };
         let shards = Arc::new(Shards::new(config, clock, lease, Box::new(SplitMix64::new(1))));
         shards.memory.configure_tenant(TENANT, PolicyKind::S3fifo, None, false);
@@ -95,7 +96,7 @@ impl Node {
             let args = &args[..spec.arity.unsigned_abs() as usize];
             let request = Request { command: spec, args, owned: &[], hash };
             let asked = Asked { partition, request, reader: None, from_copy: false };
-            turn.command(&asked, (&mut *out, &mut long)).expect("it is served");
+            turn.command(&asked, (&mut *out, &mut long, &mut Default::default())).expect("it is served");
         }
     }
 }

@@ -50,6 +50,7 @@ pub const CASES: &[Case] = &[
     case(Bug::ModelUnchecked, "models-under-faults", &["only-checked-models"], 1),
     case(Bug::ModelOutlivesLease, "models-under-faults", &["no-model-without-lease"], 1),
     case(Bug::ModelRevived, "models-under-faults", &["models-move-on"], 1),
+    case(Bug::StaleSlot, "device-faults", &["no-lost-data", "linearizable", "durable"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

@@ -90,6 +90,9 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     tasks.spawn(quietly(links::watch(meta.clone(), identity.round_trip_ms)));
     tasks.spawn(quietly(access.clone().follow(meta.watch())));
     tasks.spawn(quietly(warn_of_being_given_up(meta.clone(), config.profile.propose)));
+    if let Some(device) = io.device.clone() {
+        tasks.spawn(async move { Err(format!("its device has failed: {}", device.failed().await)) });
+    }
     let lives = Lives {
         config,
         announcer,

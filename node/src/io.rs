@@ -1,4 +1,4 @@
-//! The seam between a node and the world: sockets, time, randomness, disk.
+//! The seam between a node and the world: sockets, time, randomness, disk, device.
 //!
 //! ```text
 //! boot(config, io):  io = system()      production and `predis up`
@@ -7,6 +7,7 @@
 //! Everything a node does to or learns from the outside comes through here; tasks run on the tokio runtime
 //! that called `boot`.
 
+use predis_device::{DeviceQueue, Rings};
 use predis_raft::{BoxedStream, Connector, Disk, Pending};
 use predis_types::{Clock, Rng, probe::Probe};
 use std::{
@@ -15,12 +16,14 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// What the certificate of whoever connected proved.
+/// What whoever connected has proved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Peer {
     /// Nothing: there was no TLS, or no certificate.
     #[default]
     Unproven,
+    /// That it runs on this machine: it came by the Unix socket, without TLS.
+    Local,
     /// A certificate of the cluster's authority.
     Client,
     /// A member's certificate.
@@ -53,6 +56,33 @@ pub trait Listener: Send + 'static {
     fn accept(&mut self) -> Pending<'_, io::Result<Incoming>>;
 }
 
+/// A listener that one life after the other accepts from.
+#[derive(Clone)]
+pub struct SharedListener {
+    addr: Option<SocketAddr>,
+    inner: Arc<tokio::sync::Mutex<Box<dyn Listener>>>,
+}
+
+impl SharedListener {
+    /// Shares a listener.
+    pub fn new(listener: Box<dyn Listener>) -> SharedListener {
+        SharedListener {
+            addr: listener.local_addr().ok(),
+            inner: Arc::new(tokio::sync::Mutex::new(listener)),
+        }
+    }
+}
+
+impl Listener for SharedListener {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.addr.ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
+    }
+
+    fn accept(&mut self) -> Pending<'_, io::Result<Incoming>> {
+        Box::pin(async { self.inner.lock().await.accept().await })
+    }
+}
+
 /// Opens listeners.
 pub trait Binder: Send + Sync + 'static {
     /// Listens on `host:port`.
@@ -83,6 +113,12 @@ pub struct Io {
     pub disk: Arc<dyn Disk>,
     /// Does long calculations.
     pub worker: Arc<dyn Worker>,
+    /// Holds strings; `None`: the host holds all.
+    pub device: Option<Arc<DeviceQueue>>,
+    /// Where programs on this machine come in.
+    pub unixsocket: Option<SharedListener>,
+    /// The memory that is shared with them.
+    pub rings: Arc<Rings>,
     /// Watches.
     pub probe: Arc<dyn Probe>,
 }

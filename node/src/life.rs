@@ -14,7 +14,7 @@ use crate::{
     config::NodeConfig,
     front::{Door, Front, Tracking, TrackingSink},
     identity::{Founded, Identity},
-    io::{Incoming, Io, Listener},
+    io::{Io, SharedListener},
     lease::Lease,
     links,
     node::{Running, Status},
@@ -29,9 +29,9 @@ use predis_meta::{
     Action, Addresses, ClusterInfo, MetaCommand, NewMember, NewTenant, NewToken, NewUser, TenantPlacement,
     TenantSettings, UserRole, VERSION,
 };
-use predis_raft::{Generation, MetaRaft, Pending, ProposeError, Published};
+use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_types::{Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId};
-use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -44,34 +44,6 @@ const OPEN: &str = "a port is beyond loopback, and the cluster lets everybody in
 
 /// How long to wait for a change of leadership before a proposal is tried again.
 const RETRY: Duration = Duration::from_millis(100);
-
-/// A listener that one life after the other accepts from.
-#[derive(Clone)]
-pub struct SharedListener {
-    addr: SocketAddr,
-    inner: Arc<tokio::sync::Mutex<Box<dyn Listener>>>,
-}
-
-impl SharedListener {
-    /// Shares a listener.
-    ///
-    /// # Errors
-    /// When it does not know its address.
-    pub fn new(listener: Box<dyn Listener>) -> io::Result<SharedListener> {
-        let addr = listener.local_addr()?;
-        Ok(SharedListener { addr, inner: Arc::new(tokio::sync::Mutex::new(listener)) })
-    }
-}
-
-impl Listener for SharedListener {
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.addr)
-    }
-
-    fn accept(&mut self) -> Pending<'_, io::Result<Incoming>> {
-        Box::pin(async { self.inner.lock().await.accept().await })
-    }
-}
 
 /// What all lives of a node share.
 pub struct Lives {
@@ -197,11 +169,14 @@ impl Lives {
         agents.spawn(agent::budget(serving.clone()));
         agents.spawn(agent::learn(serving.clone()));
         agents.spawn(agent::end_trials(serving.clone()));
+        if self.io.device.is_some() {
+            agents.spawn(agent::sweep(serving.clone()));
+        }
         let (over, life) = watch::channel(false);
         let mut accepting = JoinSet::new();
         accepting.spawn(front.clone().serve(Door::Resp, Box::new(self.resp.clone()), life.clone()));
-        if let Some(proxy) = &self.proxy {
-            accepting.spawn(front.clone().serve(Door::Proxy, Box::new(proxy.clone()), life));
+        for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
+            accepting.spawn(front.clone().serve(Door::Proxy, Box::new(proxy.clone()), life.clone()));
         }
         self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), front })));
         tracing::info!(%incarnation, "serving");
@@ -255,6 +230,7 @@ impl Lives {
             probe: self.io.probe.clone(),
             hand_over: self.config.profile.hand_over,
             stream: self.config.profile.stream,
+            device: self.io.device.clone(),
             sink: Some(Box::new(TrackingSink(tracking.clone()))),
         };
         let shards = Arc::new(Shards::new(config, clock.clone(), lease.clone(), self.rng()));
@@ -267,6 +243,7 @@ impl Lives {
             lease,
             topology,
             shards,
+            rings: self.io.rings.clone(),
             tracking,
             connector: self.io.connector.clone(),
             meta: self.meta.clone(),

@@ -8,6 +8,7 @@ use crate::{
     tunables::Tunables,
 };
 use arc_swap::ArcSwap;
+use predis_device::Rings;
 use predis_meta::MetaCommand;
 use predis_raft::{Agreed, Connector, MetaRaft, ProposeError};
 use predis_router::Topology;
@@ -40,6 +41,8 @@ pub struct Serving {
     pub config_epoch: AtomicU64,
     /// Its data.
     pub shards: Arc<Shards>,
+    /// What it shares with consumers on its machine.
+    pub rings: Arc<Rings>,
     /// Who keeps copies of which keys.
     pub tracking: Arc<Tracking>,
     /// How it reaches the other members.
@@ -79,6 +82,8 @@ pub struct Parts {
     pub topology: Topology,
     /// See [`Serving::shards`].
     pub shards: Arc<Shards>,
+    /// See [`Serving::rings`].
+    pub rings: Arc<Rings>,
     /// See [`Serving::tracking`]; the shards have it as their sink.
     pub tracking: Arc<Tracking>,
     /// See [`Serving::connector`].
@@ -112,6 +117,7 @@ impl Serving {
             config_epoch: AtomicU64::new(parts.topology.epochs()),
             topology: ArcSwap::from_pointee(parts.topology),
             shards: parts.shards,
+            rings: parts.rings,
             tracking: parts.tracking,
             connector: parts.connector,
             meta: parts.meta,

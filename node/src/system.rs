@@ -2,10 +2,15 @@
 //!
 //! What production, `predis up` and tests over real sockets pass to [`crate::boot`].
 
+mod unixsocket;
+
+pub use unixsocket::listen_locally;
+
 use crate::{
     identity,
     io::{Binder, Incoming, Io, Listener, Worker},
 };
+use predis_device::Rings;
 use predis_raft::{BoxedStream, Connector, FileDisk, Pending};
 use predis_types::{Clock, Rng, SplitMix64, probe::NoProbe};
 use rustix::{
@@ -78,6 +83,9 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
         rng: Mutex::new(os_rng()),
         disk: Arc::new(disk),
         worker: Arc::new(Threads),
+        device: None,
+        unixsocket: None,
+        rings: Rings::new(0),
         probe: Arc::new(NoProbe),
     })
 }

@@ -2,6 +2,7 @@
 //!
 //! Owns the command line only; each chore has its own module. Knows nothing of what Predis does.
 
+mod kernels;
 mod licences;
 mod long;
 mod metadata;
@@ -23,6 +24,7 @@ Commands:
   tidy --bless [--allow-growth]   Rewrite xtask/sizes.txt: lower and drop entries; with --allow-growth also
                                   raise and add them
   docs                            Rewrite the table of methods in docs/ctl.md from the comments of admin.proto
+  kernels [--check]               Compile kernels/cuda to the PTX that is checked in, or check that it is current
   licences [--json] [--offline]   Check every dependency's licence and registry against deny.toml
   long [--seeds N] [--long-seeds M] [--planted-seeds K] [--jobs J] [--json]
                                   Hours of the simulator: N short runs (10000), M long ones (500), every planted
@@ -46,6 +48,7 @@ fn main() -> ExitCode {
         }
         "tidy" => flagged(flags, &["--json", "--bless", "--allow-growth"], tidy::run),
         "docs" => flagged(flags, &[], reference::run),
+        "kernels" => flagged(flags, &["--check"], kernels::run),
         "licences" => flagged(flags, &["--json", "--offline"], licences::run),
         "long" => match long::check(flags) {
             Ok(()) => long::run(flags).map_err(Refusal::Failed),

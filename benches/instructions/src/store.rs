@@ -78,7 +78,12 @@ impl Store {
         self.answer.clear();
         let request =
             Request { command: self.commands[command], args, hash: self.hasher.hash(args[1]), owned: &[] };
-        let out = Out { protocol: Protocol::Resp2, bytes: &mut self.answer, long: &mut Vec::new() };
+        let out = Out {
+            protocol: Protocol::Resp2,
+            bytes: &mut self.answer,
+            long: &mut Vec::new(),
+            gaps: &mut Vec::new(),
+        };
         self.shard.answer(&cx, &request, &mut Unheard, out);
     }
 }

@@ -6,6 +6,7 @@
 mod clock_jump;
 mod crash;
 mod delay;
+mod device;
 mod disk_full;
 mod drain;
 mod drop;
@@ -119,6 +120,7 @@ pub const KINDS: &[&str] = &[
     "clock-skew",
     "crash",
     "delay",
+    "device-failure",
     "disk-full",
     "drain",
     "drop",

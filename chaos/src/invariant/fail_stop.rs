@@ -1,4 +1,5 @@
-//! A node that was told that a sync failed does not go on: it cannot know what of its log is on disk.
+//! A node that was told that a sync failed does not go on: it cannot know what of its log is on disk. Nor does one whose
+//! device has failed.
 
 use super::Invariant;
 use crate::world::World;
@@ -25,7 +26,9 @@ impl FailStop {
             *since = now;
         }
         if now - *since > LIMIT {
-            return Err(format!("node {node} was told at {since:?} that a sync failed, and goes on"));
+            return Err(format!(
+                "node {node} was told at {since:?} that a sync or its device failed, and goes on"
+            ));
         }
         Ok(())
     }
@@ -39,7 +42,7 @@ impl Invariant for FailStop {
     fn look(&mut self, world: &World) -> Result<(), String> {
         let now = world.elapsed();
         world.hosts().values().try_for_each(|host| {
-            let knows = host.is_running() && host.disk_faults().syncs > 0;
+            let knows = host.is_running() && (host.disk_faults().syncs > 0 || host.has_broken_device());
             self.judge(now, host.node(), knows, host.is_paused())
         })
     }

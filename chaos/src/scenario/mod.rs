@@ -6,6 +6,7 @@
 mod back_within_lease;
 mod clock_jumps;
 mod clocks_far_off;
+mod device_faults;
 mod disk_faults;
 mod drain_under_faults;
 mod duplicated_calls;
@@ -113,6 +114,7 @@ pub const ALL: &[Scenario] = &[
     full_memory::SCENARIO,
     many_partitions::SCENARIO,
     models_under_faults::SCENARIO,
+    device_faults::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -140,6 +142,7 @@ const fn near(count: u64) -> Nodes {
         copies: None,
         cache_bytes: None,
         has_models: false,
+        device_bytes: &[],
         calculates_ms: 0,
         settings: &[],
     };

@@ -18,7 +18,10 @@ use predis_types::{Clock, NodeId, Rng, SplitMix64, mix64};
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::sync::{Notify, mpsc};
@@ -58,6 +61,8 @@ pub struct Host {
     ran_at_ms: u64,
     boots: u64,
     faults_at_boot: DiskFaults,
+    /// For the process that is there now.
+    broken_device: Arc<AtomicBool>,
     slot: Slot,
     orders: Arc<Orders>,
     oracle: Arc<Mutex<Oracle>>,
@@ -106,6 +111,7 @@ impl Host {
             ran_at_ms: 0,
             boots: 0,
             faults_at_boot: DiskFaults::default(),
+            broken_device: Arc::default(),
             slot: Slot::default(),
             orders: Arc::default(),
             oracle,
@@ -201,6 +207,16 @@ impl Host {
         }
     }
 
+    /// Has its device fail every batch until the next process opens it.
+    pub(crate) fn break_device(&self) {
+        self.broken_device.store(true, Relaxed);
+    }
+
+    /// Whether that was done.
+    pub fn has_broken_device(&self) -> bool {
+        self.broken_device.load(Relaxed)
+    }
+
     /// Has an operator do this through the node.
     pub(super) fn order(&self, order: Order) {
         self.orders.push(order);
@@ -248,6 +264,7 @@ impl Host {
     pub(crate) fn start(&mut self) {
         let kernel = self.wire.lock().unwrap_or_else(PoisonError::into_inner).take();
         (self.stop, self.stopping) = (Arc::default(), false);
+        self.broken_device = Arc::default();
         let boot = Boot {
             spec: self.spec.clone(),
             map: self.map,
@@ -257,6 +274,7 @@ impl Host {
             net: SimNet::new(kernel.expect("the machine is on"), self.courier.clone()),
             clock: self.clock.clone(),
             disk: self.disk.clone(),
+            broken_device: self.broken_device.clone(),
             slot: self.slot.clone(),
             orders: self.orders.clone(),
             stop: self.stop.clone(),

@@ -21,6 +21,8 @@ pub struct Layout {
     pub cache_bytes: Option<u64>,
     /// Whether that tenant's policy is `learned`, and its models change all the time.
     pub has_models: bool,
+    /// The sizes of the first nodes' devices; the others have none.
+    pub device_bytes: &'static [u64],
     /// How long calculations take that are done apart, in milliseconds, such as who is to have which partition.
     pub calculates_ms: u64,
     /// The settings that an operator makes once the cluster is there.

@@ -9,6 +9,7 @@
 
 mod clock;
 mod courier;
+mod device;
 mod host;
 mod io;
 mod kernel;
@@ -218,12 +219,13 @@ impl World {
     fn run(&mut self, node: u64) -> Result<(), String> {
         let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
         let Some(exit) = host.run() else { return Ok(()) };
-        let (left, stopped, faults) = (host.has_left(), host.is_stopping(), host.disk_faults());
+        let (left, stopped) = (host.has_left(), host.is_stopping());
+        let was_failed = host.disk_faults() != DiskFaults::default() || host.has_broken_device();
         self.end_process(node);
         match exit {
             _ if left => self.note(format!("left {node}")),
             Ok(()) if stopped => self.note(format!("stopped {node}")),
-            Err(reason) if faults != DiskFaults::default() => {
+            Err(reason) if was_failed => {
                 self.note(format!("fail-stop {node} {reason}"));
                 self.revive_at.insert(node, self.elapsed() + REVIVE_AFTER);
             }

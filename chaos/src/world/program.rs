@@ -1,7 +1,9 @@
 //! What the process of a simulated machine runs: a node, booted as in production, and the work that goes on in it.
 
 use super::{
-    GRPC_PORT, HostSpec, METRICS_PORT, PROXY_PORT, RESP_PORT, SimClock, host_name,
+    GRPC_PORT, HostSpec, METRICS_PORT, PROXY_PORT, RESP_PORT, SimClock,
+    device::SimDevice,
+    host_name,
     io::SimNet,
     layout::Map,
     orders::Orders,
@@ -11,6 +13,7 @@ use crate::{
     oracle::{Oracle, Watcher},
     workload,
 };
+use predis_device::{DeviceQueue, Rings};
 use predis_node::{Ending, Founding, Io, Node, NodeConfig, Profile, Start, Worker, boot};
 use predis_raft::{Disk, MemoryDisk, seeded};
 use predis_types::{PartitionCount, SplitMix64, mix64};
@@ -18,7 +21,7 @@ use std::{
     error::Error,
     future::poll_fn,
     pin::pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::sync::Notify;
@@ -37,6 +40,7 @@ pub(super) struct Boot {
     pub(super) net: SimNet,
     pub(super) clock: Arc<SimClock>,
     pub(super) disk: MemoryDisk,
+    pub(super) broken_device: Arc<AtomicBool>,
     pub(super) slot: Slot,
     pub(super) orders: Arc<Orders>,
     pub(super) stop: Arc<Notify>,
@@ -70,6 +74,10 @@ impl Boot {
         let watcher = Arc::new(Watcher::new(self.spec.node, self.oracle.clone()));
         watcher.booted(self.number);
         let net = Arc::new(self.net);
+        let device = self.map.layout.device_bytes.get(self.spec.node as usize - 1).map(|bytes| {
+            let device = Box::new(SimDevice::new(*bytes, self.broken_device));
+            Arc::new(DeviceQueue::inline(device, self.clock.clone()).taking_all())
+        });
         let io = Io {
             binder: net.clone(),
             connector: net,
@@ -77,6 +85,9 @@ impl Boot {
             rng: Mutex::new(Box::new(SplitMix64::new(mix64(seed ^ 1)))),
             disk: Arc::new(self.disk.clone()),
             worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
+            device,
+            unixsocket: None,
+            rings: Rings::new(0),
             probe: watcher,
         };
         let first = self.number == 0 || !knows_itself(&self.disk);

@@ -6,6 +6,7 @@
 //! words, and in `x-change` what it takes to change it. Does not know where values come from.
 
 use crate::logging;
+use predis_kernels::Layout;
 use predis_node::{
     Founding,
     config::{LEAST_QUERY_BUFFER_BYTES, MAX_WEIGHT, MOST_ROUND_TRIP_MS},
@@ -24,6 +25,8 @@ const PLACE: &str = r"^[A-Za-z0-9._-]{0,64}$";
 const ADDRESS: &str = r"^[^ ]+:[0-9]{1,5}$";
 /// A size of memory.
 const SIZE: &str = r"^[0-9]+ ?[kmgtKMGT]?[iI]?[bB]?$";
+/// Where strings lie.
+const DEVICE: &str = r"^(host|auto|cuda(:[0-9]+)?)$";
 /// A host without a port.
 const HOST: &str = r"^[^ ]+$";
 
@@ -66,6 +69,21 @@ pub(crate) struct File {
     #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) memory: Option<String>,
+    /// Where strings lie: `host`, the GPU `cuda:N`, or `auto` for `cuda:0` where that can be used.
+    #[schemars(regex(pattern = DEVICE), extend("x-value" = "DEVICE", "x-change" = "restart",
+        "x-rule" = "host, auto, or cuda:N with the number of a GPU"))]
+    pub(crate) device: String,
+    /// How much of the GPU's memory is taken for keys; it counts within `memory`. Without it, half of what is free.
+    #[schemars(regex(pattern = SIZE), extend("minimum" = Layout::BYTES.start(), "x-value" = "SIZE", "x-change" = "restart",
+        "x-rule" = "1mb to 256gb"))]
+    pub(crate) device_memory: Option<String>,
+    /// A Unix socket for programs of the node's user: a proxy endpoint, with look-ups into shared memory.
+    #[schemars(length(min = 1), extend("x-value" = "FILE", "x-change" = "restart", "x-rule" = "a path"))]
+    pub(crate) unixsocket: Option<PathBuf>,
+    /// How much memory these programs may share with the node, besides `device_memory`.
+    #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "restart",
+        "x-rule" = "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
+    pub(crate) ring_memory: String,
     /// The most client connections at a time; fewer where the limit on open files allows no more.
     #[schemars(range(min = 1, max = 1_000_000), extend("x-value" = "N", "x-change" = "reload"))]
     pub(crate) max_clients: u32,
@@ -181,6 +199,10 @@ impl Default for File {
             data_dir: PathBuf::from("predis-data"),
             join: None,
             memory: None,
+            device: "host".to_owned(),
+            device_memory: None,
+            unixsocket: None,
+            ring_memory: "1gb".to_owned(),
             max_clients: 10_000,
             timeout: 0,
             client_query_buffer_limit: "1gb".to_owned(),

@@ -9,9 +9,11 @@ use crate::{
     logging,
     server::{
         bind::{self, Guard},
+        device::Choice,
         parse_size,
     },
 };
+use predis_kernels::Layout;
 use predis_node::config::LEAST_QUERY_BUFFER_BYTES;
 use predis_types::{PartitionCount, limits::MAX_NAME_BYTES};
 use serde_json::Value;
@@ -56,7 +58,9 @@ fn text_fits(key: &str, text: &str) -> bool {
         "advertise" => bind::host(&format!("{text}:1")).is_some(),
         "name" => is_name && !text.is_empty(),
         "region" | "zone" => is_name,
-        "memory" => parse_size(text).is_ok(),
+        "memory" | "ring_memory" => parse_size(text).is_ok(),
+        "device" => Choice::of(text).is_some(),
+        "device_memory" => parse_size(text).is_ok_and(|bytes| Layout::BYTES.contains(&bytes)),
         "client_query_buffer_limit" => {
             parse_size(text).is_ok_and(|bytes| bytes >= LEAST_QUERY_BUFFER_BYTES as u64)
         }
@@ -68,6 +72,11 @@ fn text_fits(key: &str, text: &str) -> bool {
 /// What is wrong with values that are right one by one, for a node that `founds` a cluster or belongs to one.
 pub(super) fn together(resolved: &Resolved, founds: bool) -> Vec<Problem> {
     let mut problems = tls(resolved);
+    if resolved.file.device_memory.is_some() && resolved.setting("device").origin == Origin::Default {
+        problems.push(
+            resolved.setting("device_memory").problem("means something only with a device, such as cuda:0"),
+        );
+    }
     problems.extend(addresses(resolved, founds));
     problems
 }

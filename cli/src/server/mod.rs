@@ -5,6 +5,7 @@
 
 mod admin_token;
 pub(crate) mod bind;
+pub(crate) mod device;
 mod founding;
 mod reload;
 mod settings;
@@ -60,7 +61,9 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         // From here on SIGHUP ends nothing; one that comes before the node is up is heard when it is.
         let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
         let data_dir = &resolved.file.data_dir;
-        let io = predis_node::system::open(data_dir).map_err(data_dir_failure)?;
+        let cuda = device::open(&resolved.file)?;
+        let mut io = predis_node::system::open(data_dir).map_err(data_dir_failure)?;
+        device::attach(&mut io, &resolved.file, cuda).map_err(Failure::failed)?;
         let config = config(&resolved, sources.bootstrap)?;
         // Joining may take a while: a signal ends that too.
         let node = tokio::select! {

@@ -1,4 +1,4 @@
-// Reads PREDIS_EMULATOR and the trigger file, and decides which calls fail.
+// Reads CUDA_EMULATOR and the trigger file, and decides which calls fail.
 #include "faults.h"
 
 #include <unistd.h>
@@ -7,7 +7,7 @@
 
 // A mistyped fault must not let a test pass without it.
 [[noreturn]] static void refuse_setting(const std::string& text) {
-    fprintf(stderr, "emulator: cannot use `%s` in PREDIS_EMULATOR\n", text.c_str());
+    fprintf(stderr, "emulator: cannot use `%s` in CUDA_EMULATOR\n", text.c_str());
     abort();
 }
 
@@ -48,7 +48,7 @@ static void apply_setting(Settings& all, const std::string& setting) {
 const Settings& settings() {
     static const Settings* const read = [] {
         Settings* all = new Settings;
-        const char* text = getenv("PREDIS_EMULATOR");
+        const char* text = getenv("CUDA_EMULATOR");
         for (std::string rest = text ? text : ""; !rest.empty();) apply_setting(*all, take_until(rest, ","));
         return all;
     }();

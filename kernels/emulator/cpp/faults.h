@@ -1,4 +1,4 @@
-// The emulated machine and its faults, from PREDIS_EMULATOR (comma separated, read once):
+// The emulated machine and its faults, from CUDA_EMULATOR (comma separated, read once):
 //
 //   seed=N              the order of streams and threads
 //   version=N           of the driver

@@ -3,25 +3,32 @@
 //! Does not know whom they are for.
 
 use predis_replica::Cursor;
-use predis_shard::{Effect, Effects, HashPosition, PageEntry, Shard};
+use predis_shard::{DeviceFailed, Effect, Effects, HashPosition, PageEntry, Shard};
 use predis_types::TenantId;
 
 /// How many keys a page of a copy has at most.
 const PAGE_KEYS: usize = 128;
 
 /// The keys of a copy from a place on, about so many bytes of them, as effects of one tenant, and where it goes on.
-pub fn page(shard: &Shard, from: Cursor, bytes: u64) -> (TenantId, Effects, Option<Cursor>) {
+///
+/// # Errors
+/// As [`Shard::iterate`].
+pub fn page(
+    shard: &Shard,
+    from: Cursor,
+    bytes: u64,
+) -> Result<(TenantId, Effects, Option<Cursor>), DeviceFailed> {
     let mut tenants = shard.tenants().filter(|tenant| *tenant >= from.tenant);
-    let Some(tenant) = tenants.next() else { return (from.tenant, Effects::new(), None) };
+    let Some(tenant) = tenants.next() else { return Ok((from.tenant, Effects::new(), None)) };
     let position = if tenant == from.tenant { from.position } else { 0 };
     let stats = shard.stats(tenant);
     let mean_bytes = (stats.cost / stats.keys.max(1)).max(1);
     let keys = usize::try_from(bytes / mean_bytes).unwrap_or(PAGE_KEYS).clamp(1, PAGE_KEYS);
     let position = HashPosition::from_bits(position).unwrap_or(HashPosition::START);
-    let mut page = shard.iterate(tenant, position, keys);
+    let mut page = shard.iterate(tenant, position, keys)?;
     // Where some values are much larger than most, the mean says too little.
     if let Some(keys) = fitting(&page.entries, bytes) {
-        page = shard.iterate(tenant, position, keys);
+        page = shard.iterate(tenant, position, keys)?;
     }
     let mut effects = Effects::new();
     for entry in page.entries {
@@ -31,7 +38,7 @@ pub fn page(shard: &Shard, from: Cursor, bytes: u64) -> (TenantId, Effects, Opti
         Some(position) => Some(Cursor { tenant, position: position.bits() }),
         None => tenants.next().map(|tenant| Cursor { tenant, position: 0 }),
     };
-    (tenant, effects, next)
+    Ok((tenant, effects, next))
 }
 
 /// How many entries come to so many bytes, at least one; `None` where all of them are at most twice that.

@@ -33,8 +33,7 @@ use learner::Learner;
 pub use model::{Lesson, Model};
 use past::Past;
 use split::{ARMS, CONTROL, Split, TRIAL};
-use sweep::Places;
-pub(crate) use sweep::{Look, Sweep};
+pub(crate) use sweep::{Look, Places, Sweep};
 use worth::Worth;
 
 /// Of the candidates for eviction: those that were looked at.

@@ -6,6 +6,7 @@
 //! again under its shard's lock. Does not know entries, keys or what a policy's classes mean.
 
 mod learning;
+mod warmth;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};

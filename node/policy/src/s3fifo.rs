@@ -57,7 +57,7 @@ impl S3fifo {
     }
 }
 
-fn uses(rank: Rank) -> u64 {
+pub(crate) fn uses(rank: Rank) -> u64 {
     rank.order() & MAX_USES
 }
 

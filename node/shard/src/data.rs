@@ -2,6 +2,10 @@
 //!
 //! Says where a key is and what it costs. Counts nothing, and knows no policy but for the rank that lies with an entry.
 
+mod tiered;
+
+pub(crate) use tiered::Tiered;
+
 use bytes::Bytes;
 use predis_policy::{Entries, Rank, Shown};
 
@@ -12,6 +16,7 @@ use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::{Index, IndexPage, Keys};
 use crate::record::{self, Form, Parts, Record};
 use crate::slab::Slab;
+use crate::tier::Resident;
 use crate::value::overwrite;
 
 /// How many blocks one call empties at most.
@@ -26,12 +31,14 @@ pub(crate) struct Data {
     pub(crate) index: Index,
     pub(crate) arena: Arena,
     pub(crate) apart: Slab<Apart>,
+    pub(crate) tiered: Option<Box<Tiered>>,
 }
 
 /// A value on its way into a record.
 pub(crate) enum Content<'a> {
     Inline(&'a [u8]),
     Apart(Apart),
+    Resident(Resident),
 }
 
 impl<'a> Content<'a> {
@@ -68,6 +75,7 @@ impl Data {
             index: Index::default(),
             arena: Arena::default(),
             apart: Slab::default(),
+            tiered: None,
         }
     }
 
@@ -78,8 +86,15 @@ impl Data {
 
     #[inline]
     fn entry_of<'a>(&'a self, record: Record<'a>) -> Entry<'a> {
-        let number = record.is_apart().then(|| apart_number(record.payload()));
-        Entry::new(record, number.and_then(|number| self.apart.get(number)))
+        Entry::new(record, if record.is_apart() { self.apart_of(record) } else { None })
+    }
+
+    #[inline]
+    fn apart_of(&self, record: Record<'_>) -> Option<&Apart> {
+        match record.resident() {
+            Some(resident) => self.tiered.as_ref()?.brought.get(&resident.address),
+            None => self.apart.get(apart_number(record.payload())),
+        }
     }
 
     /// Eviction asks this of many entries for each that goes, so a value in its record takes a short way.
@@ -136,12 +151,16 @@ impl Data {
         expire_at_ms: Option<u64>,
         form: Form,
     ) -> Place {
-        let number;
+        let (number, place);
         let (payload, is_apart) = match content {
             Content::Inline(bytes) => (bytes, false),
             Content::Apart(apart) => {
                 number = self.apart.insert(apart).to_le_bytes();
                 (&number[..], true)
+            }
+            Content::Resident(resident) => {
+                place = resident.payload();
+                (&place[..], true)
             }
         };
         self.arena.add(&Parts { rank, key, payload, is_apart, form, expire_at_ms })
@@ -174,7 +193,8 @@ impl Data {
 
     /// What lies apart of an entry, to be changed.
     pub(crate) fn apart_mut(&mut self, at: Place) -> Option<&mut Apart> {
-        let record = Some(self.arena.record(at)).filter(|record| record.is_apart())?;
+        let record =
+            Some(self.arena.record(at)).filter(|record| record.is_apart() && record.resident().is_none())?;
         self.apart.get_mut(apart_number(record.payload()))
     }
 
@@ -207,7 +227,10 @@ impl Data {
     /// The record at a place, and what lies apart of it, are nobody's any more.
     pub(crate) fn kill(&mut self, at: Place) {
         let record = self.arena.record(at);
-        if record.is_apart() {
+        if let (Some(resident), Some(tiered)) = (record.resident(), &mut self.tiered) {
+            tiered.brought.remove(&resident.address);
+            tiered.tier.remove(resident);
+        } else if record.is_apart() {
             self.apart.remove(apart_number(record.payload()));
         }
         self.arena.kill(at);

@@ -9,6 +9,7 @@ use predis_types::planted::{self, Bug};
 use crate::collection::{Fields, Table};
 use crate::error::CommandError;
 use crate::record::{Form, Record};
+use crate::tier::Resident;
 use crate::types::Kind;
 use crate::value::Value;
 
@@ -50,6 +51,26 @@ impl<'a> Entry<'a> {
         if self.form().is_string() { Ok(self.value()) } else { Err(CommandError::WrongType) }
     }
 
+    /// The length of the string, wherever it lies.
+    #[inline]
+    pub(crate) fn string_len(&self) -> Result<usize, CommandError> {
+        if !self.form().is_string() {
+            return Err(CommandError::WrongType);
+        }
+        Ok(self.away().map_or_else(|| self.value().len(), |resident| resident.value_bytes))
+    }
+
+    /// Where its string lies, if that is on the device.
+    pub(crate) fn resident(&self) -> Option<Resident> {
+        self.record.resident()
+    }
+
+    /// The same, unless it was brought for this step: then alone its bytes can be read.
+    #[inline]
+    pub(crate) fn away(&self) -> Option<Resident> {
+        self.record.resident().filter(|_| self.apart.is_none())
+    }
+
     /// The fields, for commands on this type.
     pub(crate) fn fields(&self, kind: Kind) -> Result<Fields<'a>, CommandError> {
         if self.form() == Form::of(kind) { Ok(self.any_fields()) } else { Err(CommandError::WrongType) }
@@ -68,6 +89,7 @@ impl<'a> Entry<'a> {
     /// The bytes of a long string.
     #[inline]
     fn long(&self) -> Option<&'a Bytes> {
+        debug_assert!(self.away().is_none(), "a string is brought before it is read");
         if let Some(Apart::String { bytes, .. }) = self.apart { Some(bytes) } else { None }
     }
 
@@ -129,11 +151,11 @@ impl<'a> Entry<'a> {
         self.record.size_bytes()
     }
 
-    /// The memory that the value's bytes hold, without a table.
+    /// The memory that the value's bytes hold, without a table. The same on the device, so that a key costs alike on all nodes.
     pub(crate) fn value_memory_bytes(&self) -> usize {
         match self.apart {
             Some(Apart::String { capacity_bytes, .. }) => *capacity_bytes,
-            _ => self.record.payload().len(),
+            _ => self.resident().map_or(self.record.payload().len(), |resident| resident.value_bytes),
         }
     }
 

@@ -18,6 +18,8 @@ pub(crate) enum CommandError {
     CollectionTooLarge,
     #[error("ERR the reply would have more than 512 MiB")]
     ReplyTooLong,
+    #[error("CLUSTERDOWN The device of this node has failed")]
+    DeviceFailed,
     /// The whole line, of an error that one type alone has.
     #[error("{0}")]
     Other(&'static str),

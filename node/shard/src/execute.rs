@@ -73,9 +73,27 @@ fn handler(id: CommandId) -> Option<Handler> {
     })
 }
 
+/// Brings the strings of a command's keys from the device, unless it is known not to read them.
+#[inline(never)]
+fn bring(store: &mut Store<'_>, &Request { command, args, .. }: &Request<'_>) -> Result<(), CommandError> {
+    use CommandId::*;
+    let reads = match command.id {
+        Set => args[3..].iter().any(|option| option.eq_ignore_ascii_case(b"GET")),
+        Setnx | Setex | Psetex | Mset | Msetnx | Strlen | Del | Unlink | Exists | Type | Touch => false,
+        Expire | Pexpire | Expireat | Pexpireat | Ttl | Pttl | Expiretime | Pexpiretime | Persist => false,
+        ObjectRefcount | ObjectIdletime | ObjectFreq | MemoryUsage | PredisHint => false,
+        id => types::handler(id).is_none(),
+    };
+    let keys = command.keys_of(args).take_while(|_| reads).filter_map(|index| args.get(index).copied());
+    store.keyspace.bring(keys).map_err(|_| CommandError::DeviceFailed)
+}
+
 /// Runs any command but [`CommandId::Get`] and [`CommandId::Mget`], with as many arguments as its arity allows.
 fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Answer, CommandError> {
     let command = request.command;
+    if store.keyspace.tiered().is_some() {
+        bring(store, request)?;
+    }
     if command.id == CommandId::Set {
         return string_set::set(store, request);
     }
@@ -89,6 +107,11 @@ pub(crate) fn reply(store: &mut Store<'_>, request: &Request<'_>) -> Reply {
     let value = |entry: Option<Entry<'_>>| entry.map_or(Reply::Null, |entry| Reply::Bulk(entry.to_bytes()));
     let answer = match (command.check_arity(args.len()), command.id) {
         (Err(error), _) => Err(error.into()),
+        (_, CommandId::Get | CommandId::Mget)
+            if store.keyspace.tiered().is_some() && bring(store, request).is_err() =>
+        {
+            Err(CommandError::DeviceFailed)
+        }
         (_, CommandId::Get) => string_get::get(store, request, value).map(Answer::Reply),
         (_, CommandId::Mget) => {
             let mut values = Vec::with_capacity(args.len());

@@ -9,6 +9,9 @@
 //! [`Keyspace::settle`] alone. Does not know commands or replies, and judges no expiry by itself.
 
 mod apply;
+mod sweep;
+
+pub use sweep::Met;
 
 use bytes::Bytes;
 use predis_policy::{Entries as _, Eviction, Evictor, Hint, Key, PolicyKind, Rank, Unheeded};
@@ -16,7 +19,7 @@ use predis_policy::{Entries as _, Eviction, Evictor, Hint, Key, PolicyKind, Rank
 use crate::arena::Place;
 use crate::context::Context;
 use crate::cost::Cost;
-use crate::data::{Data, Discarded};
+use crate::data::{Data, Discarded, Tiered};
 use crate::effect::DeleteReason;
 use crate::entry::{Entry, is_over};
 use crate::expiring::Expiring;
@@ -26,6 +29,7 @@ use crate::machine::Lines;
 use crate::record;
 use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
+use crate::tier::DeviceFailed;
 use crate::watched::Watched;
 
 /// The keys of one tenant in one partition.
@@ -43,9 +47,16 @@ pub(crate) struct Keyspace {
 
 impl Keyspace {
     /// An empty keyspace; costs are counted by this model, of values that may only say how long they are.
-    pub(crate) fn new(hasher: KeyHasher, cost: (Cost, bool), kind: PolicyKind) -> Self {
+    pub(crate) fn new(
+        hasher: KeyHasher,
+        cost: (Cost, bool),
+        kind: PolicyKind,
+        tiered: Option<Box<Tiered>>,
+    ) -> Self {
+        let mut data = Data::new(hasher, cost);
+        data.tiered = tiered;
         Keyspace {
-            data: Data::new(hasher, cost),
+            data,
             evictor: Evictor::new(kind),
             used: 0,
             standing: None,
@@ -83,6 +94,18 @@ impl Keyspace {
     /// The entry at a place that [`Keyspace::find`] or a page gave.
     pub(crate) fn entry(&self, at: Place) -> Entry<'_> {
         self.data.entry(at)
+    }
+
+    /// What it has on a node with a device.
+    #[inline]
+    pub(crate) fn tiered(&self) -> Option<&Tiered> {
+        self.data.tiered.as_deref()
+    }
+
+    /// Brings these keys' strings from the device until the step ends.
+    pub(crate) fn bring<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), DeviceFailed> {
+        let places: Vec<Place> = keys.filter_map(|key| self.find(self.hash(key), key)).collect();
+        self.data.bring(&places)
     }
 
     /// The hash of a key.
@@ -173,7 +196,8 @@ impl Keyspace {
         }
         self.evictor.clear(cx.pool);
         (self.used, self.expiring) = (0, Expiring::default());
-        let empty = Data::new(self.data.hasher, (self.data.cost, self.data.declares));
+        let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declares));
+        empty.tiered = self.tiered().map(Tiered::anew);
         Discarded::new(std::mem::replace(&mut self.data, empty))
     }
 
@@ -202,6 +226,9 @@ impl Keyspace {
     /// is, and gives back room that dead records take.
     #[inline]
     pub(crate) fn settle(&mut self, cx: &Context<'_>, partition: usize, signposts: &Signposts) {
+        if let Some(tiered) = &mut self.data.tiered {
+            tiered.brought.clear();
+        }
         if self.evictor.has_news() {
             cx.pool.publish(partition, &mut self.evictor);
         }

@@ -11,6 +11,7 @@ use predis_resp::{LONG_BYTES, Protocol, Reply, encode_bulk, encode_bulk_head};
 
 use crate::cost::INLINE_BYTES;
 use crate::entry::Entry;
+use crate::tier::Resident;
 
 /// With so many bytes of replies before it whatever can be referred to is: what a client asks for many times is there once.
 const MUCH_BYTES: usize = 1024 * 1024;
@@ -24,6 +25,15 @@ pub struct Long {
     pub bytes: Bytes,
 }
 
+/// Where a string belongs that is still to be fetched from the device.
+#[derive(Clone, Copy, Debug)]
+pub enum Gap {
+    /// Over the bytes from this one on.
+    Bytes(usize),
+    /// In the long string with this index.
+    Long(usize),
+}
+
 /// Takes replies.
 pub struct Out<'o> {
     /// In which form.
@@ -32,6 +42,8 @@ pub struct Out<'o> {
     pub bytes: &'o mut BytesMut,
     /// What belongs between them, in order.
     pub long: &'o mut Vec<Long>,
+    /// What is missing in them: to be asked of the device before the shard changes again.
+    pub gaps: &'o mut Vec<(Gap, Resident)>,
 }
 
 impl Out<'_> {
@@ -39,13 +51,34 @@ impl Out<'_> {
     #[inline]
     pub(crate) fn put(&mut self, entry: Option<Entry<'_>>) {
         let Some(entry) = entry else { return Reply::Null.encode(self.protocol, self.bytes) };
+        if let Some(resident) = entry.away() {
+            return self.leave_gap(resident);
+        }
         let value = entry.value();
-        let is_short = value.len() <= INLINE_BYTES;
-        if is_short || value.len() < LONG_BYTES && self.bytes.len() < MUCH_BYTES {
+        if self.is_copied(value.len()) {
             encode_bulk(value, self.bytes);
         } else {
             self.put_long(entry.to_bytes());
         }
+    }
+
+    #[inline]
+    fn is_copied(&self, bytes: usize) -> bool {
+        bytes <= INLINE_BYTES || bytes < LONG_BYTES && self.bytes.len() < MUCH_BYTES
+    }
+
+    #[inline(never)]
+    fn leave_gap(&mut self, resident: Resident) {
+        encode_bulk_head(resident.value_bytes, self.bytes);
+        let at = self.bytes.len();
+        if self.is_copied(resident.value_bytes) {
+            self.gaps.push((Gap::Bytes(at), resident));
+            self.bytes.resize(at + resident.value_bytes, 0);
+        } else {
+            self.gaps.push((Gap::Long(self.long.len()), resident));
+            self.long.push(Long { at, bytes: Bytes::new() });
+        }
+        self.bytes.extend_from_slice(b"\r\n");
     }
 
     /// Adds a reply.

@@ -1,8 +1,13 @@
-//! Entries as an iteration over a partition hands them out. Does not know how they are found.
+//! Entries as an iteration over a partition hands them out.
 
 use bytes::Bytes;
 
+use predis_types::TenantId;
+
+use crate::arena::Place;
 use crate::hashing::HashPosition;
+use crate::shard::Shard;
+use crate::tier::{DeviceFailed, Resident};
 use crate::value::Value;
 
 /// A key as an iteration hands it out.
@@ -23,4 +28,29 @@ pub struct Page {
     pub entries: Vec<PageEntry>,
     /// Where to go on; `None`: the partition is done.
     pub next: Option<HashPosition>,
+}
+
+impl Shard {
+    /// At least `limit` of the tenant's entries (fewer at the end) in hash order from a position on; more only when
+    /// several share a position. Every key that is there throughout a walk is returned exactly once, whatever else
+    /// comes and goes. Expired keys that nobody has met yet are included.
+    ///
+    /// # Errors
+    /// Strings on a device are read in one batch, which blocks the thread and may fail.
+    pub fn iterate(&self, tenant: TenantId, from: HashPosition, limit: usize) -> Result<Page, DeviceFailed> {
+        let Some(keyspace) = self.tenants.get(tenant) else {
+            return Ok(Page { entries: Vec::new(), next: None });
+        };
+        let page = keyspace.page(from, limit);
+        let entries = || page.handles.iter().map(|place| keyspace.entry(Place::from_bits(*place)));
+        let away: Vec<Resident> = entries().filter_map(|entry| entry.away()).collect();
+        let mut read =
+            keyspace.tiered().map(|tiered| tiered.tier.read(&away)).transpose()?.into_iter().flatten();
+        let entries = entries().map(|entry| PageEntry {
+            key: Bytes::copy_from_slice(entry.key()),
+            value: entry.away().and_then(|_| read.next()).map_or_else(|| entry.to_value(), Value::String),
+            expire_at_ms: entry.expire_at_ms(),
+        });
+        Ok(Page { entries: entries.collect(), next: page.next })
+    }
 }

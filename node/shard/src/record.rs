@@ -4,10 +4,11 @@
 //!   flags 1 | rank 8 | key length | value length | [expiry 8] | key | value | up to 3 bytes of room
 //! ```
 //! Lengths are variable: one byte below 128. A value that is too long to be moved around lies elsewhere, and its number
-//! stands here instead. Knows neither where records are nor what a rank means.
+//! stands here instead, or its place on the device. Knows neither where records are nor what a rank means.
 
 use predis_policy::Rank;
 
+use crate::tier::Resident;
 use crate::types::Kind;
 
 /// Records begin and end at multiples of this.
@@ -172,6 +173,12 @@ impl<'a> Record<'a> {
 
     pub(crate) fn is_apart(self) -> bool {
         self.has(APART)
+    }
+
+    /// Where its string lies, if that is on the device.
+    #[inline]
+    pub(crate) fn resident(self) -> Option<Resident> {
+        if self.is_apart() { Resident::of(self.key(), self.payload()) } else { None }
     }
 
     pub(crate) fn form(self) -> Form {

@@ -10,11 +10,10 @@ use predis_policy::{Eviction, Pool};
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use predis_types::{PartitionId, Slot, TenantId};
 
-use crate::arena::Place;
 use crate::commands::scan::ScanOptions;
 use crate::context::Context;
 use crate::cost::Cost;
-use crate::data::Discarded;
+use crate::data::{Discarded, Tiered};
 use crate::effect::{DeleteReason, Effect, Effects, Journal};
 use crate::execute;
 use crate::expiring::NEVER;
@@ -23,11 +22,11 @@ use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
 use crate::machine::Lines;
 use crate::out::Out;
-use crate::page::{Page, PageEntry};
 use crate::request::Request;
 use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
 use crate::store::Store;
+use crate::tier::Tier;
 use crate::time::PartitionTime;
 use crate::walk::{self, ScanPage};
 
@@ -56,7 +55,8 @@ pub struct Shard {
     time: PartitionTime,
     /// No key of any tenant expires before.
     no_expiry_before_ms: u64,
-    tenants: Keyspaces,
+    pub(crate) tenants: Keyspaces,
+    tier: Option<Arc<dyn Tier>>,
     signposts: Arc<Signposts>,
 }
 
@@ -71,6 +71,7 @@ impl Shard {
             time: PartitionTime::default(),
             no_expiry_before_ms: NEVER,
             tenants: Keyspaces::default(),
+            tier: None,
             signposts: Arc::default(),
         }
     }
@@ -95,6 +96,23 @@ impl Shard {
     pub fn with_signposts(mut self, signposts: Arc<Signposts>) -> Self {
         self.signposts = signposts;
         self
+    }
+
+    /// Keeps its strings there. To be called while the shard is empty.
+    #[must_use]
+    pub fn with_tier(mut self, tier: Option<Arc<dyn Tier>>) -> Self {
+        self.tier = tier;
+        self
+    }
+
+    /// The number by which the device knows the tenant's keys here.
+    pub fn space(&self, tenant: TenantId) -> Option<u32> {
+        Some(self.tenants.get(tenant)?.tiered()?.space.number)
+    }
+
+    /// Whether strings may lie on the host that belong on the device.
+    pub fn is_unsettled(&self) -> bool {
+        self.tenants.all().filter_map(Keyspace::tiered).any(|tiered| tiered.rounds > 0)
     }
 
     /// Which partition this is.
@@ -137,7 +155,7 @@ impl Shard {
 
     /// Runs `work` at a time; if the data is `frozen`, it must stay as it is.
     #[inline]
-    fn at<R>(
+    pub(crate) fn at<R>(
         &mut self,
         cx: &Context<'_>,
         now_ms: u64,
@@ -146,8 +164,10 @@ impl Shard {
     ) -> R {
         let cx = Context { now_ms, ..*cx };
         let (hasher, cost) = (self.hasher, (self.cost, self.declares));
-        let keyspace =
-            self.tenants.get_or_insert_with(cx.tenant, || Keyspace::new(hasher, cost, cx.pool.kind()));
+        let keyspace = self.tenants.get_or_insert_with(cx.tenant, || {
+            let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
+            Keyspace::new(hasher, cost, cx.pool.kind(), tiered)
+        });
         let mut store = Store { cx, keyspace, effects, frozen };
         let result = work(&mut store);
         store.keyspace.settle(&cx, usize::from(self.partition.0), &self.signposts);
@@ -259,25 +279,6 @@ impl Shard {
     /// is past.
     pub fn next_expiry_ms(&self, tenant: TenantId) -> Option<u64> {
         self.tenants.get(tenant)?.first_expiry_ms()
-    }
-
-    /// At least `limit` of the tenant's entries (fewer at the end) in hash order from a position on; more only when
-    /// several share a position. Every key that is there throughout a walk is returned exactly once, whatever else
-    /// comes and goes. Expired keys that nobody has met yet are included.
-    pub fn iterate(&self, tenant: TenantId, from: HashPosition, limit: usize) -> Page {
-        let Some(keyspace) = self.tenants.get(tenant) else {
-            return Page { entries: Vec::new(), next: None };
-        };
-        let page = keyspace.page(from, limit);
-        let entries = page.handles.into_iter().map(|place| {
-            let entry = keyspace.entry(Place::from_bits(place));
-            PageEntry {
-                key: Bytes::copy_from_slice(entry.key()),
-                value: entry.to_value(),
-                expire_at_ms: entry.expire_at_ms(),
-            }
-        });
-        Page { entries: entries.collect(), next: page.next }
     }
 
     /// DBSIZE of one partition: its keys, expired ones that nobody has met yet included.

@@ -7,6 +7,8 @@ use crate::effect::DeleteReason;
 pub struct Counters {
     /// Keys that a reading command found.
     pub hits: u64,
+    /// Those of them whose string lay on the device.
+    pub device_hits: u64,
     /// Keys that a reading command did not find.
     pub misses: u64,
     /// Keys removed because their time had come.
@@ -18,6 +20,7 @@ pub struct Counters {
 impl std::ops::AddAssign for Counters {
     fn add_assign(&mut self, more: Counters) {
         self.hits += more.hits;
+        self.device_hits += more.device_hits;
         self.misses += more.misses;
         self.expired += more.expired;
         self.evicted += more.evicted;

@@ -85,6 +85,9 @@ impl Store<'_> {
         match self.keyspace.seek(key.hash, key.bytes) {
             Some((at, entry)) if !entry.is_expired(self.cx.now_ms) => {
                 let (made, rank) = (make(Some((at, entry))), entry.rank());
+                if entry.resident().is_some() {
+                    self.keyspace.counters.device_hits += 1;
+                }
                 self.keyspace.counters.count_read(true);
                 self.keyspace.hit(&self.cx, key.hash, at, rank);
                 return made;

@@ -7,6 +7,7 @@
 //! expiry     expired keys, a bounded number at a time
 //! budget     the shards' budget, whenever the node's tunables change
 //! learn      policies draw conclusions, shadows see the traffic; trials end in time
+//! tiers      the warmest strings to the device, the coldest to the host
 //! retire     before the node stops: what others have in sync is given away, the life is taken down
 //! ```
 
@@ -18,6 +19,7 @@ mod learn;
 mod lease;
 mod models;
 mod retire;
+mod tiers;
 
 pub use budget::budget;
 pub use expiry::expire;
@@ -27,3 +29,4 @@ pub use learn::{DRIFT_THRESHOLDS, end_trials, learn};
 pub use lease::{LeaseAgent, WRONG_CLOCK, hold_lease, refusal_name};
 pub use models::{ANYBODY, Library, MODEL_SIGNERS, is_trusted};
 pub use retire::retire;
+pub use tiers::sweep;

@@ -3,8 +3,7 @@
 use super::BootError;
 use crate::{
     config::NodeConfig,
-    io::{Io, Listener},
-    life::SharedListener,
+    io::{Io, Listener, SharedListener},
     tls::{Port, Tls},
 };
 use predis_meta::Addresses;
@@ -38,7 +37,7 @@ impl Ports {
         let grpc = bind("gRPC", Port::Grpc, &config.grpc).await?;
         let metrics = bind("metrics", Port::Metrics, &config.metrics).await?;
         let proxy = match &config.proxy_listen {
-            Some(addr) => Some(SharedListener::new(bind("the proxy endpoint", Port::Proxy, addr).await?)?),
+            Some(addr) => Some(SharedListener::new(bind("the proxy endpoint", Port::Proxy, addr).await?)),
             None => None,
         };
         let addrs = Addresses {
@@ -46,7 +45,7 @@ impl Ports {
             grpc: advertised(config, &config.grpc, grpc.as_ref())?,
             metrics: advertised(config, &config.metrics, metrics.as_ref())?,
         };
-        Ok(Ports { resp: SharedListener::new(resp)?, proxy, grpc, metrics, addrs })
+        Ok(Ports { resp: SharedListener::new(resp), proxy, grpc, metrics, addrs })
     }
 }
 

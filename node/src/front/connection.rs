@@ -15,6 +15,7 @@ use super::collector::Countdown;
 use super::round::Requests;
 use super::session::{Call, Session};
 use super::transaction::Begun;
+use crate::shards::Gaps;
 use bytes::{Buf, BytesMut};
 use predis_raft::BoxedStream;
 use predis_resp::{Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder};
@@ -45,6 +46,8 @@ pub(super) struct Connection {
     pub(super) output: BytesMut,
     /// Long strings that belong between the bytes of the output.
     pub(super) long: Vec<Long>,
+    /// What is being fetched for them.
+    pub(super) gaps: Gaps,
     /// When the requests came that are carried out next, unless others were before: in microseconds of the monotonic clock.
     pub(super) came_us: Option<u64>,
     /// Whether the client takes no replies any more: what it sent before is carried out all the same, as it would be had it
@@ -75,6 +78,7 @@ impl Connection {
             session: entered.session.clone(),
             output: BytesMut::new(),
             long: Vec::new(),
+            gaps: Gaps::default(),
             came_us: None,
             deaf: false,
             begun: Begun::default(),

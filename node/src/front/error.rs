@@ -58,6 +58,9 @@ pub(super) enum Error {
     Tracking(&'static str),
     #[error("ERR {0}")]
     Plain(&'static str),
+    /// The rule of rings and look-ups that was broken.
+    #[error("ERR {0}")]
+    Consumer(String),
     #[error("ERR syntax error")]
     Syntax,
     #[error("ERR value is not an integer or out of range")]

@@ -26,6 +26,7 @@ mod refusing;
 mod round;
 mod session;
 pub mod stats;
+pub(crate) mod tiers;
 mod tracking;
 mod transaction;
 
@@ -38,7 +39,7 @@ pub use tracking::{Tracking, TrackingSink};
 
 use crate::{
     access::{OverQuota, Reason, Refusal},
-    io::{Incoming, Listener},
+    io::{Incoming, Listener, Peer},
     serving::Serving,
 };
 use clients::Clients;
@@ -76,6 +77,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often it is said at most that a web page talks to a RESP port, in microseconds.
 const HTTP_WARNING_US: u64 = 60_000_000;
 
+/// Who answers for a key of a look-up.
+const LOOKUP_SOURCES: [&str; 3] = ["device", "host", "other_node"];
+
 /// The RESP front of one node.
 pub struct Front {
     serving: Arc<Serving>,
@@ -83,6 +87,8 @@ pub struct Front {
     proxy: Proxy,
     stats: Stats,
     pub(crate) collector: Collector,
+    /// Keys of look-ups, by [`LOOKUP_SOURCES`].
+    looked_up: [AtomicU64; 3],
     /// Where each door is.
     listening: [OnceLock<SocketAddr>; 2],
     /// When it was last said that a web page talks to a door; 0: never.
@@ -98,6 +104,7 @@ impl Front {
             clients: Arc::default(),
             stats: Stats::default(),
             collector: Collector::default(),
+            looked_up: Default::default(),
             listening: Default::default(),
             http_warned_us: AtomicU64::new(0),
         })
@@ -164,7 +171,12 @@ impl Front {
         }
     }
 
-    fn begin(self: &Arc<Self>, tasks: &mut JoinSet<()>, door: Door, Incoming { stream, addr, .. }: Incoming) {
+    fn begin(
+        self: &Arc<Self>,
+        tasks: &mut JoinSet<()>,
+        door: Door,
+        Incoming { stream, addr, peer }: Incoming,
+    ) {
         let local_addr = self.listening[door as usize].get().copied().unwrap_or(addr);
         let now_us = self.serving.clock.mono_us();
         let entered =
@@ -179,6 +191,7 @@ impl Front {
         match (entered, known) {
             (Some(entered), Ok(())) => {
                 self.stats.count_connection();
+                entered.session.is_local.store(peer == Peer::Local, Relaxed);
                 tasks.spawn(Connection::new(self.clone(), entered, stream).run());
             }
             (_, refused) => {

@@ -5,8 +5,8 @@
 
 use super::ACCEPT_PAUSE;
 use crate::{
+    io::SharedListener,
     io::{Incoming, Listener},
-    life::SharedListener,
 };
 use bytes::{Bytes, BytesMut};
 use predis_raft::BoxedStream;

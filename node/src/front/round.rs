@@ -154,7 +154,7 @@ impl Connection {
                 next += 1;
             }
             let (stop, rests) = self.turn(requests, &mut next, &mut said, now_us);
-            let (withheld, until_us) = self.front.serving.shards.serving.withheld(rests).await;
+            let (withheld, until_us) = self.withheld(rests).await;
             self.settle((requests, next), &mut said, &withheld, (&mut since_us, until_us));
             match stop {
                 Stop::End => return Ok(()),
@@ -277,7 +277,7 @@ impl Connection {
             is_readonly && spec.flags.contains(Flag::Readonly) && self.session.tracking_id().is_none();
         let request = predis_shard::Request { command: spec, args, owned, hash };
         let asked = Asked { partition, request, reader, from_copy };
-        let done = turn.command(&asked, (&mut self.output, &mut self.long));
+        let done = turn.command(&asked, (&mut self.output, &mut self.long, &mut self.gaps));
         if done == Err(Refused::Held) {
             return None;
         }

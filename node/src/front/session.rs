@@ -6,11 +6,13 @@
 
 mod calls;
 mod choices;
+mod door;
 mod line;
 mod told;
 mod written;
 
 pub(super) use calls::Call;
+pub use door::Door;
 
 use super::proxy::{Caller, Upstream};
 use super::tracking::Mode;
@@ -18,6 +20,7 @@ use crate::access::{Identity, OverQuota, Seat};
 use arc_swap::{ArcSwapOption, Guard};
 use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
+use predis_device::Ring;
 use predis_resp::{CommandId, Protocol};
 use predis_types::{Epoch, PartitionId, Secret, Sequence, TenantId};
 use std::collections::BTreeMap;
@@ -25,25 +28,6 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use written::Written;
-
-/// By which of the node's ports a client came in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
-    /// The one for clients that know where keys live.
-    Resp,
-    /// The one for clients that do not.
-    Proxy,
-}
-
-impl Door {
-    /// The word by which it is listed.
-    pub fn name(self) -> &'static str {
-        match self {
-            Door::Resp => "resp",
-            Door::Proxy => "proxy",
-        }
-    }
-}
 
 /// What a client calls itself; empty when it did not say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +65,9 @@ pub(super) struct Session {
     pub(super) door: Door,
     /// How much it holds.
     pub(super) held: Held,
+    /// Whether it came by the Unix socket, and the ring that it has then asked for.
+    pub(super) is_local: AtomicBool,
+    pub(super) ring: ArcSwapOption<Ring>,
     /// Who it is; nobody before it has authenticated.
     identity: ArcSwapOption<Identity>,
     /// What it presents to other nodes, when it came in by the proxy.
@@ -133,6 +120,8 @@ impl Session {
             created_us: now_us,
             door,
             held: Held::default(),
+            is_local: AtomicBool::new(false),
+            ring: ArcSwapOption::empty(),
             identity: ArcSwapOption::empty(),
             caller: Mutex::default(),
             seat: Mutex::default(),

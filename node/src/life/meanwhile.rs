@@ -34,8 +34,8 @@ impl Lives {
         let (_stop, stopped) = watch::channel(false);
         let mut doors = JoinSet::new();
         doors.spawn(front.clone().serve(Door::Resp, Box::new(self.resp.clone()), stopped.clone()));
-        if let Some(proxy) = &self.proxy {
-            doors.spawn(front.serve(Door::Proxy, Box::new(proxy.clone()), stopped));
+        for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
+            doors.spawn(front.clone().serve(Door::Proxy, Box::new(proxy.clone()), stopped.clone()));
         }
         loop {
             let now = Arc::new(published.borrow_and_update().clone());

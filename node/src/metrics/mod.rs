@@ -3,6 +3,7 @@
 //! Names follow Prometheus's conventions: base units, `_total` for counters, one prefix. What is not known at a
 //! moment (a node that does not serve yet) is left out, never shown as zero.
 
+mod device;
 mod learning;
 mod page;
 
@@ -38,6 +39,7 @@ pub fn render(status: &Status) -> String {
         replication(&mut page, &running);
         keys(&mut page, &running);
         learning::write(&mut page, &running);
+        device::write(&mut page, &running.serving, &running.front);
         clients(&mut page, &running);
         commands(&mut page, &running);
     }

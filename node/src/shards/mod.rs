@@ -3,7 +3,7 @@
 //! ```text
 //! serving       clients' commands, transactions, work on all keys          backup   partitions, read whole
 //! copies        which copies there are, hand-overs, what primaries tell
-//! memory        tenants' budgets, eviction, expiry
+//! memory        tenants' budgets, eviction, expiry, which tier holds what
 //! streams       what replicas are told, and who is in sync
 //! partitions    the locks, and what decisions rest on: the clock, the lease
 //! ```
@@ -18,15 +18,15 @@ mod serving;
 mod streams;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use backup::{Backup, Cut, KeyCount, Piece, ReadError, Reading};
 pub use copies::{Copies, Extent, HandOverAction};
-pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, Tried};
+pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, Tiers, Tried};
 pub use partitions::{Partitions, Queue};
 pub use serving::{
-    Answer, Asked, Call, NO_ROOM, Refused, Replied, Rests, Serving, Standby, Transaction, Turn, Version,
-    Withheld, Work,
+    Answer, Asked, Call, Found, Gaps, NO_ROOM, Refused, Replied, Rests, Serving, Standby, Transaction, Turn,
+    Version, Withheld, Work,
 };
 pub use streams::{
     Copying, Due, EffectCounts, Heard, Holders, Outgoing, Page, Progress, ReplicationCounts, Sink, Streams,
@@ -36,6 +36,7 @@ pub use predis_shard::Request;
 
 use crate::{lease::Lease, steady::SteadyTime};
 use partitions::Circumstances;
+use predis_device::DeviceQueue;
 use predis_replica::{HandOverConfig, StreamConfig};
 use predis_shard::KeyHasher;
 use predis_types::{Clock, PartitionCount, Replica, Rng, probe::Probe};
@@ -61,6 +62,8 @@ pub struct ShardsConfig {
     pub stream: StreamConfig,
     /// Hears of all effects, if somebody has to.
     pub sink: Option<Box<dyn Sink>>,
+    /// Where strings lie as far as there is room; `None`: all lie on the host.
+    pub device: Option<Arc<DeviceQueue>>,
 }
 
 /// All shards of a node, by what is done with them.
@@ -71,6 +74,8 @@ pub struct Shards {
     pub streams: Arc<Streams>,
     /// What the keys may take.
     pub memory: Arc<Memory>,
+    /// Which strings lie on the device.
+    pub tiers: Tiers,
     /// Which copies there are.
     pub copies: Copies,
     /// What clients ask.
@@ -93,14 +98,16 @@ impl Shards {
             hand_over,
             stream,
             sink,
+            device,
         } = config;
-        let circumstances = Circumstances { identity, clock, time, lease, probe };
+        let circumstances = Circumstances { identity, clock, time, lease, probe, device };
         let partitions = Arc::new(Partitions::new(partitions, KeyHasher::new(hash_key), circumstances, rng));
         let streams = Arc::new(Streams::new(partitions.clone(), stream, sink));
         let memory = Arc::new(Memory::new(partitions.clone(), streams.clone(), memory_bytes));
         Shards {
             copies: Copies::new(partitions.clone(), streams.clone(), memory.clone(), hand_over),
             serving: Serving::new(partitions.clone(), streams.clone(), memory.clone(), hand_over.hold_us),
+            tiers: Tiers::new(memory.clone()),
             backup: Backup::new(partitions.clone(), &streams),
             partitions,
             streams,

@@ -66,6 +66,8 @@ commands! {
     Flushall = "flushall",
     Flushdb = "flushdb",
     Time = "time",
+    PredisRing = "predis.ring",
+    PredisLookup = "predis.lookup",
     Config = "config",
     ConfigGet = "config|get",
     ConfigSet = "config|set",

@@ -64,11 +64,13 @@ pub enum Bug {
     ModelOutlivesLease,
     /// A model that was done with can be tried again.
     ModelRevived,
+    /// A string that is moved within a device is looked for in its new slot, and was never copied there.
+    StaleSlot,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 29] = [
+    pub const ALL: [Bug; 30] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -98,6 +100,7 @@ impl Bug {
         Bug::ModelUnchecked,
         Bug::ModelOutlivesLease,
         Bug::ModelRevived,
+        Bug::StaleSlot,
     ];
 }
 

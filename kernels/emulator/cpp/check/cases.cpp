@@ -121,7 +121,7 @@ static void spaces_and_tenants() {
         }
         rig.look({"key"}, 32, 0, {1, {}});
         // Some of these tenants come to the same digest.
-        for (u32 tenant = 3; tenant < 300; tenant++) rig.look({"key"}, 0, 0, {tenant, {0, 0, 1000 + tenant}});
+        for (u32 tenant = 3; tenant < 300; tenant++) rig.look({"key"}, 0, 0, {tenant, {0, 0, 1 + tenant % 20}});
         rig.clear();
     }
 }

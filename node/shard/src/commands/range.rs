@@ -12,7 +12,7 @@ use crate::store::Store;
 /// The length of the key's string, or nothing if there is no key.
 fn len_of(store: &mut Store<'_>, key: Key<'_>) -> Result<Option<usize>, CommandError> {
     let Some(at) = store.lookup(key) else { return Ok(None) };
-    Ok(Some(store.entry(at).string()?.len()))
+    Ok(Some(store.entry(at).string_len()?))
 }
 
 fn write(store: &mut Store<'_>, key: Key<'_>, offset: usize, bytes: &[u8]) -> Result<(), CommandError> {
@@ -66,5 +66,5 @@ pub(crate) fn getrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
     let (start, end) = (integer(request.args[2])?, integer(request.args[3])?);
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Bulk(Bytes::new())) };
     let entry = store.entry(at);
-    Ok(Reply::Bulk(entry.part(span(start, end, entry.string()?.len()))))
+    Ok(Reply::Bulk(entry.part(span(start, end, entry.string_len()?))))
 }

@@ -18,7 +18,9 @@ pub(crate) fn get<R>(
 ) -> Result<R, CommandError> {
     store.read_as(request.key(), |found| {
         let entry = found.map(|(_, entry)| entry);
-        entry.map(|entry| entry.string()).transpose()?;
+        if entry.is_some_and(|entry| !entry.form().is_string()) {
+            return Err(CommandError::WrongType);
+        }
         Ok(say(entry))
     })
 }
@@ -35,7 +37,7 @@ pub(crate) fn mget(store: &mut Store<'_>, request: &Request<'_>, mut say: impl F
 /// `STRLEN key`
 pub(crate) fn strlen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Integer(0)) };
-    Ok(Reply::Integer(length(store.entry(at).string()?.len())))
+    Ok(Reply::Integer(length(store.entry(at).string_len()?)))
 }
 
 /// `GETDEL key`

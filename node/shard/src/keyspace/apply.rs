@@ -54,6 +54,12 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
     ) {
         let found = self.data.find(hash, key);
+        if let Some(content) =
+            self.data.tiered.as_mut().and_then(|tiered| tiered.put(key, value, expire_at_ms))
+        {
+            found.into_iter().for_each(|at| self.touch(cx, hash, at));
+            return self.put(cx, (hash, key), found, (content, Form::STRING), expire_at_ms);
+        }
         if let Some(at) = found {
             self.touch(cx, hash, at);
             if self.overwrite(cx, (hash, at), value, expire_at_ms) {
@@ -145,6 +151,11 @@ impl Keyspace {
         if let Some(at) = found {
             self.touch(cx, hash, at);
         }
+        // A string on a device that has failed stays unreadable, so nobody sees that this is left undone.
+        if self.data.bring(found.as_slice()).is_err() {
+            return;
+        }
+        self.data.tiered.iter_mut().for_each(|tiered| tiered.unsettle());
         let before = found.map_or(0, |at| self.data.cost_of(at));
         let expire_at_ms = found.and_then(|at| self.data.entry(at).expire_at_ms());
         let mut whole = Vec::new();
@@ -173,7 +184,7 @@ impl Keyspace {
     }
 
     /// Puts another value into an entry that cost so much `before`: over the old one where it fits exactly.
-    fn rewrite(
+    pub(super) fn rewrite(
         &mut self,
         cx: &Context<'_>,
         (hash, at, before): (u64, Place, u64),
@@ -210,6 +221,9 @@ impl Keyspace {
         let before = self.data.entry(at).expire_at_ms();
         if before == expire_at_ms {
             return;
+        }
+        if let (Some(tiered), Some(resident)) = (self.tiered(), self.data.entry(at).resident()) {
+            tiered.tier.expire(resident.address, expire_at_ms);
         }
         if record::set_expiry(self.data.arena.bytes_mut(at), expire_at_ms) {
             self.data.arena.note_expiry(at, expire_at_ms);

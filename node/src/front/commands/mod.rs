@@ -10,6 +10,7 @@ mod cluster_nodes;
 mod command;
 mod config;
 mod connection;
+mod consumer;
 mod info;
 mod keyspace;
 mod parameters;
@@ -103,6 +104,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         ClusterInfo | ClusterMyid | ClusterSlots | ClusterShards | ClusterNodes | ClusterKeyslot
         | Readonly | Readwrite | Asking => cluster::run(request),
         ClusterCountkeysinslot | ClusterGetkeysinslot => cluster::run_in_slot(request).await,
+        PredisRing => consumer::ring(request).await,
+        PredisLookup => consumer::look_up(request).await,
         Time => Ok(server::time(request)),
         Wait => wait::run(request).await,
         AclHelp | ClientHelp | CommandHelp | ConfigHelp | MemoryHelp | ObjectHelp | ClusterHelp

@@ -3,7 +3,7 @@
 use super::{Few, Requests, elapsed_ns};
 use crate::front::connection::Connection;
 use crate::front::error::Error;
-use crate::shards::Withheld;
+use crate::shards::{Rests, Withheld};
 use predis_resp::{CommandSpec, Flag};
 use predis_shard::Long;
 use predis_types::PartitionId;
@@ -19,6 +19,18 @@ pub(super) struct Said {
 }
 
 impl Connection {
+    /// Waits until the replies of a turn are whole and may be given; see [`crate::shards::Serving::withheld`].
+    #[inline]
+    pub(super) async fn withheld(&mut self, rests: Rests) -> (Withheld, u64) {
+        let serving = &self.front.serving.shards.serving;
+        if !self.gaps.is_empty()
+            && !serving.fill(std::mem::take(&mut self.gaps), (&mut self.output, &mut self.long)).await
+        {
+            return (Withheld::All, self.now_us());
+        }
+        serving.withheld(rests).await
+    }
+
     /// Counts what was carried out of the requests before the next one, and takes back the replies that may not be given.
     pub(super) fn settle(
         &mut self,

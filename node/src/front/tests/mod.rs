@@ -116,6 +116,7 @@ impl Rig {
             probe: Arc::new(NoProbe),
             hand_over: HandOverConfig::default(),
             stream: predis_replica::StreamConfig::default(),
+            device: crate::shards::tests::device::chosen(),
             sink: Some(Box::new(TrackingSink(tracking.clone()))),
         };
         let rng = Box::new(SplitMix64::new(1));
@@ -128,6 +129,7 @@ impl Rig {
             lease,
             topology: Topology::empty(CLUSTER, cluster.partitions),
             shards,
+            rings: predis_device::Rings::new(0),
             tracking,
             connector: Arc::new(Refuses),
             access: Arc::new(Access::new(clock.clone(), false)),

@@ -230,7 +230,8 @@ impl Reading {
             return Err(ReadError::Overrun);
         }
         let copy = guarded.copy.as_mut().ok_or(ReadError::Changed)?;
-        let (tenant, effects, next) = page(&copy.shard, from, self.page_bytes);
+        let (tenant, effects, next) =
+            page(&copy.shard, from, self.page_bytes).map_err(|_| ReadError::Unserved)?;
         let at_ms = copy.shard.time_ms();
         let leading = copy.leading_mut().ok_or(ReadError::Changed)?;
         self.stage = match next {

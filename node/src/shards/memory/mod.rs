@@ -12,11 +12,13 @@ mod shadows;
 mod stats;
 mod tenancy;
 mod tenants;
+mod tiers;
 
 pub use expire::Expiry;
 pub use models::{Known, Models, Tried};
 pub use shadows::{InForce, Judged};
 pub use tenants::Budget;
+pub use tiers::Tiers;
 
 pub(super) use evict::{Owed, is_over};
 pub use tenancy::Memory;

@@ -7,6 +7,7 @@ use super::{
     partition::{Guarded, Partition},
 };
 use crate::{lease::Lease, steady::SteadyTime};
+use predis_device::DeviceQueue;
 use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
 use predis_shard::{KeyHasher, Shard, Signposts};
@@ -20,6 +21,7 @@ pub(in crate::shards) struct Circumstances {
     pub(in crate::shards) time: Arc<SteadyTime>,
     pub(in crate::shards) lease: Arc<Lease>,
     pub(in crate::shards) probe: Arc<dyn Probe>,
+    pub(in crate::shards) device: Option<Arc<DeviceQueue>>,
 }
 
 /// The partitions of the cluster, as far as they are here.
@@ -34,6 +36,7 @@ pub struct Partitions {
     time: Arc<SteadyTime>,
     pub(in crate::shards) lease: Arc<Lease>,
     pub(in crate::shards) probe: Arc<dyn Probe>,
+    pub(in crate::shards) device: Option<Arc<DeviceQueue>>,
 }
 
 impl Partitions {
@@ -41,19 +44,24 @@ impl Partitions {
     pub(in crate::shards) fn new(
         count: PartitionCount,
         hasher: KeyHasher,
-        Circumstances { identity, clock, time, lease, probe }: Circumstances,
+        Circumstances { identity, clock, time, lease, probe, device }: Circumstances,
         mut rng: Box<dyn Rng>,
     ) -> Partitions {
         let seed = rng.next_u64();
         let partition = |id: PartitionId| Partition::new(id, mix64(seed ^ u64::from(id.0)));
         let all: Box<[Partition]> = count.iter().map(partition).collect();
         let signposts = all.iter().map(|_| Arc::default()).collect();
-        Partitions { count, hasher, all, signposts, identity, clock, time, lease, probe }
+        Partitions { count, hasher, all, signposts, identity, clock, time, lease, probe, device }
     }
 
     /// How many partitions the cluster has.
     pub fn count(&self) -> PartitionCount {
         self.count
+    }
+
+    /// The device that holds their strings, if there is one.
+    pub fn device(&self) -> Option<&Arc<DeviceQueue>> {
+        self.device.as_ref()
     }
 
     /// The partitions that a request would be served in right now, with the epoch, ascending: owned, with a shard
@@ -98,7 +106,7 @@ impl Partitions {
 
     /// A partition's data, without any yet.
     pub(in crate::shards) fn empty_shard(&self, id: PartitionId) -> Shard {
-        let shard = Shard::new(id, self.hasher);
+        let shard = Shard::new(id, self.hasher).with_tier(self.device.clone().map(|device| device as _));
         match self.signposts(id) {
             Some(signposts) => shard.with_signposts(signposts.clone()),
             None => shard,

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use predis_replica::Decision;
-use predis_resp::{CommandSpec, Flag};
+use predis_resp::{CommandSpec, Flag, parse_integer};
 use predis_shard::{Long, Request};
 use predis_types::{Epoch, NodeId, PartitionId};
 use std::{fmt, str::FromStr};
@@ -48,6 +48,28 @@ pub struct Replied {
     pub bytes: BytesMut,
     /// Those, each with its place between the bytes.
     pub long: Vec<Long>,
+}
+
+impl Replied {
+    /// The strings of an MGET's reply in RESP2, none of them copied; `None` for an error.
+    pub(super) fn into_strings(self) -> Option<Vec<Option<Bytes>>> {
+        let (bytes, mut long) = (self.bytes.freeze(), self.long.into_iter().peekable());
+        let number = |at: &mut usize| {
+            let end = *at + bytes[*at..].iter().position(|byte| *byte == b'\r')?;
+            parse_integer(&bytes[std::mem::replace(at, end + 2) + 1..end])
+        };
+        let mut at = 0;
+        let strings = (0..number(&mut at)?).map(|_| {
+            let length = usize::try_from(number(&mut at)?).ok()?;
+            let (string, here) = match long.next_if(|long| long.at == at) {
+                Some(long) => (long.bytes, 0),
+                None => (bytes.slice(at..at + length), length),
+            };
+            at += here + 2;
+            Some(string)
+        });
+        Some(strings.collect())
+    }
 }
 
 /// Commands that are carried out as one.

@@ -3,12 +3,15 @@
 //!
 //! ```text
 //! Turn: lock -> decide -> a step on the shard -> one change, told -> unlock -> room for it     turn.rs
+//! strings on the device are being fetched while it goes on                                     gaps.rs
 //! at its end: may it be told what was seen? (the lease; under quorum: committed)               rests.rs
 //! ```
 //! Clients' connections take turns themselves. Whoever has none (the proxy, a command on all keys) asks here, and is answered
 //! once the turn is over.
 
 mod asked;
+mod gaps;
+mod lookup;
 mod rests;
 mod serve;
 mod standby;
@@ -17,6 +20,8 @@ mod wait;
 mod work;
 
 pub use asked::{Asked, Call, NO_ROOM, Refused, Replied, Transaction, Version};
+pub use gaps::Gaps;
+pub use lookup::Found;
 pub use rests::{Rests, Withheld};
 pub use serve::Serving;
 pub use standby::Standby;

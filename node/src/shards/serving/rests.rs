@@ -52,6 +52,11 @@ pub enum Withheld {
 }
 
 impl Rests {
+    /// Of answers from these partitions, each named once.
+    pub(super) fn on(commits: Vec<Basis>) -> Rests {
+        Rests { owed: None, served: true, commits }
+    }
+
     /// One more answer. One basis for each partition is enough: the last one saw the most.
     #[inline]
     pub(super) fn add(&mut self, basis: Option<Basis>) {

@@ -10,6 +10,7 @@
 
 use super::{
     asked::{Asked, NO_ROOM, Refused, Transaction, Version},
+    gaps::Gaps,
     rests::{Basis, Rests},
     serve::Serving,
     work::{Answer, Work},
@@ -44,6 +45,9 @@ const TOO_LONG: &str = "ERR a transaction may go over at most 524288 elements of
 
 /// How far beyond the budget, and a quarter of it, a transaction may get.
 const OVERSHOOT_BYTES: u64 = 1 << 20;
+
+/// Where replies go: their bytes, the long strings between those, and what [`Serving::fill`] is still to put in.
+type Output<'o> = (&'o mut BytesMut, &'o mut Vec<Long>, &'o mut Gaps);
 
 /// Some steps of one client.
 pub struct Turn<'s> {
@@ -112,11 +116,7 @@ impl Turn<'_> {
     ///
     /// # Errors
     /// See [`Refused`].
-    pub fn command(
-        &mut self,
-        asked: &Asked<'_>,
-        (bytes, long): (&mut BytesMut, &mut Vec<Long>),
-    ) -> Result<(), Refused> {
+    pub fn command(&mut self, asked: &Asked<'_>, (bytes, long, gaps): Output<'_>) -> Result<(), Refused> {
         if asked.from_copy
             && let Some(read) = self.read_copy(asked, bytes)
         {
@@ -127,7 +127,7 @@ impl Turn<'_> {
             if writes && !shard.admits(cx, &asked.request, ledger) {
                 return Err(Refused::NoRoom);
             }
-            serving.carry_out(shard, cx, asked, ledger, Out { protocol, bytes, long });
+            serving.carry_out(shard, cx, asked, ledger, protocol, (bytes, long, gaps));
             Ok(())
         };
         self.serve(asked.partition, writes, step, || asked.size_bytes())
@@ -141,7 +141,7 @@ impl Turn<'_> {
     pub fn transaction(
         &mut self,
         transaction: &Transaction<'_>,
-        (bytes, long): (&mut BytesMut, &mut Vec<Long>),
+        (bytes, long, gaps): Output<'_>,
     ) -> Result<Vec<usize>, Refused> {
         let &Transaction { partition, watched, calls, said } = transaction;
         let (serving, protocol) = (self.serving, self.protocol);
@@ -184,7 +184,7 @@ impl Turn<'_> {
                     continue;
                 }
                 let cx = Context { rng: cx.rng.wrapping_add(index as u64), ..*cx };
-                serving.carry_out(shard, &cx, asked, ledger, Out { protocol, bytes, long });
+                serving.carry_out(shard, &cx, asked, ledger, protocol, (bytes, long, gaps));
             }
             said.for_each(|(_, reply)| bytes.extend_from_slice(reply));
             Ok(starts)
@@ -314,15 +314,22 @@ impl Serving {
         cx: &Context<'_>,
         asked: &Asked<'_>,
         ledger: &mut Ledger,
-        out: Out<'_>,
+        protocol: Protocol,
+        (bytes, long, gaps): Output<'_>,
     ) {
         let request = &asked.request;
         if let Some(Err(rule)) =
             Kind::written_by(request.command).map(|kind| kind.ensure_known(self.level.load(Relaxed)))
         {
-            return Reply::error(format!("ERR {rule}")).encode(out.protocol, out.bytes);
+            return Reply::error(format!("ERR {rule}")).encode(protocol, bytes);
         }
-        shard.answer(cx, request, ledger, out);
+        let start = bytes.len();
+        shard.answer(cx, request, ledger, Out { protocol, bytes, long, gaps: &mut gaps.left });
+        if !gaps.is_empty()
+            && let Some(device) = self.partitions.device()
+        {
+            gaps.fetch(device, start, (bytes, long));
+        }
         if let (Some(client), Some(sink), true) =
             (asked.reader, self.streams.sink(), request.command.flags.contains(Flag::Readonly))
         {

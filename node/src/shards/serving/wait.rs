@@ -2,6 +2,7 @@
 
 use super::{
     asked::{Asked, Call, Refused, Replied, Transaction, Version},
+    gaps::Gaps,
     rests::Withheld,
     serve::Serving,
     turn::Turn,
@@ -29,16 +30,26 @@ impl Serving {
         partition: PartitionId,
         calls: &[Call],
     ) -> Vec<Result<Replied, Refused>> {
-        self.attempts(client, partition, calls.len(), |turn, index| {
+        let done = self.attempts(client, partition, calls.len(), |turn, index| {
             let Call { spec, args: owned } = &calls[index];
             let args: Vec<&[u8]> = owned.iter().map(|arg| &arg[..]).collect();
             let request = Request { command: spec, args: &args, owned, hash: turn.hash_of(spec, &args) };
-            let mut replied = Replied::default();
+            let (mut replied, mut gaps) = (Replied::default(), Gaps::default());
             let asked = Asked { partition, request, reader: None, from_copy: false };
-            turn.command(&asked, (&mut replied.bytes, &mut replied.long))?;
-            Ok(replied)
-        })
-        .await
+            turn.command(&asked, (&mut replied.bytes, &mut replied.long, &mut gaps))?;
+            Ok((replied, gaps))
+        });
+        let mut filled = Vec::with_capacity(calls.len());
+        for one in done.await {
+            filled.push(match one {
+                Ok((mut replied, gaps)) => {
+                    let is_whole = self.fill(gaps, (&mut replied.bytes, &mut replied.long)).await;
+                    is_whole.then_some(replied).ok_or(Refused::Withheld)
+                }
+                Err(refused) => Err(refused),
+            });
+        }
+        filled
     }
 
     /// Carries out commands as one, as [`Turn::transaction`] does.
@@ -51,7 +62,10 @@ impl Serving {
         transaction: &Transaction<'_>,
         (bytes, long): (&mut BytesMut, &mut Vec<Long>),
     ) -> Result<Vec<usize>, Refused> {
-        self.once(client, transaction.partition, |turn| turn.transaction(transaction, (bytes, long))).await
+        let mut gaps = Gaps::default();
+        let attempt = |turn: &mut Turn<'_>| turn.transaction(transaction, (bytes, long, &mut gaps));
+        let starts = self.once(client, transaction.partition, attempt).await?;
+        self.fill(gaps, (bytes, long)).await.then_some(starts).ok_or(Refused::Withheld)
     }
 
     /// Watches keys of one partition.

@@ -104,7 +104,8 @@ impl Streams {
             return Some(Outgoing { partition: id, part, page: None, vouched, beat });
         };
         let begun_us = self.partitions.clock.mono_us();
-        let (tenant, effects, next) = page(&copy.shard, head.from, self.config.page_bytes);
+        // With a device that has failed the node is about to end.
+        let (tenant, effects, next) = page(&copy.shard, head.from, self.config.page_bytes).ok()?;
         let at_ms = copy.shard.time_ms();
         copy.leading_mut()?.lead.page_ends(to, head, next);
         drop(guarded);

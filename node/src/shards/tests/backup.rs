@@ -15,7 +15,7 @@ type Content = Vec<(TenantId, PageEntry)>;
 
 fn content(shard: &Shard) -> Content {
     let of = |tenant| {
-        let page = shard.iterate(tenant, HashPosition::START, usize::MAX);
+        let page = shard.iterate(tenant, HashPosition::START, usize::MAX).unwrap();
         page.entries.into_iter().map(move |entry| (tenant, entry))
     };
     shard.tenants().flat_map(of).collect()

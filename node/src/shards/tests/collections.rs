@@ -42,7 +42,7 @@ fn a_turn_that_went_over_a_large_collection_is_over() {
             hash: turn.hash(b"s"),
         };
         let asked = Asked { partition: PartitionId(0), request, reader: None, from_copy: false };
-        turn.command(&asked, (&mut Default::default(), &mut Vec::new())).unwrap();
+        turn.command(&asked, (&mut Default::default(), &mut Vec::new(), &mut Default::default())).unwrap();
         assert_eq!(turn.is_over(), is_over, "{line}");
     }
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod budget;
 mod collections;
+pub(crate) mod device;
 mod effects;
 mod expiry;
 mod hand_over;
@@ -123,6 +124,7 @@ impl Rig {
             hand_over: HandOverConfig { hold_us, ..HandOverConfig::default() },
             stream: StreamConfig::default(),
             sink: sink(clock.clone()),
+            device: device::chosen(),
         };
         let rng = Box::new(SplitMix64::new(3));
         let shards = Shards::new(config, clock.clone(), lease.clone(), rng);
@@ -253,6 +255,12 @@ impl Submitted {
             Submitted::Waiting(answers) => answers.await,
         }
     }
+}
+
+/// What comes of something that waits for nobody else.
+fn finished<T>(future: impl Future<Output = T>) -> T {
+    let mut future = std::pin::pin!(future);
+    (0..1000).find_map(|_| (&mut future).now_or_never()).expect("it does not have to wait")
 }
 
 /// The answers that are there already.

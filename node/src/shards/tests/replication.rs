@@ -140,13 +140,17 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     let pair = Pair::new();
     pair.tell(|| false);
     pair.agree(ME, 2, members(2, &[ME, OTHER]));
-    let value = Bytes::from(vec![b'v'; LONG_BYTES]);
+    // Too long for a device, which would have a copy.
+    let value = Bytes::from(vec![b'v'; 5 * LONG_BYTES]);
     let owned = [Bytes::from_static(b"SET"), Bytes::from_static(b"k"), value.clone()];
     let args = owned.each_ref().map(|arg| &arg[..]);
     let mut turn = pair.first.shards.serving.turn(TENANT, Protocol::Resp2, pair.first.clock.mono_us());
     let asked = asked(&turn, PARTITION, &args);
     let asked = Asked { request: Request { owned: &owned, ..asked.request }, ..asked };
-    assert!(matches!(turn.command(&asked, (&mut BytesMut::new(), &mut Vec::new())), Ok(())));
+    assert!(matches!(
+        turn.command(&asked, (&mut BytesMut::new(), &mut Vec::new(), &mut Default::default())),
+        Ok(())
+    ));
     drop(turn);
     let stored = |rig: &Rig| {
         let calls = commands(&["GET k"]);

@@ -11,13 +11,17 @@ fn transact(rig: &Rig, watched: &[(&str, Version)], lines: &[&str]) -> Came {
     let calls = commands(lines);
     let args: Vec<Vec<&[u8]>> =
         calls.iter().map(|call| call.args.iter().map(|arg| &arg[..]).collect()).collect();
-    let mut turn = rig.shards.serving.turn(TENANT, Protocol::Resp3, rig.clock.mono_us());
+    let turn = rig.shards.serving.turn(TENANT, Protocol::Resp3, rig.clock.mono_us());
     let asked: Vec<Asked<'_>> = args.iter().map(|args| asked(&turn, PARTITION, args)).collect();
     let watched: Vec<(Bytes, Version)> =
         watched.iter().map(|(key, version)| (Bytes::copy_from_slice(key.as_bytes()), *version)).collect();
     let transaction = Transaction { partition: PARTITION, watched: &watched, calls: &asked, said: &[] };
     let mut replied = Replied::default();
-    let done = turn.transaction(&transaction, (&mut replied.bytes, &mut replied.long));
+    let done = finished(rig.shards.serving.transact(
+        (TENANT, Protocol::Resp3),
+        &transaction,
+        (&mut replied.bytes, &mut replied.long),
+    ));
     Came::from(done.map(|_| replied))
 }
 

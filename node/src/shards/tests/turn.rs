@@ -8,7 +8,7 @@ const PARTITION: PartitionId = PartitionId(0);
 
 fn set(turn: &mut Turn<'_>) -> Result<(), Refused> {
     let asked = asked(turn, PARTITION, &[b"SET", b"k", b"v"]);
-    turn.command(&asked, (&mut BytesMut::new(), &mut Vec::new()))
+    turn.command(&asked, (&mut BytesMut::new(), &mut Vec::new(), &mut Default::default()))
 }
 
 #[test]

@@ -33,4 +33,12 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Loading, Flag::Stale, Flag::Fast])
         .tips(&["nondeterministic_output"]),
+    CommandSpec::new(CommandId::PredisRing, -2, Group::Server, "0.1.0")
+        .summary("Shares memory with a program on the node's machine")
+        .complexity("O(N), N being its size")
+        .flags(&[Flag::Readonly]),
+    CommandSpec::new(CommandId::PredisLookup, 5, Group::Server, "0.1.0")
+        .summary("Writes the strings of a batch of keys to the connection's ring")
+        .complexity("O(N), N being the keys")
+        .flags(&[Flag::Readonly]),
 ];

@@ -3,6 +3,7 @@
 //! Every field is counted, measured or a fact; what this version does not have is reported as none only where
 //! clients look for it.
 
+mod device;
 mod node;
 mod shadows;
 mod statistics;
@@ -29,7 +30,7 @@ struct Section {
     write: Writer,
 }
 
-static SECTIONS: [Section; 13] = [
+static SECTIONS: [Section; 14] = [
     Section { shared: false, name: "server", heading: "Server", default: true, write: node::server },
     Section { shared: false, name: "clients", heading: "Clients", default: true, write: node::clients },
     Section { shared: false, name: "memory", heading: "Memory", default: true, write: node::memory },
@@ -79,6 +80,7 @@ static SECTIONS: [Section; 13] = [
         write: statistics::keyspace,
     },
     Section { shared: false, name: "shadows", heading: "Shadows", default: false, write: shadows::write },
+    Section { shared: true, name: "device", heading: "Device", default: false, write: device::write },
 ];
 
 /// The lines of one section.

@@ -1,0 +1,77 @@
+//! The device that a node is to keep strings on, and the way in for programs beside it.
+
+use super::settings::memory_bytes;
+use crate::{config::File, failure::Failure};
+use anyhow::{Context, anyhow};
+use predis_device::{DeviceQueue, Rings};
+use predis_kernels::{Cuda, Device, Layout};
+use predis_node::{Io, system::listen_locally};
+use predis_types::parse_size;
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
+};
+
+/// What `device` may say.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Choice {
+    Host,
+    Auto,
+    Cuda(u32),
+}
+
+impl Choice {
+    pub(crate) fn of(text: &str) -> Option<Choice> {
+        match text.to_ascii_lowercase().as_str() {
+            "host" => Some(Choice::Host),
+            "auto" => Some(Choice::Auto),
+            "cuda" => Some(Choice::Cuda(0)),
+            other => other.strip_prefix("cuda:")?.parse().ok().map(Choice::Cuda),
+        }
+    }
+}
+
+/// The GPU that checked settings ask for.
+pub(super) fn open(file: &File) -> Result<Option<Cuda>, Failure> {
+    let (number, is_needed) = match Choice::of(&file.device) {
+        Some(Choice::Cuda(number)) => (number, true),
+        Some(Choice::Auto) => (0, false),
+        Some(Choice::Host) | None => return Ok(None),
+    };
+    let asked = file.device_memory.as_deref().and_then(|text| parse_size(text).ok());
+    let layout = |free_bytes: u64| {
+        let bytes = asked.unwrap_or(free_bytes / 2).clamp(*Layout::BYTES.start(), *Layout::BYTES.end());
+        Layout::within(bytes, RandomState::new().hash_one(()) as u32)
+    };
+    match Cuda::open(number, layout) {
+        Ok(cuda) => Ok(Some(cuda)),
+        Err(why) if is_needed => Err(Failure::usage(anyhow!("device cuda:{number} cannot be used: {why}"))),
+        Err(why) => {
+            tracing::warn!("strings stay in host memory: {why}");
+            Ok(None)
+        }
+    }
+}
+
+/// Gives a node's world the GPU, the Unix socket and room for rings.
+pub(super) fn attach(io: &mut Io, file: &File, cuda: Option<Cuda>) -> anyhow::Result<()> {
+    if let Some(cuda) = cuda {
+        let (device, bytes) = (&cuda.about().name, cuda.about().layout.arena_bytes);
+        tracing::info!(device, bytes, "strings lie on the device");
+        if let Some(memory) = memory_bytes(file).filter(|memory| *memory < bytes) {
+            tracing::warn!(
+                memory,
+                "memory bounds the keys of both tiers together: the device will never be full"
+            );
+        }
+        io.device = Some(Arc::new(DeviceQueue::threaded(Box::new(cuda), io.clock.clone())?));
+    }
+    if let Some(path) = &file.unixsocket {
+        io.unixsocket = Some(
+            listen_locally(path)
+                .with_context(|| format!("cannot listen on unixsocket {}", path.display()))?,
+        );
+        io.rings = Rings::new(parse_size(&file.ring_memory).unwrap_or_default());
+    }
+    Ok(())
+}

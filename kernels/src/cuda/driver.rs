@@ -1,0 +1,318 @@
+//! The CUDA driver's objects: every call is checked, and what is dropped is freed. Knows no kernel.
+//!
+//! All of it needs the [`Context`] to be [entered](Context::enter) on the calling thread.
+
+use crate::device::{Error, Handle};
+use cudarc::driver::sys::{self, CUresult};
+use std::{
+    ffi::{CStr, c_char, c_int, c_void},
+    fmt,
+    ptr::{null, null_mut},
+    time::Duration,
+};
+
+/// All that is called. cudarc panics over a missing one, so they are looked for first.
+pub(super) const FUNCTIONS: &str = "cuInit cuDriverGetVersion cuDeviceGetCount cuDeviceGet cuDeviceGetName \
+    cuDeviceGetAttribute cuDeviceGetPCIBusId cuDevicePrimaryCtxRetain cuDevicePrimaryCtxRelease_v2 cuCtxSetCurrent \
+    cuCtxSynchronize cuMemGetInfo_v2 cuMemAlloc_v2 cuMemFree_v2 cuMemHostAlloc cuMemFreeHost cuMemsetD8Async \
+    cuMemcpyHtoDAsync_v2 cuMemcpyDtoHAsync_v2 cuMemcpyDtoDAsync_v2 cuMemcpyDtoH_v2 cuModuleLoadData cuModuleUnload \
+    cuModuleGetFunction cuLaunchKernel cuStreamCreate cuStreamDestroy_v2 cuStreamSynchronize cuStreamWaitEvent \
+    cuEventCreate cuEventDestroy_v2 cuEventRecord cuEventQuery cuEventElapsedTime cuIpcGetMemHandle cuGetErrorName \
+    cuGetErrorString";
+
+/// A call that failed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failed {
+    pub(super) function: &'static str,
+    pub(super) code: CUresult,
+}
+
+pub(super) type Called<T = ()> = Result<T, Failed>;
+
+/// Calls the driver. Its arguments are numbers, objects that this file keeps alive, and pointers to locals of the sizes
+/// that the function documents; other pointers are answered for by an `unsafe fn`.
+macro_rules! call {
+    ($function:ident($($argument:expr),*)) => {{
+        debug_assert!(FUNCTIONS.contains(stringify!($function)));
+        // SAFETY: see above.
+        match unsafe { sys::$function($($argument),*) } {
+            CUresult::CUDA_SUCCESS => Ok(()),
+            code => Err(Failed { function: stringify!($function), code }),
+        }
+    }};
+}
+
+/// Frees an object when it is dropped. An error then has nobody to go to, and shows at the next call.
+macro_rules! freed_by {
+    ($object:ty, $field:tt, $function:ident) => {
+        impl Drop for $object {
+            fn drop(&mut self) {
+                let _ = call!($function(self.$field));
+            }
+        }
+    };
+}
+
+impl Failed {
+    pub(super) fn during(self, operation: impl ToString) -> Error {
+        Error::new(operation, self)
+    }
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} returned {}", self.function, self.code as u32)?;
+        let (mut name, mut words) = (null(), null());
+        if call!(cuGetErrorName(self.code, &mut name))
+            .and(call!(cuGetErrorString(self.code, &mut words)))
+            .is_err()
+        {
+            return Ok(());
+        }
+        // SAFETY: on success both are static strings that end with a zero.
+        let [name, words] = [name, words].map(|text| unsafe { CStr::from_ptr(text) }.to_string_lossy());
+        write!(f, ", {name} ({words})")
+    }
+}
+
+/// The newest CUDA that the driver runs, as 12040 for 12.4.
+pub(super) fn version() -> Called<i32> {
+    let mut version = 0;
+    call!(cuDriverGetVersion(&mut version)).map(|()| version)
+}
+
+/// Starts the driver; how many GPUs it has.
+pub(super) fn start() -> Called<u32> {
+    let mut count = 0;
+    match call!(cuInit(0)) {
+        Err(Failed { code: CUresult::CUDA_ERROR_NO_DEVICE, .. }) => Ok(0),
+        started => started.and_then(|()| call!(cuDeviceGetCount(&mut count))).map(|()| count as u32),
+    }
+}
+
+fn text(write: impl FnOnce(*mut c_char, c_int) -> Called) -> Called<String> {
+    let mut bytes = [0u8; 256];
+    write(bytes.as_mut_ptr().cast(), bytes.len() as c_int - 1)?;
+    Ok(CStr::from_bytes_until_nul(&bytes).unwrap_or_default().to_string_lossy().into_owned())
+}
+
+/// This process's hold on a GPU.
+pub(super) struct Context {
+    device: sys::CUdevice,
+    context: sys::CUcontext,
+}
+
+freed_by!(Context, device, cuDevicePrimaryCtxRelease_v2);
+
+impl Context {
+    pub(super) fn open(number: u32) -> Called<Context> {
+        let (mut device, mut context) = (0, null_mut());
+        call!(cuDeviceGet(&mut device, number as c_int))?;
+        call!(cuDevicePrimaryCtxRetain(&mut context, device))?;
+        let context = Context { device, context };
+        context.enter().map(|()| context)
+    }
+
+    pub(super) fn enter(&self) -> Called {
+        call!(cuCtxSetCurrent(self.context))
+    }
+
+    pub(super) fn finish(&self) -> Called {
+        self.enter().and_then(|()| call!(cuCtxSynchronize()))
+    }
+
+    pub(super) fn name(&self) -> Called<String> {
+        text(|bytes, most| call!(cuDeviceGetName(bytes, most, self.device)))
+    }
+
+    pub(super) fn bus_id(&self) -> Called<String> {
+        text(|bytes, most| call!(cuDeviceGetPCIBusId(bytes, most, self.device)))
+    }
+
+    pub(super) fn capability(&self) -> Called<(i32, i32)> {
+        use sys::CUdevice_attribute::{
+            CU_DEVICE_ATTRIBUTE_COMPUTE_CAPABILITY_MAJOR as MAJOR,
+            CU_DEVICE_ATTRIBUTE_COMPUTE_CAPABILITY_MINOR as MINOR,
+        };
+        let (mut major, mut minor) = (0, 0);
+        call!(cuDeviceGetAttribute(&mut major, MAJOR, self.device))?;
+        call!(cuDeviceGetAttribute(&mut minor, MINOR, self.device)).map(|()| (major, minor))
+    }
+
+    pub(super) fn free_bytes(&self) -> Called<u64> {
+        let (mut free, mut total) = (0, 0);
+        call!(cuMemGetInfo_v2(&mut free, &mut total)).map(|()| free as u64)
+    }
+}
+
+/// Device memory, in an allocation of its own, as sharing it with another process needs.
+pub(super) struct Memory {
+    pub(super) start: u64,
+    pub(super) bytes: u64,
+}
+
+freed_by!(Memory, start, cuMemFree_v2);
+
+impl Memory {
+    pub(super) fn new(bytes: u64) -> Called<Memory> {
+        let mut start = 0;
+        call!(cuMemAlloc_v2(&mut start, bytes as usize)).map(|()| Memory { start, bytes })
+    }
+
+    pub(super) fn handle(&self) -> Called<Handle> {
+        let mut handle = sys::CUipcMemHandle { reserved: [0; _] };
+        call!(cuIpcGetMemHandle(&mut handle, self.start)).map(|()| zerocopy::transmute!(handle.reserved))
+    }
+
+    pub(super) fn read(&self) -> Called<Vec<u8>> {
+        let mut bytes = vec![0u8; self.bytes as usize];
+        call!(cuMemcpyDtoH_v2(bytes.as_mut_ptr().cast(), self.start, bytes.len())).map(|()| bytes)
+    }
+}
+
+/// Host memory that copies and kernels reach at the same address.
+pub(super) struct Pinned {
+    start: *mut c_void,
+    bytes: usize,
+}
+
+freed_by!(Pinned, start, cuMemFreeHost);
+
+impl Pinned {
+    pub(super) fn new(bytes: usize) -> Called<Pinned> {
+        let mut start = null_mut();
+        // No flags: write-combined memory would be slow to read.
+        call!(cuMemHostAlloc(&mut start, bytes, 0)).map(|()| Pinned { start, bytes })
+    }
+
+    pub(super) fn start(&self) -> u64 {
+        self.start as u64
+    }
+
+    /// # Safety
+    /// No unfinished work of a stream uses it.
+    pub(super) unsafe fn bytes(&mut self) -> &mut [u8] {
+        // SAFETY: the driver has mapped so many bytes, and the caller keeps the device away.
+        unsafe { std::slice::from_raw_parts_mut(self.start.cast(), self.bytes) }
+    }
+}
+
+/// Loaded kernels.
+pub(super) struct Module(sys::CUmodule);
+
+freed_by!(Module, 0, cuModuleUnload);
+
+/// One of them, for as long as its module is loaded.
+pub(super) struct Function(sys::CUfunction, &'static CStr);
+
+impl Module {
+    pub(super) fn load(ptx: &CStr) -> Called<Module> {
+        let mut module = null_mut();
+        call!(cuModuleLoadData(&mut module, ptx.as_ptr().cast())).map(|()| Module(module))
+    }
+
+    pub(super) fn function(&self, name: &'static CStr) -> Called<Function> {
+        let mut function = null_mut();
+        call!(cuModuleGetFunction(&mut function, self.0, name.as_ptr())).map(|()| Function(function, name))
+    }
+}
+
+/// A point in a stream.
+pub(super) struct Event(sys::CUevent);
+
+freed_by!(Event, 0, cuEventDestroy_v2);
+
+impl Event {
+    pub(super) fn new(is_timed: bool) -> Called<Event> {
+        let flags = if is_timed { 0 } else { sys::CUevent_flags::CU_EVENT_DISABLE_TIMING as u32 };
+        let mut event = null_mut();
+        call!(cuEventCreate(&mut event, flags)).map(|()| Event(event))
+    }
+
+    pub(super) fn is_reached(&self) -> Called<bool> {
+        match call!(cuEventQuery(self.0)) {
+            Err(Failed { code: CUresult::CUDA_ERROR_NOT_READY, .. }) => Ok(false),
+            queried => queried.map(|()| true),
+        }
+    }
+
+    pub(super) fn since(&self, earlier: &Event) -> Called<Duration> {
+        let mut ms = 0.0;
+        call!(cuEventElapsedTime(&mut ms, earlier.0, self.0))?;
+        Ok(Duration::try_from_secs_f32(ms / 1e3).unwrap_or_default())
+    }
+}
+
+/// Work that the device does in order, while the host goes on.
+pub(super) struct Stream(sys::CUstream);
+
+freed_by!(Stream, 0, cuStreamDestroy_v2);
+
+impl Stream {
+    pub(super) fn new() -> Called<Stream> {
+        let mut stream = null_mut();
+        call!(cuStreamCreate(&mut stream, sys::CUstream_flags::CU_STREAM_NON_BLOCKING as u32))
+            .map(|()| Stream(stream))
+    }
+
+    pub(super) fn record(&self, event: &Event) -> Called {
+        call!(cuEventRecord(event.0, self.0))
+    }
+
+    pub(super) fn wait_for(&self, event: &Event) -> Called {
+        call!(cuStreamWaitEvent(self.0, event.0, 0))
+    }
+
+    /// Writes zeros to the first bytes, and waits for that.
+    pub(super) fn clear(&self, memory: &Memory, bytes: u64) -> Called {
+        call!(cuMemsetD8Async(memory.start, 0, bytes.min(memory.bytes) as usize, self.0))?;
+        call!(cuStreamSynchronize(self.0))
+    }
+
+    /// How long the device takes to copy the first half to the second.
+    pub(super) fn time_copy(&self, memory: &Memory) -> Called<Duration> {
+        let (begun, ended, half) = (Event::new(true)?, Event::new(true)?, memory.bytes / 2);
+        self.record(&begun)?;
+        call!(cuMemcpyDtoDAsync_v2(memory.start + half, memory.start, half as usize, self.0))?;
+        self.record(&ended)?;
+        call!(cuStreamSynchronize(self.0))?;
+        ended.since(&begun)
+    }
+
+    /// # Safety
+    /// Both have so many bytes, and outlive the copy.
+    pub(super) unsafe fn upload(&self, from: &Pinned, to: &Memory, bytes: usize) -> Called {
+        call!(cuMemcpyHtoDAsync_v2(to.start, from.start, bytes, self.0))
+    }
+
+    /// # Safety
+    /// Both have so many bytes, and outlive the copy.
+    pub(super) unsafe fn download(&self, from: &Memory, to: &Pinned, bytes: usize) -> Called {
+        call!(cuMemcpyDtoHAsync_v2(to.start, from.start, bytes, self.0))
+    }
+
+    /// # Safety
+    /// The parameters are the kernel's, and the memory that it reaches by them outlives it.
+    pub(super) unsafe fn launch<const N: usize>(
+        &self,
+        kernel: &Function,
+        (blocks, threads): (u32, u32),
+        parameters: [&[u8]; N],
+    ) -> Called {
+        let mut parameters = parameters.map(|bytes| bytes.as_ptr().cast_mut().cast::<c_void>());
+        let launched = call!(cuLaunchKernel(
+            kernel.0,
+            blocks,
+            1,
+            1,
+            threads,
+            1,
+            1,
+            0,
+            self.0,
+            parameters.as_mut_ptr(),
+            null_mut()
+        ));
+        launched.map_err(|failed| Failed { function: kernel.1.to_str().unwrap_or(failed.function), ..failed })
+    }
+}

@@ -1,0 +1,79 @@
+//! Entries whose strings lie on the device: how they get there, are brought for a step, and leave.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use predis_types::{PartitionId, TenantId};
+
+use super::{Content, Data};
+use crate::arena::Place;
+use crate::entry::Apart;
+use crate::hashing::HashPosition;
+use crate::tier::{DeviceFailed, Resident, Space, Tier};
+
+/// What a keyspace has on a node with a device.
+pub(crate) struct Tiered {
+    pub(crate) tier: Arc<dyn Tier>,
+    pub(crate) space: Space,
+    /// Strings that this step may read as if they were on the host, by address.
+    pub(crate) brought: BTreeMap<u32, Apart>,
+    /// Where the sweep goes on.
+    pub(crate) hand: HashPosition,
+    /// For how many more rounds it looks for strings on the host that belong on the device.
+    pub(crate) rounds: u8,
+}
+
+impl Tiered {
+    pub(crate) fn new(tier: Arc<dyn Tier>, tenant: TenantId, partition: PartitionId) -> Box<Tiered> {
+        let space = Space { tenant, partition, number: tier.new_space() };
+        Box::new(Tiered { tier, space, brought: BTreeMap::new(), hand: HashPosition::START, rounds: 0 })
+    }
+
+    /// The same after a flush.
+    pub(crate) fn anew(&self) -> Box<Tiered> {
+        Tiered::new(self.tier.clone(), self.space.tenant, self.space.partition)
+    }
+
+    /// Notes a string on the host: the rest of this round and one more will come by it.
+    pub(crate) fn unsettle(&mut self) {
+        self.rounds = 2;
+    }
+
+    /// Puts a string on the device, if it belongs there and finds room.
+    #[inline(never)]
+    pub(crate) fn put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        expire_at_ms: Option<u64>,
+    ) -> Option<Content<'static>> {
+        if !self.tier.takes(key.len(), value.len()) {
+            return None;
+        }
+        let Some(address) = self.tier.put(self.space, key, value, expire_at_ms) else {
+            self.unsettle();
+            return None;
+        };
+        Some(Content::Resident(Resident { address, key_bytes: key.len(), value_bytes: value.len() }))
+    }
+}
+
+impl Data {
+    /// Brings those of these entries' strings that lie on the device, in one batch, until the step ends.
+    pub(crate) fn bring(&mut self, places: &[Place]) -> Result<(), DeviceFailed> {
+        let away: Vec<Resident> = places.iter().filter_map(|at| self.entry(*at).away()).collect();
+        let Some(tiered) = self.tiered.as_mut().filter(|_| !away.is_empty()) else { return Ok(()) };
+        for (resident, bytes) in away.iter().zip(tiered.tier.read(&away)?) {
+            tiered.brought.insert(resident.address, Apart::String { capacity_bytes: bytes.len(), bytes });
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Data {
+    fn drop(&mut self) {
+        let Some(tiered) = &self.tiered else { return };
+        let residents =
+            self.index.handles().filter_map(|at| self.arena.record(Place::from_bits(at)).resident());
+        residents.for_each(|resident| tiered.tier.remove(resident));
+    }
+}

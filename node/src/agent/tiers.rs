@@ -1,0 +1,15 @@
+//! Keeps the warmest strings on the device, at a pace that follows what there is to do.
+
+use crate::serving::Serving;
+use std::{sync::Arc, time::Duration};
+
+/// The pace while the device has room for strings of the host, and otherwise.
+const BUSY: Duration = Duration::from_millis(2);
+const IDLE: Duration = Duration::from_millis(50);
+
+/// Sweeps for as long as the life lasts.
+pub async fn sweep(serving: Arc<Serving>) -> String {
+    loop {
+        tokio::time::sleep(if serving.shards.tiers.sweep() { BUSY } else { IDLE }).await;
+    }
+}
