@@ -1,0 +1,17 @@
+"""What can go wrong with a look-up."""
+
+
+class Error(Exception):
+    """The node or the GPU's driver refused, in these words."""
+
+
+class MissingKeys(Error, LookupError):
+    """Keys hold no string; `indexes` says which."""
+
+    def __init__(self, message: str, indexes=()):
+        super().__init__(message)
+        self.indexes = indexes
+
+
+class RingFull(Error):
+    """Tensors that are still alive leave no room for another."""
