@@ -1,13 +1,14 @@
 //! The keyspaces of one partition, by tenant. Knows nothing of what is in them.
 
 use predis_types::TenantId;
+use smallvec::SmallVec;
 
 use crate::keyspace::Keyspace;
 
-/// Each tenant's keys, by tenant. One behind the other: most clusters have one tenant, and whoever looks for it reads as
-/// little as possible on the way.
+/// Each tenant's keys, by tenant. Most clusters have one tenant, which is then at hand; each is allocated by itself, since a
+/// list that grew with every tenant would leave the allocator with memory of every size.
 #[derive(Default)]
-pub(crate) struct Keyspaces(Vec<(TenantId, Keyspace)>);
+pub(crate) struct Keyspaces(SmallVec<[(TenantId, Box<Keyspace>); 1]>);
 
 impl Keyspaces {
     #[inline]
@@ -17,11 +18,11 @@ impl Keyspaces {
 
     #[inline]
     pub(crate) fn get(&self, tenant: TenantId) -> Option<&Keyspace> {
-        self.position(tenant).ok().map(|at| &self.0[at].1)
+        self.position(tenant).ok().map(|at| &*self.0[at].1)
     }
 
     pub(crate) fn get_mut(&mut self, tenant: TenantId) -> Option<&mut Keyspace> {
-        self.position(tenant).ok().map(|at| &mut self.0[at].1)
+        self.position(tenant).ok().map(|at| &mut *self.0[at].1)
     }
 
     /// The tenant's, made on first use.
@@ -32,8 +33,7 @@ impl Keyspaces {
         make: impl FnOnce() -> Keyspace,
     ) -> &mut Keyspace {
         let at = self.position(tenant).unwrap_or_else(|at| {
-            self.0.reserve_exact(1);
-            self.0.insert(at, (tenant, make()));
+            self.0.insert(at, (tenant, Box::new(make())));
             at
         });
         &mut self.0[at].1
@@ -46,7 +46,7 @@ impl Keyspaces {
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Keyspace> {
-        self.0.iter().map(|(_, keyspace)| keyspace)
+        self.0.iter().map(|(_, keyspace)| &**keyspace)
     }
 
     /// All that were used and not removed, ascending.
