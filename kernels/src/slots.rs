@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The largest page: seven of the longest records.
 const PAGE_BYTES: u64 = 8 << 20;
 
-/// A small arena has smaller pages, so that there are about as many as classes.
+/// With fewer pages there are only two classes between powers of two: each class keeps a page that is not full.
+const FEW_PAGES: usize = 256;
+
+/// A small arena has smaller pages, so that there are more of them than classes.
 const PAGES: u64 = 64;
 
 /// So many classes lie between a power of two and the next: a slot wastes a ninth at most.
@@ -66,7 +69,11 @@ impl Slots {
     /// Takes a slot for a record, if there is room.
     pub fn take(&mut self, record_bytes: usize) -> Option<Address> {
         let slot_bytes = Some(Slots::slot_bytes(record_bytes)).filter(|bytes| *bytes <= self.page_bytes())?;
-        let slot_units = (slot_bytes / UNIT_BYTES) as u32;
+        let mut slot_units = (slot_bytes / UNIT_BYTES) as u32;
+        if self.pages.len() < FEW_PAGES {
+            slot_units =
+                slot_units.next_multiple_of((slot_units.next_power_of_two() / 4).max(1)).min(self.page_units);
+        }
         let (class, slots) = (self.classes.entry(slot_units).or_default(), self.page_units / slot_units);
         if class.with_room.is_empty() {
             let number = self.empty.pop_first()?;

@@ -2,8 +2,21 @@
 
 import os
 import socket
+import weakref
 
 from .errors import Error
+
+_open: weakref.WeakSet = weakref.WeakSet()
+
+
+def _disown() -> None:
+    """Keeps a child from holding the ring of a parent that has died."""
+    for inherited in list(_open):
+        if inherited.fileno() >= 0:
+            os.close(inherited.detach())
+
+
+os.register_at_fork(after_in_child=_disown)
 
 
 class Connection:
@@ -18,11 +31,15 @@ class Connection:
             self._socket.close()
             raise ConnectionError(f"no node at {path} ({error}): start one with --unixsocket, as this user") from None
         self._replies = self._socket.makefile("rb")
+        _open.add(self._socket)
         self._process = os.getpid()
         self._is_waiting = False
 
+    def is_own(self) -> bool:
+        return self._process == os.getpid()
+
     def call(self, *words):
-        if self._process != os.getpid():
+        if not self.is_own():
             raise Error("a client belongs to the process that made it: make one in each worker")
         if self._is_waiting:
             raise ConnectionError("an earlier call got no answer: make a new client")

@@ -22,6 +22,8 @@ class Lease:
 
 
 def _close(memory, connection: Connection) -> None:
+    if not connection.is_own():
+        return
     try:
         memory.close()
     finally:

@@ -33,6 +33,8 @@ class DeviceTensor:
         self._lease, self.shape, self.dtype = lease, shape, dtype
         self.device = lease.ring.memory.device
         self.__cuda_array_interface__ = _interface(lease, shape, dtype)
+        if 0 in shape:
+            self.__cuda_array_interface__["data"] = (0, False)
 
     def __len__(self) -> int:
         return self.shape[0]

@@ -2,41 +2,42 @@
 //!
 //! All of it needs the [`Context`] to be [entered](Context::enter) on the calling thread.
 
+use super::symbols::{Declared, address};
 use crate::device::{Error, Handle};
 use cudarc::driver::sys::{self, CUresult};
 use std::{
     ffi::{CStr, c_char, c_int, c_void},
     fmt,
     ptr::{null, null_mut},
+    sync::OnceLock,
     time::Duration,
 };
-
-/// All that is called. cudarc panics over a missing one, so they are looked for first.
-pub(super) const FUNCTIONS: &str = "cuInit cuDriverGetVersion cuDeviceGetCount cuDeviceGet cuDeviceGetName \
-    cuDeviceGetAttribute cuDeviceGetPCIBusId cuDevicePrimaryCtxRetain cuDevicePrimaryCtxRelease_v2 cuCtxSetCurrent \
-    cuCtxSynchronize cuMemGetInfo_v2 cuMemAlloc_v2 cuMemFree_v2 cuMemHostAlloc cuMemFreeHost cuMemsetD8Async \
-    cuMemcpyHtoDAsync_v2 cuMemcpyDtoHAsync_v2 cuMemcpyDtoDAsync_v2 cuMemcpyDtoH_v2 cuModuleLoadData cuModuleUnload \
-    cuModuleGetFunction cuLaunchKernel cuStreamCreate cuStreamDestroy_v2 cuStreamSynchronize cuStreamWaitEvent \
-    cuEventCreate cuEventDestroy_v2 cuEventRecord cuEventQuery cuEventElapsedTime cuIpcGetMemHandle cuGetErrorName \
-    cuGetErrorString";
 
 /// A call that failed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failed {
     pub(super) function: &'static str,
-    pub(super) code: CUresult,
+    code: u32,
 }
 
 pub(super) type Called<T = ()> = Result<T, Failed>;
+
+macro_rules! inferred {
+    ($argument:expr) => {
+        _
+    };
+}
 
 /// Calls the driver. Its arguments are numbers, objects that this file keeps alive, and pointers to locals of the sizes
 /// that the function documents; other pointers are answered for by an `unsafe fn`.
 macro_rules! call {
     ($function:ident($($argument:expr),*)) => {{
-        debug_assert!(FUNCTIONS.contains(stringify!($function)));
-        // SAFETY: see above.
-        match unsafe { sys::$function($($argument),*) } {
-            CUresult::CUDA_SUCCESS => Ok(()),
+        static ADDRESS: OnceLock<usize> = OnceLock::new();
+        let address = *ADDRESS.get_or_init(|| address(stringify!($function)));
+        let declared: unsafe fn($(inferred!($argument)),*) -> CUresult = sys::$function;
+        // SAFETY: see above; the address is this function's.
+        match unsafe { declared.at(address)($($argument),*) } {
+            0 => Ok(()),
             code => Err(Failed { function: stringify!($function), code }),
         }
     }};
@@ -54,6 +55,10 @@ macro_rules! freed_by {
 }
 
 impl Failed {
+    pub(super) fn is(self, code: CUresult) -> bool {
+        self.code == code as u32
+    }
+
     pub(super) fn during(self, operation: impl ToString) -> Error {
         Error::new(operation, self)
     }
@@ -61,16 +66,21 @@ impl Failed {
 
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} returned {}", self.function, self.code as u32)?;
-        let (mut name, mut words) = (null(), null());
-        if call!(cuGetErrorName(self.code, &mut name))
-            .and(call!(cuGetErrorString(self.code, &mut words)))
-            .is_err()
-        {
+        write!(f, "{} returned {}", self.function, self.code)?;
+        let describe = |function| {
+            let mut text = null();
+            // SAFETY: both functions take a code, and on success give a static string that ends with a zero.
+            unsafe {
+                (std::mem::transmute::<usize, unsafe extern "C" fn(u32, *mut *const c_char) -> u32>(address(
+                    function,
+                ))(self.code, &mut text)
+                    == 0)
+                    .then(|| CStr::from_ptr(text).to_string_lossy())
+            }
+        };
+        let Some((name, words)) = describe("cuGetErrorName").zip(describe("cuGetErrorString")) else {
             return Ok(());
-        }
-        // SAFETY: on success both are static strings that end with a zero.
-        let [name, words] = [name, words].map(|text| unsafe { CStr::from_ptr(text) }.to_string_lossy());
+        };
         write!(f, ", {name} ({words})")
     }
 }
@@ -85,7 +95,7 @@ pub(super) fn version() -> Called<i32> {
 pub(super) fn start() -> Called<u32> {
     let mut count = 0;
     match call!(cuInit(0)) {
-        Err(Failed { code: CUresult::CUDA_ERROR_NO_DEVICE, .. }) => Ok(0),
+        Err(failed) if failed.is(CUresult::CUDA_ERROR_NO_DEVICE) => Ok(0),
         started => started.and_then(|()| call!(cuDeviceGetCount(&mut count))).map(|()| count as u32),
     }
 }
@@ -231,7 +241,7 @@ impl Event {
 
     pub(super) fn is_reached(&self) -> Called<bool> {
         match call!(cuEventQuery(self.0)) {
-            Err(Failed { code: CUresult::CUDA_ERROR_NOT_READY, .. }) => Ok(false),
+            Err(failed) if failed.is(CUresult::CUDA_ERROR_NOT_READY) => Ok(false),
             queried => queried.map(|()| true),
         }
     }

@@ -6,6 +6,7 @@ mod flight;
 mod launch;
 mod nvml;
 mod probe;
+mod symbols;
 
 pub use nvml::{Nvml, Usage};
 pub use probe::Unusable;

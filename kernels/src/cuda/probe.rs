@@ -1,6 +1,7 @@
 //! Whether a GPU can be used, and if not, why in one line.
 
-use super::driver::{self, Context, FUNCTIONS, Failed};
+use super::driver::{self, Context, Failed};
+use super::symbols::FUNCTIONS;
 use crate::device::Error;
 use cudarc::driver::sys::{self, CUresult};
 
@@ -38,9 +39,9 @@ pub enum Unusable {
 
 impl From<Failed> for Unusable {
     fn from(failed: Failed) -> Unusable {
-        match failed.code {
-            CUresult::CUDA_ERROR_STUB_LIBRARY => Unusable::NoDriver,
-            CUresult::CUDA_ERROR_DEVICE_UNAVAILABLE => Unusable::Busy,
+        match () {
+            () if failed.is(CUresult::CUDA_ERROR_STUB_LIBRARY) => Unusable::NoDriver,
+            () if failed.is(CUresult::CUDA_ERROR_DEVICE_UNAVAILABLE) => Unusable::Busy,
             _ => failed.during("opening the GPU").into(),
         }
     }

@@ -37,13 +37,16 @@ pub struct Found {
     pub rows: Vec<(usize, Bytes)>,
     /// The keys of partitions that this node cannot answer for.
     pub elsewhere: Vec<usize>,
+    row_bytes: usize,
 }
 
 impl Found {
     /// Notes what a key holds.
     pub fn put(&mut self, index: usize, string: Option<Bytes>) {
         self.lengths[index] = string.as_ref().map_or(MISSING, |string| string.len() as i32);
-        self.rows.push((index, string.unwrap_or_default()));
+        // Copied: a part would keep the whole of a long string, or of its batch.
+        let string = string.unwrap_or_default();
+        self.rows.push((index, Bytes::copy_from_slice(&string[..string.len().min(self.row_bytes)])));
     }
 }
 
@@ -73,7 +76,11 @@ impl Serving {
         (by_device, rows): (bool, Option<Rows>),
     ) -> Found {
         let lookup = Lookup { serving: self, tenant, home, keys };
-        let mut found = Found { lengths: vec![MISSING; keys.count()], ..Found::default() };
+        let mut found = Found {
+            lengths: vec![MISSING; keys.count()],
+            row_bytes: rows.map_or(0, |rows| rows.row_bytes as usize),
+            ..Found::default()
+        };
         let mut marks = BTreeMap::new();
         if let Some(device) = self.partitions.device().filter(|_| by_device)
             && let Some(answered) = lookup.ask_device(device, rows).await
