@@ -50,6 +50,8 @@ pub const CASES: &[Case] = &[
     case(Bug::ModelUnchecked, "models-under-faults", &["only-checked-models"], 1),
     case(Bug::ModelOutlivesLease, "models-under-faults", &["no-model-without-lease"], 1),
     case(Bug::ModelRevived, "models-under-faults", &["models-move-on"], 1),
+    case(Bug::SecondRollout, "rollouts-under-faults", &["rollouts"], 1),
+    case(Bug::RolloutAbandoned, "rollouts-under-faults", &["rollouts"], 1),
     case(Bug::StaleSlot, "device-faults", &["no-lost-data", "linearizable", "durable"], 1),
 ];
 

@@ -3,7 +3,7 @@
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::failure::Failure;
-use crate::{bench, certs, completions, config, ctl, demo, federate, logging, replay, server, up};
+use crate::{bench, certs, completions, config, ctl, demo, deploy, federate, logging, replay, server, up};
 
 /// A Redis-compatible cache cluster.
 #[derive(Debug, Parser)]
@@ -19,6 +19,18 @@ enum Command {
     Up(up::UpArgs),
     Ctl(ctl::CtlArgs),
     Config(config::ConfigArgs),
+    /// Ask the node of these settings whether it is ready; status 1 if not.
+    Health(Box<server::ServerArgs>),
+    /// Have a node read its settings and certificates anew, as SIGHUP does.
+    Reload {
+        /// Its process; 1 in a container.
+        pid: i32,
+    },
+    /// Give a customer a guarded cluster on Docker, Kubernetes or AWS; plan one; see what one could save.
+    Deploy(Box<deploy::DeployArgs>),
+    /// Hold a cluster's configuration against a standard.
+    #[command(subcommand)]
+    Compliance(ctl::compliance::ComplianceCommand),
     Replay(replay::ReplayArgs),
     Train(replay::TrainArgs),
     Trainer(ctl::trainer::TrainerArgs),
@@ -35,6 +47,10 @@ impl Cli {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self.command {
             Command::Server(args) => server::run(*args),
+            Command::Health(args) => server::control::health(*args),
+            Command::Reload { pid } => server::control::reload(pid),
+            Command::Deploy(args) => deploy::run(*args),
+            Command::Compliance(command) => ctl::compliance::run(&command),
             Command::Up(args) => up::run(args),
             Command::Ctl(args) => ctl::run(&args),
             Command::Completions(args) => completions::run(&args, Cli::command()),

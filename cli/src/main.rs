@@ -9,6 +9,7 @@ mod completions;
 mod config;
 mod ctl;
 mod demo;
+mod deploy;
 mod failure;
 mod federate;
 mod footprint;

@@ -44,6 +44,12 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     Ok(runtime)
 }
 
+/// Runs a command's few calls on this thread.
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, crate::failure::Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    Ok(runtime.map_err(crate::failure::Failure::failed)?.block_on(work))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -23,12 +23,14 @@ use crate::{
     links,
     node::{Node, Status},
     steady::SteadyTime,
-    supervisor::{Desk, Supervisor},
+    supervisor::{Desk, Supervisor, steer},
     tls::Tls,
     tunables::Tunables,
 };
 use ports::Ports;
+use predis_device::DeviceQueue;
 use predis_raft::{Channels, MetaRaft, Options};
+use predis_rollout::Labels;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
@@ -46,7 +48,8 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     if let Some(tls) = &tls {
         io.connector = tls.connector(io.connector);
     }
-    let Ports { resp, proxy, grpc, metrics, addrs } = Ports::bind(&config, &io, tls.as_ref()).await?;
+    let Ports { resp, proxy, grpc, metrics, addrs, inner_resp } =
+        Ports::bind(&config, &io, tls.as_ref()).await?;
     // How far the members are is known once one of them has answered.
     let farthest = config.profile.over(Duration::from_millis(MOST_ROUND_TRIP_MS.into()));
     let channels = Channels::new(io.connector.clone()).connect_within(farthest.raft.connect);
@@ -90,10 +93,10 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     tasks.spawn(quietly(links::watch(meta.clone(), identity.round_trip_ms)));
     tasks.spawn(quietly(access.clone().follow(meta.watch())));
     tasks.spawn(quietly(warn_of_being_given_up(meta.clone(), config.profile.propose)));
-    if let Some(device) = io.device.clone() {
-        tasks.spawn(async move { Err(format!("its device has failed: {}", device.failed().await)) });
-    }
+    let device = io.device.clone();
+    tasks.spawn(quietly(steer(meta.clone(), io.clock.clone(), config.profile)));
     let lives = Lives {
+        labels: Labels { group: config.group.clone(), inner_resp },
         config,
         announcer,
         identity,
@@ -109,7 +112,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         stop: stopped,
     };
     let living = JoinSet::from_iter([lives.run(incarnation)]);
-    tasks.spawn(fail_with(meta.clone()));
+    tasks.spawn(fail_with(meta.clone(), device));
     Ok(Node::new(addrs, meta, status, stop, living, tasks))
 }
 
@@ -120,7 +123,7 @@ async fn start_raft(
     io: &Io,
 ) -> Result<MetaRaft, BootError> {
     let places = match &config.start {
-        Start::Join(places) => places.clone(),
+        Start::Join(places) | Start::JoinOrBootstrap(places, _) => places.clone(),
         Start::Bootstrap(_) | Start::Resume => Vec::new(),
     };
     let options = Options {
@@ -159,9 +162,13 @@ async fn serve_grpc(
     grpc::serve(shared, listener, stop).await.map_err(|error| format!("gRPC: {error}"))
 }
 
-/// Ends when Raft cannot go on.
-async fn fail_with(meta: MetaRaft) -> Result<(), String> {
-    Err(format!("raft: {}", meta.failed().await))
+/// Ends when Raft or the device cannot go on.
+async fn fail_with(meta: MetaRaft, device: Option<Arc<DeviceQueue>>) -> Result<(), String> {
+    tokio::select! {
+        biased;
+        error = meta.failed() => Err(format!("raft: {error}")),
+        Some(error) = async { Some(device?.failed().await) } => Err(format!("its device has failed: {error}")),
+    }
 }
 
 async fn quietly(work: impl Future<Output = ()>) -> Result<(), String> {

@@ -10,6 +10,7 @@ use crate::{links, supervisor::Damping, tls::TlsConfig};
 use predis_meta::ClusterState;
 use predis_raft::Timing;
 use predis_replica::{HandOverConfig, LeaseConfig, StreamConfig};
+pub use predis_rollout::DEFAULT_GROUP;
 use predis_types::{PartitionCount, TenantId};
 use std::time::Duration;
 
@@ -29,8 +30,23 @@ pub enum Start {
     Bootstrap(Founding),
     /// It joins the cluster that these gRPC addresses belong to, unless it already has.
     Join(Vec<String>),
+    /// It joins them if one of them is a member of a cluster, and else founds one.
+    JoinOrBootstrap(Vec<String>, Founding),
     /// It goes on as what its data directory says.
     Resume,
+}
+
+/// How others reach a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Advertise {
+    /// The host, for all ports.
+    pub host: Option<String>,
+    /// Host and port that clients are told; members go by `host`, if there is one.
+    pub resp: Option<String>,
+    /// Host and port that members and operators are told.
+    pub grpc: Option<String>,
+    /// Host and port that scrapers are told.
+    pub metrics: Option<String>,
 }
 
 /// What is fixed when a cluster is founded.
@@ -94,8 +110,10 @@ pub struct NodeConfig {
     pub grpc: String,
     /// Where it serves metrics and health.
     pub metrics: String,
-    /// How others reach it, when that differs from where it listens: host only.
-    pub advertise: Option<String>,
+    /// How others reach it, when that differs from where it listens.
+    pub advertise: Advertise,
+    /// Its group: partitions come to another than the serving one by a rollout alone.
+    pub group: String,
     /// The failure zone, or empty.
     pub zone: String,
     /// The region, or empty.

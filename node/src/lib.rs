@@ -35,6 +35,7 @@ pub mod system;
 pub mod tls;
 mod topology;
 mod tunables;
+mod vitals;
 
 pub use boot::{BootError, boot};
 pub use config::{Founding, NodeConfig, Profile, Start};

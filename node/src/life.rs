@@ -55,6 +55,8 @@ pub struct Lives {
     pub announcer: String,
     /// Where it is reached.
     pub addrs: Addresses,
+    /// What else it says of itself.
+    pub labels: predis_rollout::Labels,
     /// The agreed metadata.
     pub meta: MetaRaft,
     /// Who is who.

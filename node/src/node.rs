@@ -215,6 +215,14 @@ impl Node {
         }
     }
 
+    /// Has its copies made elsewhere, for this long at most, so that stopping it leaves no partition with fewer.
+    pub async fn drain(&self, limit: Duration) {
+        let Some(running) = self.status.running().filter(|_| !limit.is_zero()) else { return };
+        if tokio::time::timeout(limit, agent::drain(&running.serving)).await.is_err() {
+            tracing::warn!(?limit, "the node stops before it is drained");
+        }
+    }
+
     /// Lets others go on with what this node does before it is shut down: its partitions go to those that have them in
     /// sync, it is agreed on that it is gone, and if it leads, another member is elected. Takes a few seconds at most,
     /// and next to nothing where the node is alone or all others stop as well. Dropping the future ends that at once;

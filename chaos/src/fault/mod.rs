@@ -146,6 +146,7 @@ pub const KINDS: &[&str] = &[
     "reorder",
     "restart",
     "retry",
+    "rollout",
     "slow-disk",
     "slow-node",
     "stop",

@@ -19,6 +19,7 @@ mod no_lost_data;
 mod one_acknowledger;
 mod one_lease_holder;
 mod recovered;
+mod rollouts;
 mod staleness;
 mod transactions;
 mod votes;
@@ -86,5 +87,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(models::OnlyCheckedModels::default()),
         Box::new(models::NoModelWithoutLease::default()),
         Box::new(models::ModelsMoveOn::default()),
+        Box::new(rollouts::Rollouts),
     ]
 }

@@ -33,6 +33,7 @@ mod region_cut_off;
 mod region_lost;
 mod rolling_restart;
 mod rolling_upgrade;
+mod rollouts_under_faults;
 mod slow_node;
 mod slow_then_cut;
 mod three_copies;
@@ -115,6 +116,7 @@ pub const ALL: &[Scenario] = &[
     many_partitions::SCENARIO,
     models_under_faults::SCENARIO,
     device_faults::SCENARIO,
+    rollouts_under_faults::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -142,6 +144,7 @@ const fn near(count: u64) -> Nodes {
         copies: None,
         cache_bytes: None,
         has_models: false,
+        green: &[],
         device_bytes: &[],
         calculates_ms: 0,
         settings: &[],

@@ -23,6 +23,8 @@ pub struct Layout {
     pub has_models: bool,
     /// The sizes of the first nodes' devices; the others have none.
     pub device_bytes: &'static [u64],
+    /// The nodes of the group green; the others are blue.
+    pub green: &'static [u64],
     /// How long calculations take that are done apart, in milliseconds, such as who is to have which partition.
     pub calculates_ms: u64,
     /// The settings that an operator makes once the cluster is there.

@@ -22,6 +22,12 @@ pub(super) struct Operator {
 }
 
 impl World {
+    /// Has an operator at each node start a rollout, all at once.
+    pub fn roll_out(&mut self) {
+        self.hosts.values().filter(|host| host.is_running()).for_each(|host| host.order(Order::RollOut));
+        self.note("rollout".to_owned());
+    }
+
     /// Looks after the cluster, if it is time to.
     pub(super) fn attend(&mut self) {
         let now = self.elapsed();

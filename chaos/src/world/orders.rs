@@ -3,8 +3,9 @@
 use super::{GRPC_PORT, host_name};
 use predis_meta::{Action, MetaCommand};
 use predis_proto::admin::{
-    RecoverReply, RecoverRequest, SetConfigReply, SetConfigRequest, cluster_client::ClusterClient,
-    config_client::ConfigClient,
+    RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply, SetConfigRequest, StartRolloutReply,
+    StartRolloutRequest, cluster_client::ClusterClient, config_client::ConfigClient,
+    rollouts_client::RolloutsClient,
 };
 use predis_raft::{CallError, MetaRaft};
 use std::{
@@ -24,6 +25,8 @@ pub(super) enum Order {
     Propose(Box<Action>),
     /// A setting to have this value, unless the node refuses.
     Set(&'static str, String),
+    /// A rollout to the group that does not hold the partitions.
+    RollOut,
     /// That partitions which only have asynchronous copies left go on from those in a region, the members that are named
     /// being given up.
     Recover(&'static str, Vec<u64>),
@@ -57,6 +60,9 @@ impl Orders {
                 Some(Order::Set(name, value)) => {
                     let _ = set(node, meta, name, value).await;
                 }
+                Some(Order::RollOut) => {
+                    let _ = roll_out(node, meta).await;
+                }
                 Some(Order::Recover(region, lost)) => {
                     let _ = recover(node, meta, region, lost).await;
                 }
@@ -82,4 +88,21 @@ async fn recover(
     let request = RecoverRequest { region: region.to_owned(), lost, dry_run: false, confirm: true };
     let recover = |line| async move { ClusterClient::new(line).recover(request).await };
     meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), 10 * LIMIT, recover).await
+}
+
+/// What `predis ctl rollouts start --step 50% --every 1s --patience 3s` does there.
+async fn roll_out(node: u64, meta: &MetaRaft) -> Result<StartRolloutReply, CallError> {
+    let from = predis_rollout::serving_group(&meta.published().state);
+    let to = if from == "blue" { "green" } else { "blue" }.to_owned();
+    let terms = Some(RolloutTerms {
+        from,
+        to,
+        step: 50,
+        until: 100,
+        every_ms: 1_000,
+        patience_ms: 3_000,
+        health: 0.99,
+    });
+    let start = |line| async move { RolloutsClient::new(line).start(StartRolloutRequest { terms }).await };
+    meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, start).await
 }

@@ -47,7 +47,7 @@ pub(super) fn validity(days: u32) -> Range<u64> {
 ///
 /// # Errors
 /// The rule.
-pub(super) fn host(text: &str) -> Result<String, String> {
+pub(crate) fn host(text: &str) -> Result<String, String> {
     if text.parse::<IpAddr>().is_ok() {
         return Ok(text.to_owned());
     }

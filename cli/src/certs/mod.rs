@@ -7,8 +7,12 @@ mod files;
 mod init;
 mod issue;
 mod make;
+mod mint;
 mod parsed;
 mod show;
+
+pub(crate) use make::host;
+pub(crate) use mint::SystemMint;
 
 pub(crate) use files::read_key;
 

@@ -9,7 +9,7 @@ use crate::logging;
 use predis_kernels::Layout;
 use predis_node::{
     Founding,
-    config::{LEAST_QUERY_BUFFER_BYTES, MAX_WEIGHT, MOST_ROUND_TRIP_MS},
+    config::{DEFAULT_GROUP, LEAST_QUERY_BUFFER_BYTES, MAX_WEIGHT, MOST_ROUND_TRIP_MS},
 };
 use predis_policy::PolicyKind;
 use predis_types::{SLOTS, limits::MAX_COPIES};
@@ -55,6 +55,15 @@ pub(crate) struct File {
     #[schemars(regex(pattern = HOST), extend("x-value" = "HOST", "x-change" = "restart",
         "x-rule" = "a host without a port; an IPv6 address in brackets"))]
     pub(crate) advertise: Option<String>,
+    /// Where clients are sent for RESP, behind a mapped port or a balancer. Members go by `advertise`, if that is set.
+    #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
+    pub(crate) advertise_listen: Option<String>,
+    /// The same for gRPC; members too go there.
+    #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
+    pub(crate) advertise_grpc: Option<String>,
+    /// The same for metrics.
+    #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
+    pub(crate) advertise_metrics: Option<String>,
     /// Where the node keeps who it is and the cluster's metadata; cached data is only in memory. Empty, missing, or
     /// this node's own.
     #[schemars(length(min = 1), extend("x-value" = "DIR", "x-change" = "restart", "x-rule" = "a path"))]
@@ -64,6 +73,17 @@ pub(crate) struct File {
     #[schemars(length(min = 1), inner(regex(pattern = ADDRESS)), extend("x-value" = "HOST:PORT,...",
         "x-change" = "restart", "x-rule" = "at least one member's gRPC address, host:port"))]
     pub(crate) join: Option<Vec<String>>,
+    /// The node of this name acts as with --bootstrap when none of `join` is a member, so that all can share one file.
+    #[schemars(regex(pattern = NAME), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
+        "x-rule" = "1 to 64 letters, digits, dots, underscores or hyphens"))]
+    pub(crate) founder: Option<String>,
+    /// The node's group. Partitions come to another than the first node's by a rollout alone.
+    #[schemars(regex(pattern = NAME), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
+        "x-rule" = "1 to 64 letters, digits, dots, underscores or hyphens"))]
+    pub(crate) group: String,
+    /// For how many seconds a node that is told to stop may first have its copies made elsewhere.
+    #[schemars(range(min = 0, max = 86_400), extend("x-value" = "SECONDS", "x-change" = "restart"))]
+    pub(crate) drain_timeout: u32,
     /// How much memory keys may take on the node, copies for other nodes included, as 512mb or 8gb. Without it there is no
     /// bound.
     #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "reload",
@@ -127,6 +147,10 @@ pub(crate) struct File {
     /// data directory.
     #[schemars(extend("x-change" = "founding"))]
     pub(crate) require_auth: bool,
+    /// With --bootstrap and --require-auth: the SHA-256 of the token of `admin`, instead of a new token.
+    #[schemars(regex(pattern = r"^[0-9a-f]{64}$"), extend("x-value" = "HEX", "x-change" = "founding",
+        "x-rule" = "64 hexadecimal digits in lower case"))]
+    pub(crate) admin_sha256: Option<String>,
     /// Listen beyond loopback even without TLS and authentication: for a network that is yours alone.
     #[schemars(extend("x-change" = "restart"))]
     pub(crate) insecure: bool,
@@ -196,6 +220,13 @@ impl Default for File {
             grpc: "127.0.0.1:7379".to_owned(),
             metrics: "127.0.0.1:9090".to_owned(),
             advertise: None,
+            advertise_listen: None,
+            advertise_grpc: None,
+            advertise_metrics: None,
+            founder: None,
+            group: DEFAULT_GROUP.to_owned(),
+            drain_timeout: 0,
+            admin_sha256: None,
             data_dir: PathBuf::from("predis-data"),
             join: None,
             memory: None,

@@ -54,9 +54,15 @@ fn text_fits(key: &str, text: &str) -> bool {
     let is_name = plain && text.len() <= MAX_NAME_BYTES;
     match key {
         "listen" | "proxy_listen" | "grpc" | "metrics" => bind::host(text).is_some(),
+        "advertise_listen" | "advertise_grpc" | "advertise_metrics" => {
+            bind::host(text).is_some() && !bind::is_unspecified(text) && !text.ends_with(":0")
+        }
+        "admin_sha256" => {
+            predis_types::TokenDigest::from_hex(text).is_some_and(|digest| digest.to_string() == text)
+        }
         // A host is one when it makes an address together with a port.
         "advertise" => bind::host(&format!("{text}:1")).is_some(),
-        "name" => is_name && !text.is_empty(),
+        "name" | "founder" | "group" => is_name && !text.is_empty(),
         "region" | "zone" => is_name,
         "memory" | "ring_memory" => parse_size(text).is_ok(),
         "device" => Choice::of(text).is_some(),
@@ -109,7 +115,10 @@ fn addresses(resolved: &Resolved, founds: bool) -> Vec<Problem> {
         if let Some(rule) = guard.broken_rule().filter(|_| is_unsafe) {
             problems.push(setting.problem(rule));
         }
-        if file.advertise.is_none() && bind::is_unspecified(addr) {
+        let door = if key == "proxy_listen" { "listen" } else { key };
+        let is_advertised =
+            file.advertise.is_some() || resolved.setting(&format!("advertise_{door}")).value.is_some();
+        if !is_advertised && bind::is_unspecified(addr) {
             problems.push(setting.problem("is no address that others can dial: set advertise"));
         }
     }

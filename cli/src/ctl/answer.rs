@@ -3,16 +3,16 @@
 use serde_json::Value;
 
 /// An answer in both forms.
-pub(super) struct Answer {
+pub(crate) struct Answer {
     /// For people.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// For programs: names of fields stay as they are.
-    pub(super) json: Value,
+    pub(crate) json: Value,
 }
 
 impl Answer {
     /// An answer.
-    pub(super) fn new(text: impl Into<String>, json: Value) -> Answer {
+    pub(crate) fn new(text: impl Into<String>, json: Value) -> Answer {
         Answer { text: text.into(), json }
     }
 }

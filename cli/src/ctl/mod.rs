@@ -3,12 +3,13 @@
 //! One file a group of commands. A command asks through a [`session::Session`] and gives an [`answer::Answer`], which
 //! is printed here; only what goes on for long prints for itself.
 
-mod answer;
+pub(crate) mod answer;
 mod audit;
 mod backup;
 mod bar;
 mod cluster;
 pub(crate) mod collect;
+pub(crate) mod compliance;
 mod config;
 mod context;
 mod contexts;
@@ -17,11 +18,13 @@ mod events;
 mod experiments;
 mod follow;
 mod majority;
+mod metrics;
 mod models;
 mod nodes;
 mod partitions;
 mod port;
 mod recover;
+pub(crate) mod rollouts;
 mod session;
 mod shadows;
 mod status;
@@ -34,14 +37,13 @@ mod topology;
 pub(crate) mod trainer;
 mod users;
 mod wait;
-mod words;
+pub(crate) mod words;
 
 #[cfg(test)]
 mod tests;
 
 use crate::{failure::Failure, logging, output};
 use answer::Answer;
-use anyhow::Context;
 use clap::{Args, Subcommand};
 use contexts::ContextsFile;
 use session::Session;
@@ -52,13 +54,7 @@ use target::{Target, TargetArgs};
 #[derive(Debug, Args)]
 pub(crate) struct CtlArgs {
     #[command(flatten)]
-    target: TargetArgs,
-    /// The context to use instead of the one in use.
-    #[arg(long, value_name = "NAME", env = "PREDIS_CONTEXT", global = true)]
-    context: Option<String>,
-    /// Answer in JSON.
-    #[arg(long, global = true)]
-    json: bool,
+    cluster: AskArgs,
     #[command(subcommand)]
     command: CtlCommand,
 }
@@ -80,6 +76,11 @@ enum CtlCommand {
     Models(models::ModelsCommand),
     #[command(subcommand)]
     Experiments(experiments::ExperimentsCommand),
+    /// Move the partitions to another group of nodes, share by share.
+    #[command(subcommand)]
+    Rollouts(rollouts::RolloutsCommand),
+    /// The metrics of all nodes.
+    Metrics(metrics::MetricsArgs),
     Audit(audit::AuditArgs),
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -92,29 +93,15 @@ enum CtlCommand {
 pub(crate) fn run(args: &CtlArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
     if let CtlCommand::Context(command) = &args.command {
-        let answer = context::run(&ContextsFile::of_user()?, &args.target, command)?;
-        return show(&answer, args.json);
+        let answer = context::run(&ContextsFile::of_user()?, &args.cluster.target, command)?;
+        return show(&answer, args.cluster.json);
     }
     if let CtlCommand::Backup(command) = &args.command
         && let Some(answer) = backup::run_here(command)?
     {
-        return show(&answer, args.json);
+        return show(&answer, args.cluster.json);
     }
-    let target = Target::read(args.target.settle(args.context.as_deref())?)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start").map_err(Failure::failed)?;
-    runtime.block_on(async {
-        let channel = match target.connect().await {
-            Ok(channel) => channel,
-            Err(failure) => return Err(port::explain(&target, failure).await),
-        };
-        let session = Session { channel, target: Arc::new(target), json: args.json };
-        match ask(&session, &args.command).await {
-            Ok(Some(answer)) => show(&answer, args.json),
-            Ok(None) => Ok(()),
-            Err(failure) => Err(port::explain(&session.target, failure).await),
-        }
-    })
+    args.cluster.ask(async |session| ask(session, &args.command).await)
 }
 
 /// What a command that needs a node answers; `None` when it has shown it all.
@@ -128,6 +115,8 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
         CtlCommand::Config(command) => config::run(session, command).await?,
         CtlCommand::Models(command) => models::run(session, command).await?,
         CtlCommand::Experiments(command) => experiments::run(session, command).await?,
+        CtlCommand::Rollouts(command) => rollouts::run(session, command).await?,
+        CtlCommand::Metrics(args) => metrics::run(session, args).await?,
         CtlCommand::Audit(args) => audit::run(session, args).await?,
         CtlCommand::Backup(command) => return backup::run(session, command).await,
         CtlCommand::Topology(args) => {
@@ -142,6 +131,41 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
     }))
 }
 
-fn show(answer: &Answer, as_json: bool) -> Result<(), Failure> {
+pub(crate) fn show(answer: &Answer, as_json: bool) -> Result<(), Failure> {
     if as_json { output::print(format_args!("{:#}", answer.json)) } else { output::print(&answer.text) }
+}
+
+/// Which cluster is asked, and how its answer is printed.
+#[derive(Debug, Args)]
+pub(crate) struct AskArgs {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// The context to use instead of the one in use.
+    #[arg(long, value_name = "NAME", env = "PREDIS_CONTEXT", global = true)]
+    context: Option<String>,
+    /// Answer in JSON.
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+impl AskArgs {
+    /// Connects, asks, and prints the answer.
+    pub(crate) fn ask(
+        &self,
+        ask: impl AsyncFnOnce(&Session) -> Result<Option<Answer>, Failure>,
+    ) -> Result<(), Failure> {
+        let target = Target::read(self.target.settle(self.context.as_deref())?)?;
+        crate::threads::block_on(async {
+            let channel = match target.connect().await {
+                Ok(channel) => channel,
+                Err(failure) => return Err(port::explain(&target, failure).await),
+            };
+            let session = Session { channel, target: Arc::new(target), json: self.json };
+            match ask(&session).await {
+                Ok(Some(answer)) => show(&answer, self.json),
+                Ok(None) => Ok(()),
+                Err(failure) => Err(port::explain(&session.target, failure).await),
+            }
+        })?
+    }
 }

@@ -29,7 +29,20 @@ pub(super) async fn run(session: &Session, args: &NodesArgs) -> Result<Answer, F
 
 /// A line a member.
 pub(super) fn table(nodes: &[Node]) -> String {
-    let head = ["ID", "NAME", "STATUS", "MODE", "ROLE", "RESP", "GRPC", "ZONE", "BOOT", "PRIMARIES", "SEATS"];
+    let head = [
+        "ID",
+        "NAME",
+        "STATUS",
+        "MODE",
+        "ROLE",
+        "RESP",
+        "GRPC",
+        "ZONE",
+        "BOOT",
+        "PRIMARIES",
+        "SEATS",
+        "GROUP",
+    ];
     let row = |node: &Node| {
         vec![
             node.id.to_string(),
@@ -43,6 +56,7 @@ pub(super) fn table(nodes: &[Node]) -> String {
             node.incarnation.to_string(),
             node.primaries.to_string(),
             node.seats.to_string(),
+            or_dash(&node.group),
         ]
     };
     table::render(&head, &nodes.iter().map(row).collect::<Vec<_>>())
@@ -92,6 +106,6 @@ pub(super) fn json(node: &Node) -> Value {
         "incarnation": node.incarnation, "primaries": node.primaries, "seats": node.seats,
         "metadata_version": node.metadata_version, "clock_offset_ms": node.clock_offset_ms,
         "judges_by_ms": node.judges_by_ms, "furthest": known(node.furthest), "furthest_us": known(node.furthest_us),
-        "left_out_until_ms": node.left_out_until_ms,
+        "left_out_until_ms": node.left_out_until_ms, "group": node.group,
     })
 }

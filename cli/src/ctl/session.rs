@@ -9,8 +9,8 @@ use std::{error::Error, sync::Arc};
 use tonic::{Code, Status};
 
 /// What a command works with.
-pub(super) struct Session {
-    pub(super) channel: AdminChannel,
+pub(crate) struct Session {
+    pub(crate) channel: AdminChannel,
     pub(super) target: Arc<Target>,
     /// Whether a program reads the answer.
     pub(super) json: bool,
@@ -18,7 +18,7 @@ pub(super) struct Session {
 
 impl Session {
     /// The cluster as of now, or, `stale`, as the node last knew it.
-    pub(super) async fn status(&self, stale: bool) -> Result<StatusReply, Failure> {
+    pub(crate) async fn status(&self, stale: bool) -> Result<StatusReply, Failure> {
         self.ask_status(StatusRequest { stale, copying: false }).await
     }
 
@@ -35,7 +35,7 @@ impl Session {
     }
 
     /// What a refusal is to whoever typed the command: status 2 for what cannot be asked for.
-    pub(super) fn failure(&self, status: &Status) -> Failure {
+    pub(crate) fn failure(&self, status: &Status) -> Failure {
         self.failure_of(&self.target.addr, status)
     }
 

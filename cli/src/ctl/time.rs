@@ -5,23 +5,23 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const DAY_S: u64 = 86_400;
 
 /// The time now, in milliseconds since the Unix epoch.
-pub(super) fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     let passed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     millis(passed)
 }
 
 /// A duration in milliseconds.
-pub(super) fn millis(duration: Duration) -> u64 {
+pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The time so long from now, in milliseconds since the Unix epoch.
-pub(super) fn from_now_ms(after: Duration) -> u64 {
+pub(crate) fn from_now_ms(after: Duration) -> u64 {
     now_ms().saturating_add(millis(after))
 }
 
 /// A time in UTC, to the second. Howard Hinnant, "chrono-compatible low-level date algorithms", civil_from_days.
-pub(super) fn utc(ms: u64) -> String {
+pub(crate) fn utc(ms: u64) -> String {
     let seconds = ms / 1000;
     let (days, of_day) = (seconds / DAY_S + 719_468, seconds % DAY_S);
     let (era, of_era) = (days / 146_097, days % 146_097);

@@ -4,24 +4,29 @@ use predis_policy::PolicyKind;
 use std::convert::Infallible;
 
 /// A word of the API: `Read-Write` is `read_write`.
-pub(super) fn word(text: &str) -> Result<String, Infallible> {
+pub(crate) fn word(text: &str) -> Result<String, Infallible> {
     Ok(text.to_ascii_lowercase().replace('-', "_"))
 }
 
 /// A setting of the cluster: `require_auth` is `require-auth`.
-pub(super) fn setting(text: &str) -> Result<String, Infallible> {
+pub(crate) fn setting(text: &str) -> Result<String, Infallible> {
     Ok(text.to_ascii_lowercase().replace('_', "-"))
 }
 
 /// A policy: `allkeys-lru` is `lru`. One that only the node may know stays as it is.
-pub(super) fn policy(text: &str) -> Result<String, Infallible> {
+pub(crate) fn policy(text: &str) -> Result<String, Infallible> {
     let known = text.parse::<PolicyKind>();
     Ok(known.map_or_else(|_| text.to_owned(), |kind| kind.name().to_owned()))
 }
 
 /// The number in `10%` or `0,5 %`.
-pub(super) fn percent(text: &str) -> Option<f64> {
+pub(crate) fn percent(text: &str) -> Option<f64> {
     text.trim().strip_suffix('%')?.trim().replace(',', ".").parse().ok()
+}
+
+/// One of a type's variants, in whatever case, with hyphens or underscores.
+pub(crate) fn variant<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, serde_json::Error> {
+    serde_json::from_value(text.trim().to_lowercase().replace(['_', ' '], "-").into())
 }
 
 #[cfg(test)]

@@ -75,3 +75,11 @@ pub(super) fn attach(io: &mut Io, file: &File, cuda: Option<Cuda>) -> anyhow::Re
     }
     Ok(())
 }
+
+/// Kills this process unless it has ended in 15 seconds: a driver's exit handlers may wait for a call that hangs.
+pub(super) fn end_in_time() {
+    std::thread::spawn(|| {
+        std::thread::sleep(std::time::Duration::from_secs(15));
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL)
+    });
+}

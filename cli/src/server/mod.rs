@@ -5,6 +5,7 @@
 
 mod admin_token;
 pub(crate) mod bind;
+pub(crate) mod control;
 pub(crate) mod device;
 mod founding;
 mod reload;
@@ -21,9 +22,11 @@ use crate::{
 use admin_token::AdminTokenError;
 use anyhow::anyhow;
 use clap::Args;
+use futures_util::FutureExt;
 use predis_node::{BootError, Ending, IDENTITY_FILE, Node, NodeConfig, Start, system::DataDirError};
 use reload::Reload;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use stop::{Hangups, Signals};
 
 /// Run one node.
@@ -76,7 +79,8 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         let addrs = node.addresses();
         tracing::info!(resp = addrs.resp, grpc = addrs.grpc, metrics = addrs.metrics, "listening");
         tokio::spawn(founding::compare(&node, &resolved));
-        serve(node, signals, hangups, Reload::new(sources, resolved, refilter)).await
+        let drain_limit = Duration::from_secs(resolved.file.drain_timeout.into());
+        serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit).await
     })
 }
 
@@ -86,6 +90,7 @@ async fn serve(
     mut signals: Signals,
     mut hangups: Hangups,
     mut reload: Reload,
+    drain_limit: Duration,
 ) -> Result<(), Failure> {
     let ended = loop {
         tokio::select! {
@@ -99,9 +104,12 @@ async fn serve(
     };
     if ended.is_none() {
         tokio::select! {
-            () = node.retire() => {}
+            () = node.drain(drain_limit).then(|()| node.retire()) => {}
             signal = signals.next() => tracing::info!(signal, "stopping at once"),
         }
+    }
+    if matches!(ended, Some(Ending::Failed(_))) {
+        device::end_in_time();
     }
     node.shutdown().await;
     match ended {
@@ -122,7 +130,8 @@ fn config(resolved: &Resolved, bootstrap: bool) -> Result<NodeConfig, Failure> {
     let file = &resolved.file;
     let mut config = settings::node(file, bootstrap);
     config.max_clients = affordable_clients(config.max_clients);
-    if let Start::Bootstrap(founding) = &mut config.start
+    if let Start::Bootstrap(founding) | Start::JoinOrBootstrap(_, founding) = &mut config.start
+        && founding.admin.is_none()
         && file.require_auth
         && !has_identity(&file.data_dir)
     {

@@ -4,7 +4,7 @@ use super::bind;
 use crate::config::{Clients, File};
 use predis_node::{
     Founding, NodeConfig, Profile, Start,
-    config::{Ack, QUERY_BUFFER_BYTES},
+    config::{Ack, Advertise, QUERY_BUFFER_BYTES},
     tls::{ClientCertificates, TlsConfig},
 };
 use predis_types::{PartitionCount, parse_size};
@@ -29,6 +29,9 @@ pub(super) fn query_buffer_bytes(file: &File) -> usize {
 pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
     let start = match &file.join {
         _ if bootstrap => Start::Bootstrap(founding(file)),
+        seeds if file.founder.is_some() && file.founder == file.name => {
+            Start::JoinOrBootstrap(seeds.clone().unwrap_or_default(), founding(file))
+        }
         Some(seeds) => Start::Join(seeds.clone()),
         None => Start::Resume,
     };
@@ -38,7 +41,13 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
         proxy_listen: file.proxy_listen.clone(),
         grpc: file.grpc.clone(),
         metrics: file.metrics.clone(),
-        advertise: file.advertise.clone(),
+        advertise: Advertise {
+            host: file.advertise.clone(),
+            resp: file.advertise_listen.clone(),
+            grpc: file.advertise_grpc.clone(),
+            metrics: file.advertise_metrics.clone(),
+        },
+        group: file.group.clone(),
         zone: file.zone.clone(),
         region: file.region.clone(),
         weight: file.weight,
@@ -79,7 +88,7 @@ fn founding(file: &File) -> Founding {
         // The schema allows for nothing else.
         ack: file.ack.parse().unwrap_or(Ack::Async),
         round_trip_ms: file.round_trip_ms,
-        admin: None,
+        admin: file.admin_sha256.clone().filter(|_| file.require_auth),
     }
 }
 

@@ -8,10 +8,12 @@
 //! budget     the shards' budget, whenever the node's tunables change
 //! learn      policies draw conclusions, shadows see the traffic; trials end in time
 //! tiers      the warmest strings to the device, the coldest to the host
+//! drain      before the node stops, if it has the time: its copies are made elsewhere
 //! retire     before the node stops: what others have in sync is given away, the life is taken down
 //! ```
 
 mod budget;
+mod drain;
 mod expiry;
 mod follow;
 mod hand_over;
@@ -22,6 +24,7 @@ mod retire;
 mod tiers;
 
 pub use budget::budget;
+pub use drain::{drain, end_draining};
 pub use expiry::expire;
 pub use follow::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync};
 pub use hand_over::{carry_out, give_away};

@@ -28,7 +28,7 @@ pub(super) async fn identify(
 ) -> Result<Identity, BootError> {
     let identity = match Identity::load(io.disk.as_ref())? {
         Some(identity) => {
-            let identity = known(config, identity, channels).await?;
+            let identity = known(config, identity, addrs, channels).await?;
             elsewhere::refuse_copy(&identity, &addrs.grpc, &io.disk, channels).await?;
             identity
         }
@@ -42,29 +42,29 @@ pub(super) async fn identify(
 }
 
 /// A node whose data directory says who it is.
-async fn known(config: &NodeConfig, identity: Identity, channels: &Channels) -> Result<Identity, BootError> {
+async fn known(
+    config: &NodeConfig,
+    identity: Identity,
+    addrs: &Addresses,
+    channels: &Channels,
+) -> Result<Identity, BootError> {
     if identity.left {
         return Err(BootError::Left { node: identity.node, cluster: identity.cluster });
     }
     match &config.start {
         // Whoever starts nodes gives the same command each time: it has founded its cluster.
         Start::Resume | Start::Bootstrap(_) => {}
-        Start::Join(seeds) => {
-            for addr in seeds {
-                let called = channels.call(addr, JOIN_CALL_LIMIT, |channel| async move {
-                    NodeClient::new(channel).identify(IdentifyRequest::default()).await
+        Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
+            // A seed that does not answer says nothing against going on.
+            let mut clusters = clusters(seeds, addrs, channels).await.into_iter();
+            if let Some((addr, theirs)) = clusters.find(|(_, theirs)| *theirs != identity.cluster.to_string())
+            {
+                return Err(BootError::OtherCluster {
+                    addr,
+                    theirs,
+                    node: identity.node,
+                    ours: identity.cluster,
                 });
-                // A seed that does not answer says nothing against going on.
-                if let Ok(answer) = called.await
-                    && answer.cluster != identity.cluster.to_string()
-                {
-                    return Err(BootError::OtherCluster {
-                        addr: addr.clone(),
-                        theirs: answer.cluster,
-                        node: identity.node,
-                        ours: identity.cluster,
-                    });
-                }
             }
         }
     }
@@ -78,7 +78,13 @@ async fn new(
     io: &Io,
     channels: &Channels,
 ) -> Result<Identity, BootError> {
-    match &config.start {
+    let start = match &config.start {
+        Start::JoinOrBootstrap(seeds, founding) if clusters(seeds, addrs, channels).await.is_empty() => {
+            &Start::Bootstrap(founding.clone())
+        }
+        start => start,
+    };
+    match start {
         Start::Resume => Err(BootError::NoCluster),
         Start::Bootstrap(founding) => {
             let word = || io.random();
@@ -87,7 +93,7 @@ async fn new(
             tracing::info!(%cluster, "the data directory is empty: a new cluster is founded");
             Ok(Identity::founder(cluster, founding, hash_key))
         }
-        Start::Join(seeds) => {
+        Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
             let joining = join(config, addrs, seeds, (channels, io.disk.as_ref()));
             let mut last = "none was tried".to_owned();
             let joined = tokio::time::timeout(JOIN_LIMIT, joining(&mut last)).await;
@@ -107,7 +113,7 @@ fn join<'a>(
         let request = describe(&config.name, addrs, &config.zone, &config.region, config.weight);
         let mut pause = Duration::from_millis(50);
         loop {
-            for addr in seeds {
+            for addr in seeds.iter().filter(|addr| **addr != addrs.grpc) {
                 match join_through(channels, addr, request.clone(), JOIN_CALL_LIMIT).await {
                     Ok(reply) => {
                         let cluster = reply.cluster.parse().map_err(|_| BootError::BadAnswer {
@@ -136,4 +142,14 @@ fn join<'a>(
             pause = (pause * 2).min(Duration::from_secs(1));
         }
     }
+}
+
+/// The seeds that say which cluster they are of, with it. The node's own address may be among them.
+async fn clusters(seeds: &[String], own: &Addresses, channels: &Channels) -> Vec<(String, String)> {
+    let asks = seeds.iter().filter(|addr| **addr != own.grpc).map(|addr| async move {
+        let call =
+            |channel| async move { NodeClient::new(channel).identify(IdentifyRequest::default()).await };
+        Some((addr.clone(), channels.call(addr, JOIN_CALL_LIMIT, call).await.ok()?.cluster))
+    });
+    futures_util::future::join_all(asks).await.into_iter().flatten().collect()
 }

@@ -17,6 +17,8 @@ pub(super) struct Ports {
     pub(super) metrics: Box<dyn Listener>,
     /// As others should dial them.
     pub(super) addrs: Addresses,
+    /// Where members reach RESP, if clients do elsewhere.
+    pub(super) inner_resp: Option<String>,
 }
 
 impl Ports {
@@ -40,18 +42,20 @@ impl Ports {
             Some(addr) => Some(SharedListener::new(bind("the proxy endpoint", Port::Proxy, addr).await?)),
             None => None,
         };
+        let (told, bound) = (config.advertise.clone(), advertised(config, &config.listen, resp.as_ref())?);
+        let inner_resp = (told.resp.is_some() && told.host.is_some()).then(|| bound.clone());
         let addrs = Addresses {
-            resp: advertised(config, &config.listen, resp.as_ref())?,
-            grpc: advertised(config, &config.grpc, grpc.as_ref())?,
-            metrics: advertised(config, &config.metrics, metrics.as_ref())?,
+            resp: told.resp.unwrap_or(bound),
+            grpc: told.grpc.unwrap_or(advertised(config, &config.grpc, grpc.as_ref())?),
+            metrics: told.metrics.unwrap_or(advertised(config, &config.metrics, metrics.as_ref())?),
         };
-        Ok(Ports { resp: SharedListener::new(resp), proxy, grpc, metrics, addrs })
+        Ok(Ports { resp: SharedListener::new(resp), proxy, grpc, metrics, addrs, inner_resp })
     }
 }
 
 /// The advertised host, or the one listened on, with the port bound.
 fn advertised(config: &NodeConfig, asked: &str, listener: &dyn Listener) -> stdio::Result<String> {
     let host = asked.rsplit_once(':').map_or(asked, |(host, _)| host);
-    let host = config.advertise.as_deref().unwrap_or(host);
+    let host = config.advertise.host.as_deref().unwrap_or(host);
     Ok(format!("{host}:{}", listener.local_addr()?.port()))
 }

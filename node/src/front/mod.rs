@@ -19,7 +19,7 @@ mod dispatch;
 mod error;
 mod glob;
 mod histogram;
-mod process;
+pub(crate) mod process;
 mod proxy;
 mod rates;
 mod refusing;
@@ -260,7 +260,8 @@ impl Front {
             self.look_who_is_there(&clients, &mut version);
             let timeout_us = self.serving.tunables.timeout_s().saturating_mul(1_000_000);
             let is_over = |client: &&Arc<Session>| {
-                (timeout_us > 0 && client.idle_us(now_us) > timeout_us)
+                // A consumer that is silent may be reading its ring.
+                (timeout_us > 0 && client.idle_us(now_us) > timeout_us && client.ring.load().is_none())
                     || client.stalled_for_us(now_us) > STALL_US
             };
             clients.iter().filter(is_over).for_each(|client| client.kill());

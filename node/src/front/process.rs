@@ -4,12 +4,12 @@
 //! depends on these numbers.
 
 /// Resident memory in bytes.
-pub(super) fn resident_bytes() -> Option<u64> {
+pub(crate) fn resident_bytes() -> Option<u64> {
     parse_resident(&std::fs::read_to_string("/proc/self/status").ok()?)
 }
 
 /// Processor time in hundredths of a second: (system, user).
-pub(super) fn cpu_ticks() -> Option<(u64, u64)> {
+pub(crate) fn cpu_ticks() -> Option<(u64, u64)> {
     parse_cpu(&std::fs::read_to_string("/proc/self/stat").ok()?)
 }
 

@@ -16,11 +16,11 @@ use futures_util::stream::BoxStream;
 use predis_meta::{Action, ClusterState, Member, Mode, Rejected};
 use predis_proto::{
     admin::{
-        Event, ForgetReply, ForgetRequest, RecoverMajorityReply, RecoverMajorityRequest, RecoverReply,
-        RecoverRequest, SetModeReply, SetModeRequest, SetWeightReply, SetWeightRequest, StatusReply,
-        StatusRequest, WatchRequest, cluster_server,
+        Event, ForgetReply, ForgetRequest, MetricsReply, MetricsRequest, NodeMetrics, RecoverMajorityReply,
+        RecoverMajorityRequest, RecoverReply, RecoverRequest, SetModeReply, SetModeRequest, SetWeightReply,
+        SetWeightRequest, StatusReply, StatusRequest, WatchRequest, cluster_server,
     },
-    node::HeardReply,
+    node::{self, HeardReply, node_client::NodeClient},
 };
 use predis_types::NodeId;
 use std::sync::Arc;
@@ -64,6 +64,20 @@ impl cluster_server::Cluster for Cluster {
             copying::add(shared, &mut reply).await;
         }
         Ok(Response::new(reply))
+    }
+
+    async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {
+        let (shared, state) = (&self.admin.shared, self.admin.shared.meta.published().state);
+        let pages = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
+            let call =
+                |channel| async move { NodeClient::new(channel).metrics(node::MetricsRequest {}).await };
+            let page =
+                shared.meta.channels().call(&member.addrs.grpc, shared.limit / 4, call).await.ok()?.page;
+            Some(NodeMetrics { node_id: member.id.0, page })
+        });
+        Ok(Response::new(MetricsReply {
+            nodes: futures_util::future::join_all(pages).await.into_iter().flatten().collect(),
+        }))
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

@@ -9,20 +9,25 @@ use futures_util::stream::{self, Stream};
 use predis_meta::{AuditEntry, ClusterState, MAX_AUDIT_ENTRIES};
 use predis_proto::admin::Event;
 use predis_raft::Published;
+use predis_rollout::{ROLLOUT, Rollout};
 use std::collections::VecDeque;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
 
 /// An entry of the audit as a message; where it is about a recovery, with what was decided.
 pub(super) fn event(state: &ClusterState, entry: &AuditEntry) -> Event {
-    let is_decision = entry.subject.strip_prefix("config ") == Some(DECISIONS);
-    let decided = is_decision.then(|| decision(state, entry.at_ms)).flatten();
+    let decided = match entry.subject.strip_prefix("config ") {
+        Some(DECISIONS) => decision(state, entry.at_ms).map(str::to_owned),
+        Some(ROLLOUT) => Rollout::of(state)
+            .and_then(|last| Some(last.history.into_iter().find(|(at_ms, _)| *at_ms == entry.at_ms)?.1)),
+        _ => None,
+    };
     Event {
         index: entry.index,
         at_ms: entry.at_ms,
         actor: entry.actor.clone(),
         action: entry.action.clone(),
-        subject: decided.unwrap_or(&entry.subject).to_owned(),
+        subject: decided.unwrap_or_else(|| entry.subject.clone()),
     }
 }
 

@@ -3,13 +3,16 @@
 use super::{Shared, codes};
 use crate::{
     agent::{WRONG_CLOCK, refusal_name},
+    http::Pages,
     links,
     supervisor::{Desk, RenewAnswer, Said, Sent},
+    vitals,
 };
 use predis_meta::{Action, Addresses, ClusterState, Member, MetaCommand, NewMember, Outcome, VERSION};
 use predis_proto::node::{
-    Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest, JoinReply, JoinRequest, Move,
-    Peer, Refused, RenewReply, RenewRequest, node_client::NodeClient, node_server::Node, renew_reply,
+    Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest, JoinReply, JoinRequest,
+    MetricsReply, MetricsRequest, Move, Peer, Refused, RenewReply, RenewRequest, VitalsReply, VitalsRequest,
+    node_client::NodeClient, node_server::Node, renew_reply,
 };
 use predis_raft::{CallError, Channels, ProposeError};
 use predis_replica::Renewal;
@@ -229,6 +232,19 @@ impl Node for Membership {
         };
         let at_us = self.0.clock.mono_us();
         Ok(Response::new(RenewReply { result: Some(result), at_us, steady_ms: self.0.time.agreed_at(at_us) }))
+    }
+
+    async fn vitals(&self, request: Request<VitalsRequest>) -> Result<Response<VitalsReply>, Status> {
+        let running = self.0.status.running().ok_or_else(|| Status::unavailable("this node is not up"))?;
+        Ok(Response::new(if request.get_ref().is_probe {
+            VitalsReply::default()
+        } else {
+            vitals::of(&running)
+        }))
+    }
+
+    async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {
+        Ok(Response::new(MetricsReply { page: self.0.status.metrics() }))
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {

@@ -19,6 +19,7 @@ mod membership;
 mod models;
 mod recover;
 mod replica;
+mod rollouts;
 mod settings;
 mod tenants;
 mod topology;
@@ -44,8 +45,8 @@ use predis_proto::{
     DESCRIPTORS,
     admin::{
         audit_server::AuditServer, backup_server::BackupServer, cluster_server::ClusterServer,
-        config_server::ConfigServer, models_server::ModelsServer, tenants_server::TenantsServer,
-        topology_server::TopologyServer, users_server::UsersServer,
+        config_server::ConfigServer, models_server::ModelsServer, rollouts_server::RolloutsServer,
+        tenants_server::TenantsServer, topology_server::TopologyServer, users_server::UsersServer,
     },
     node::node_server::NodeServer,
     replica::replica_server::ReplicaServer,
@@ -145,6 +146,7 @@ pub async fn serve(
     let users = UsersServer::new(users::Users(admin.clone()));
     let config = ConfigServer::new(config::Config(admin.clone()));
     let models = ModelsServer::new(models::Models(admin.clone()));
+    let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
     let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
     let audit = AuditServer::new(audit::Audit(shared.clone()));
     let replica = ReplicaServer::new(replica::Replication { shared: shared.clone(), stop: stop.clone() })
@@ -164,6 +166,7 @@ pub async fn serve(
         .add_service(Guarded::new(&access, users.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, config.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, models.max_decoding_message_size(MAX_REQUEST_BYTES)))
+        .add_service(Guarded::new(&access, rollouts.max_decoding_message_size(MAX_REQUEST_BYTES)))
         .add_service(Guarded::new(&access, audit.max_decoding_message_size(MAX_REQUEST_BYTES)))
         // A key's value may be long; who calls is asked before its message is read.
         .add_service(Guarded::new(&access, backup.max_decoding_message_size(MAX_MESSAGE_BYTES)))
@@ -194,6 +197,7 @@ async fn say_what_is_served(reporter: &HealthReporter) {
     reporter.set_serving::<ConfigServer<config::Config>>().await;
     reporter.set_serving::<AuditServer<audit::Audit>>().await;
     reporter.set_serving::<ModelsServer<models::Models>>().await;
+    reporter.set_serving::<RolloutsServer<rollouts::Rollouts>>().await;
     reporter.set_serving::<BackupServer<backup::Backup>>().await;
 }
 

@@ -90,6 +90,7 @@ fn node(
         furthest: heard.map_or(0, |heard| heard.furthest),
         furthest_us: heard.map_or(0, |heard| heard.furthest_us),
         left_out_until_ms: None,
+        group: predis_rollout::Labels::of(state, member.id).group,
     }
 }
 

@@ -4,6 +4,7 @@
 //! name that no other process has, and whoever finds its incarnation agreed on in another one's is not who it says.
 
 use super::{Lives, current};
+use crate::agent::end_draining;
 use crate::boot::{
     BootError,
     elsewhere::{Me, runs_at},
@@ -33,12 +34,32 @@ impl Lives {
             region: self.config.region.clone(),
             metadata_version: VERSION,
         };
+        let mut is_labelled = false;
         loop {
             let published = self.meta.published();
-            if current(&published, me) == Some(incarnation) {
+            let (is_booted, state) = (current(&published, me) == Some(incarnation), &published.state);
+            if !is_booted {
+                self.ensure_alone(&published).await?;
+            }
+            // Before the boot: once it is up it is given partitions by its group.
+            if let Some(action) = self
+                .labels
+                .announce(state, me)
+                .filter(|_| is_booted || !is_labelled)
+                .or_else(|| end_draining(state, me).filter(|_| is_booted))
+            {
+                match self.propose(&self.announcer, action).await {
+                    Ok(_) => is_labelled = true,
+                    Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
+                        return Err(format!("the cluster refused this node: {rejected}"));
+                    }
+                    Err(_) => self.pause().await,
+                }
+                continue;
+            }
+            if is_booted {
                 return self.own(published, incarnation).map(Some);
             }
-            self.ensure_alone(&published).await?;
             match self.propose(&self.announcer, boot.clone()).await {
                 Ok(_) => {}
                 Err(ProposeError::Rejected(Rejected::UnknownNode { .. })) => return Ok(None),

@@ -7,6 +7,7 @@ mod device;
 mod learning;
 mod page;
 
+use crate::front::process;
 use crate::{
     front::stats::{BUCKETS, bound_us},
     links,
@@ -28,6 +29,7 @@ pub fn render(status: &Status) -> String {
         "The version that runs, and the node it runs as.",
         &[(&[("version", env!("CARGO_PKG_VERSION")), ("node", &node)][..], 1)],
     );
+    resources(&mut page, status);
     metadata(&mut page, status);
     clocks(&mut page, status);
     round_trips(&mut page, status);
@@ -44,6 +46,29 @@ pub fn render(status: &Status) -> String {
         commands(&mut page, &running);
     }
     page.finish()
+}
+
+fn resources(page: &mut Page, status: &Status) {
+    let one = |value: Option<f64>| Vec::from_iter(value.map(|value| ([], value)));
+    let seconds = process::cpu_ticks().map(|(system, user)| (system + user) as f64 / 100.0);
+    page.counter("predis_cpu_seconds_total", "The processor time of the process.", &one(seconds));
+    page.gauge(
+        "predis_resident_memory_bytes",
+        "The memory of the process.",
+        &one(process::resident_bytes().map(|bytes| bytes as f64)),
+    );
+    if let Some(bytes) = status.tunables().memory_bytes() {
+        page.gauge(
+            "predis_node_memory_limit_bytes",
+            "What all keys and copies may take.",
+            &one(Some(bytes as f64)),
+        );
+    }
+    page.gauge(
+        "predis_max_clients",
+        "How many clients may be connected.",
+        &one(Some(status.tunables().max_clients() as f64)),
+    );
 }
 
 fn metadata(page: &mut Page, status: &Status) {

@@ -14,6 +14,7 @@ mod desk;
 mod members;
 mod plan;
 mod rounds;
+mod steer;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub use clocks::Sent;
 pub use damping::{Damping, has_ended, left_out};
 pub use desk::{Desk, Move, RenewAnswer, Said};
 pub use plan::{Intentions, Plan, Settling, is_settled, plan, settling};
+pub use steer::steer;
 pub use survey::{Answered, Has, ask_all, most};
 
 use crate::{
@@ -171,6 +173,11 @@ impl Supervisor {
     /// Ends the membership of those that are leaving, once they hold neither a seat nor a vote.
     async fn dismiss(&self) {
         let state = self.meta.published().state;
+        if let Some(action) = predis_rollout::Labels::clean_up(&state)
+            && let Err(error) = self.propose(action).await
+        {
+            tracing::info!(%error, "the labels of a former member are removed later");
+        }
         let (voters, known) = self.meta.members();
         let leader = self.meta.leadership().leader;
         let departing = state.nodes().values().filter(|member| members::is_departing(&state, member));

@@ -19,6 +19,7 @@ use crate::regions;
 use predis_meta::{
     ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_SEATS,
 };
+use predis_rollout::{Rollout, members_of, serving_group};
 use predis_router::{PlacementNode, place};
 use predis_types::{NodeId, PartitionId, Replica};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +92,7 @@ fn wanted(state: &ClusterState, copies: u8, intentions: &Intentions) -> Vec<Want
     let is_eligible = |member: &Member| {
         member.is_up() && member.mode == Mode::Active && !intentions.left_out.contains_key(&member.id)
     };
-    let placed = |belongs: &dyn Fn(&Member) -> bool, copies: u8| {
+    let placed = |belongs: &dyn Fn(&Member) -> bool, copies: u8, count: usize| {
         let members = || state.nodes().values().filter(|member| belongs(member));
         let node = |member: &Member| PlacementNode {
             id: member.id,
@@ -107,17 +108,36 @@ fn wanted(state: &ClusterState, copies: u8, intentions: &Intentions) -> Vec<Want
             // Those that are on their way out stand last.
             seats.iter().copied().filter(may_stay).take(usize::from(copies)).collect()
         };
-        let current: Vec<Vec<NodeId>> = (0..).map(PartitionId).zip(state.partitions()).map(seats).collect();
+        let current: Vec<Vec<NodeId>> =
+            (0..).map(PartitionId).zip(state.partitions()).take(count).map(seats).collect();
         place(&nodes, copies, &current)
     };
     let region = regions::home(state);
-    let home = placed(&|member| !regions::is_apart(region, member), copies);
+    let group =
+        |name: &str| -> BTreeSet<NodeId> { members_of(state, name).iter().map(|member| member.id).collect() };
+    let (serving, all) = (group(&serving_group(state)), state.partitions().len());
+    let at_home = |group: &BTreeSet<NodeId>, member: &Member| {
+        group.contains(&member.id) && !regions::is_apart(region, member)
+    };
+    let mut home = placed(&|member| at_home(&serving, member), copies, all);
+    let trial = Rollout::of(state)
+        .map(|last| (group(&last.terms.to), last.on_trial(state)))
+        .filter(|(_, count)| *count > 0);
+    if home.iter().all(Vec::is_empty) {
+        // Where none of the serving group is left, any node is better than none.
+        home = placed(&|member| !regions::is_apart(region, member), copies, all);
+    } else if let Some((new, count)) = trial.filter(|(new, _)| *new != serving) {
+        // The old group keeps its copies behind the new one's, so that going back copies nothing.
+        for (old, new) in home.iter_mut().zip(placed(&|member| at_home(&new, member), copies, count)) {
+            old.splice(..0, new);
+        }
+    }
     let mut wanted: Vec<Wanted> = home.into_iter().map(|home| Wanted { home, ..Wanted::default() }).collect();
     let apart = state.nodes().values().filter(|member| regions::is_apart(region, member));
     let others: BTreeSet<&str> = apart.map(|member| member.region.as_str()).collect();
     let each = regions::copies_elsewhere(state);
     for region in others.into_iter().filter(|_| each > 0) {
-        let seats = placed(&|member| member.region == region, each);
+        let seats = placed(&|member| member.region == region && serving.contains(&member.id), each, all);
         wanted.iter_mut().zip(seats).for_each(|(wanted, seats)| wanted.apart.extend(seats));
     }
     wanted
@@ -140,16 +160,23 @@ pub fn settling(state: &ClusterState, left_out: BTreeMap<NodeId, u64>) -> Settli
         .map(|change| change.partition)
         .chain(moves.values().flatten().map(|wanted| wanted.partition))
         .collect();
-    let home = regions::home(state);
-    let is_apart = |node: NodeId| state.node(node).is_some_and(|member| regions::is_apart(home, member));
+    let copies_due = copies_due(state);
     let mut settling = Settling::default();
     for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
-        let waited_for = partition.replicas.iter().filter(|node| !is_apart(**node));
-        let due = waited_for.filter(|node| !is_in_sync(partition, **node)).count();
+        let due = copies_due(partition);
         settling.copies_due += due;
         settling.in_place += usize::from(partition.primary.is_some() && due == 0 && !moving.contains(&id));
     }
     settling
+}
+
+/// How many of a partition's copies are waited for and not in sync.
+pub(super) fn copies_due(state: &ClusterState) -> impl Fn(&PartitionState) -> usize {
+    let home = regions::home(state);
+    let is_apart = move |node: NodeId| state.node(node).is_some_and(|member| regions::is_apart(home, member));
+    move |partition| {
+        partition.replicas.iter().filter(|node| !is_apart(**node) && !is_in_sync(partition, **node)).count()
+    }
 }
 
 /// Whether every partition is where it should be at this time, with all its copies in sync.

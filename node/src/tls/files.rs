@@ -8,7 +8,7 @@ use rustls::{
 use std::{
     fs::File,
     io::{self, Read},
-    os::unix::fs::PermissionsExt,
+    os::unix::fs::MetadataExt,
     path::Path,
     sync::Arc,
 };
@@ -64,8 +64,10 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
 
 fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let bytes = content(KEY, path, |file| {
-        let mode = file.metadata()?.permissions().mode() & 0o777;
-        if mode & 0o077 == 0 { Ok(()) } else { Err(Refused::Exposed(mode)) }
+        let (mode, owner) = file.metadata().map(|there| (there.mode() & 0o777, there.uid()))?;
+        // Root lends a key to a node by its group, as Kubernetes does with a secret.
+        let is_lent = owner == 0 && !rustix::process::geteuid().is_root();
+        if mode & if is_lent { 0o037 } else { 0o077 } == 0 { Ok(()) } else { Err(Refused::Exposed(mode)) }
     })?;
     // What the parser says may quote the file, so it is not repeated.
     let rule = "must hold one private key in PEM form, not encrypted";

@@ -66,11 +66,15 @@ pub enum Bug {
     ModelRevived,
     /// A string that is moved within a device is looked for in its new slot, and was never copied there.
     StaleSlot,
+    /// A rollout starts while another is under way.
+    SecondRollout,
+    /// A new leader leaves a rollout where it is.
+    RolloutAbandoned,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 30] = [
+    pub const ALL: [Bug; 32] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -101,6 +105,8 @@ impl Bug {
         Bug::ModelOutlivesLease,
         Bug::ModelRevived,
         Bug::StaleSlot,
+        Bug::SecondRollout,
+        Bug::RolloutAbandoned,
     ];
 }
 

@@ -54,7 +54,8 @@ fn the_reference_has_a_whole_row_for_every_field() {
 fn the_example_has_every_field_and_is_taken() {
     let example = include_str!("../../../../docs/predis.example.toml");
     let resolved = resolve(example).unwrap_or_else(|problems| panic!("{problems}"));
-    for setting in &resolved.settings {
+    // Whoever copied a digest would found a cluster that nobody has the token of.
+    for setting in resolved.settings.iter().filter(|setting| setting.field.key != "admin_sha256") {
         assert!(matches!(setting.origin, Origin::File(..)), "{} is missing", setting.field.key);
     }
 }

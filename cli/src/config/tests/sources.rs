@@ -15,18 +15,23 @@ use std::{ffi::OsString, os::unix::ffi::OsStringExt};
 /// Three values for a field, for its flag, its variable and the file. A field that is not here fails the test.
 fn samples(field: &Field) -> [&'static str; 3] {
     match field.key.as_str() {
-        "name" | "region" | "zone" => ["a", "b.c", "D_e-1"],
-        "listen" | "proxy_listen" | "grpc" | "metrics" => ["127.0.0.1:1", "localhost:2", "[::1]:3"],
+        "name" | "founder" | "group" | "region" | "zone" => ["a", "b.c", "D_e-1"],
+        "advertise_listen" | "advertise_grpc" | "advertise_metrics" | "listen" | "proxy_listen" | "grpc"
+        | "metrics" => ["127.0.0.1:1", "localhost:2", "[::1]:3"],
         "advertise" => ["one.example.org", "192.0.2.1", "[2001:db8::1]"],
-        "data_dir" | "tls.authority" | "tls.certificate" | "tls.key" => ["one", "./two", "/three"],
+        "unixsocket" | "data_dir" | "tls.authority" | "tls.certificate" | "tls.key" => {
+            ["one", "./two", "/three"]
+        }
         "join" => ["a:1,b:2", "c:3", "[::1]:4,d:5"],
-        "memory" => ["1", "512mb", "8 GB"],
+        "device" => ["auto", "cuda:1", "host"],
+        "admin_sha256" => ["0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"; 3],
+        "memory" | "ring_memory" => ["1", "512mb", "8 GB"],
         "max_clients" => ["1", "1000000", "7"],
         "timeout" => ["0", "2147483647", "60"],
-        "client_query_buffer_limit" => ["1mb", "2097152", "8 GB"],
+        "client_query_buffer_limit" | "device_memory" => ["1mb", "2097152", "8 GB"],
         "weight" => ["1", "10000", "50"],
         "copies" => ["1", "5", "3"],
-        "round_trip_ms" => ["0", "500", "200"],
+        "round_trip_ms" | "drain_timeout" => ["0", "500", "200"],
         "partitions" => ["1", "16384", "512"],
         "policy" => ["lru", "fifo", "lru"],
         "ack" => ["quorum", "async", "quorum"],
@@ -61,6 +66,9 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
             let tls = ["tls.authority", "tls.certificate", "tls.key"];
             for other in tls.into_iter().filter(|key| field.key.starts_with("tls.") && *key != field.key) {
                 sources.flags.0.insert(other, "other.pem".to_owned());
+            }
+            if field.key == "device_memory" {
+                sources.flags.0.insert("device", "auto".to_owned());
             }
             let mut document = Document::default();
             let (mut expected, mut origin) = (field.default.clone(), Origin::Default);

@@ -55,6 +55,16 @@ const ROWS: &[Row] = &[
     Row("models train --key DIR/key", &["Cluster/Status", "Models/Lesson", "Models/List", "Models/Add"]),
     Row("models status", &["Cluster/Status", "Models/Judge"]),
     Row("models roll-back ab", &["Models/List", "Models/RollBack"]),
+    Row("metrics keys", &["Cluster/Metrics"]),
+    Row(
+        "rollouts start --from blue --to green --step 5% --health 99.9%",
+        &["Rollouts/Get", "Rollouts/Start"],
+    ),
+    Row("rollouts status", &["Rollouts/Get"]),
+    Row("rollouts wait", &["Rollouts/Get"]),
+    Row("rollouts pause", &["Rollouts/Get", "Rollouts/Steer"]),
+    Row("rollouts resume", &["Rollouts/Get", "Rollouts/Steer"]),
+    Row("rollouts back", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("experiments list", &["Models/List"]),
     Row("experiments start ab --share 5% --longest 2h", &["Models/List", "Models/Try"]),
     Row("experiments promote ab --reason better", &["Models/List", "Models/Promote"]),
@@ -145,8 +155,11 @@ async fn every_command_calls_what_its_row_says_and_answers_in_both_forms() {
             let words = ["ctl"].into_iter().chain(typed.split(' ')).chain(json.then_some("--json"));
             let args = Line::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}")).ctl;
             let target = Target::read(Context { addr: recorder.addr(), ..Context::default() }).unwrap();
-            let session =
-                Session { channel: target.connect().await.unwrap(), target: target.into(), json: args.json };
+            let session = Session {
+                channel: target.connect().await.unwrap(),
+                target: target.into(),
+                json: args.cluster.json,
+            };
             let answer = ask(&session, &args.command).await.unwrap_or_else(|error| panic!("{line}: {error}"));
             let wanted: BTreeSet<String> = methods.iter().map(|&method| method.to_owned()).collect();
             assert_eq!(recorder.called(), wanted, "{line}");

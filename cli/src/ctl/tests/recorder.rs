@@ -57,6 +57,7 @@ impl Recorder {
             .add_service(Config(calls.clone(), addr))
             .add_service(Models(calls.clone(), addr))
             .add_service(Audit(calls.clone(), addr))
+            .add_service(Rollouts(calls.clone(), addr))
             .add_service(Backup(calls.clone(), addr));
         let serving = tokio::spawn(async move {
             let _ = routes.serve_with_incoming(Box::pin(incoming)).await;
@@ -162,4 +163,4 @@ macro_rules! services {
     };
 }
 
-services! { Cluster Topology Tenants Users Config Models Audit Backup }
+services! { Cluster Topology Tenants Users Config Models Audit Backup Rollouts }

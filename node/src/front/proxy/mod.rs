@@ -71,11 +71,14 @@ pub(super) struct Caller {
 }
 
 /// Connections to other nodes' RESP ports, as members make them.
-struct ToMembers(Arc<dyn predis_raft::Connector>);
+struct ToMembers(Arc<dyn predis_raft::Connector>, predis_raft::MetaRaft);
 
 impl Connector for ToMembers {
     fn connect(&self, addr: &str) -> predis_client::Connecting {
-        let connecting = self.0.connect(addr);
+        let state = self.1.published().state;
+        let member = state.nodes().values().find(|member| member.is_up() && member.addrs.resp == addr);
+        let inner = member.and_then(|member| predis_rollout::Labels::of(&state, member.id).inner_resp);
+        let connecting = self.0.connect(inner.as_deref().unwrap_or(addr));
         Box::pin(async move {
             let stream: io::Result<predis_raft::BoxedStream> = connecting.await;
             Ok(Box::new(stream?) as predis_client::BoxedStream)

@@ -28,7 +28,7 @@ impl Upstream {
         tokio::spawn(follow(published, gate, sender));
         Upstream(Client::with_parts(Parts {
             view: view_of,
-            connector: Arc::new(ToMembers(serving.connector.clone())),
+            connector: Arc::new(ToMembers(serving.connector.clone(), serving.meta.clone())),
             // Where there is TLS, the connector speaks it.
             tls: None,
             credentials,

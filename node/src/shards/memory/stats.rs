@@ -4,7 +4,7 @@
 
 use super::tenancy::Memory;
 use predis_shard::{Counters, Stats};
-use predis_types::TenantId;
+use predis_types::{PartitionId, TenantId};
 use std::sync::PoisonError;
 
 impl Memory {
@@ -29,6 +29,16 @@ impl Memory {
         let retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
         sum.counters += retired.get(&tenant).copied().unwrap_or_default();
         sum
+    }
+
+    /// The events of all tenants in each partition of which there is a copy here.
+    pub fn counters(&self) -> impl Iterator<Item = (PartitionId, Counters)> + '_ {
+        self.partitions.all().iter().filter_map(|partition| {
+            let (guarded, mut sum) = (partition.lock(), Counters::default());
+            let shard = &guarded.copy.as_ref()?.shard;
+            shard.tenants().for_each(|tenant| sum += shard.stats(tenant).counters);
+            Some((partition.id, sum))
+        })
     }
 
     /// Sets a tenant's counters to zero on this node (CONFIG RESETSTAT).

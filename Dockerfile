@@ -1,0 +1,24 @@
+# docker build -t predis:0.1.0 .
+# Of a program that is built already: deploy/rootfs.sh PROGRAM target/rootfs, then --build-arg ROOTFS=prebuilt.
+ARG ROOTFS=build
+
+FROM rust:1.95.0-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN cargo build --release --locked && deploy/rootfs.sh target/release/predis /rootfs
+
+FROM scratch AS prebuilt
+COPY target/rootfs /rootfs
+
+# hadolint ignore=DL3006
+FROM ${ROOTFS} AS rootfs
+
+FROM scratch
+COPY --from=rootfs /rootfs/system /
+COPY --from=rootfs --chown=65532:65532 /rootfs/owned /
+USER 65532:65532
+ENV PATH=/usr/bin PREDIS_DATA_DIR=/data NVIDIA_DRIVER_CAPABILITIES=compute,utility
+EXPOSE 6379 6380 7379 9090
+HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["predis", "health"]
+ENTRYPOINT ["predis"]
+CMD ["server"]

@@ -1,0 +1,37 @@
+//! There is one rollout at a time, and each comes to an end: done, or back with a reason.
+
+use super::Invariant;
+use crate::world::World;
+use predis_meta::ClusterState;
+use predis_rollout::{Phase, Rollout};
+use std::sync::Arc;
+
+fn last(world: &World) -> Option<(Rollout, Arc<ClusterState>)> {
+    let state = world.hosts().get(&world.leader()?)?.with(|node| node.meta().published().state)?;
+    Some((Rollout::of(&state)?, state))
+}
+
+/// See the module.
+pub struct Rollouts;
+
+impl Invariant for Rollouts {
+    fn name(&self) -> &'static str {
+        "rollouts"
+    }
+
+    fn settled(&self, world: &World) -> Result<(), String> {
+        let Some((last, state)) = last(world) else { return Ok(()) };
+        for ((_, before), (_, next)) in last.history.iter().zip(last.history.iter().skip(1)) {
+            if next.contains("starts") != (before.contains("is done") || before.contains("is back")) {
+                return Err(format!("{before:?} is followed by {next:?}"));
+            }
+        }
+        match (last.phase, last.moved(&state)) {
+            (Phase::Done, moved) if moved == state.partitions().len() => Ok(()),
+            (Phase::Returned, 0) if !last.reason.is_empty() => Ok(()),
+            (phase, moved) => {
+                Err(format!("rollout {} is {phase}, and {moved} partitions are moved", last.number))
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! A deployment's secrets, made as `predis certs` and `predis ctl users` make them.
+
+use super::{
+    files,
+    make::{Authority, Purpose},
+};
+use predis_deploy::{Error, Mint, Pair};
+
+const AUTHORITY_DAYS: u32 = 3650;
+const MEMBER_DAYS: u32 = 365;
+
+/// Draws from the operating system.
+pub(crate) struct SystemMint;
+
+fn made(pair: Result<files::Pair, rcgen::Error>) -> Result<Pair, Error> {
+    let pair = pair.map_err(|error| Error::Failed(format!("no certificate can be made: {error}")))?;
+    Ok(Pair { certificate: pair.certificate, key: pair.key.to_string() })
+}
+
+impl Mint for SystemMint {
+    fn token(&self) -> Result<String, Error> {
+        let token =
+            crate::token::draw().map_err(|error| Error::Failed(format!("no token can be drawn: {error}")))?;
+        Ok(token.expose().to_owned())
+    }
+
+    fn authority(&self) -> Result<Pair, Error> {
+        made(Authority::make(AUTHORITY_DAYS).map(|(_, pair)| pair))
+    }
+
+    fn member(&self, authority: &Pair, hosts: Vec<String>) -> Result<Pair, Error> {
+        let authority = Authority::read(&authority.certificate, &authority.key)
+            .map_err(|why| Error::Failed(format!("authority/ca.crt {why}")))?;
+        made(authority.issue("server", &Purpose::Member(hosts), MEMBER_DAYS))
+    }
+}

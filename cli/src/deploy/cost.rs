@@ -1,0 +1,156 @@
+//! `predis deploy plan` and `advise`.
+
+use crate::{
+    ctl::{AskArgs, answer::Answer, show, table::render, words::percent},
+    failure::Failure,
+};
+use clap::Args;
+use predis_client::Metrics;
+use predis_deploy::{
+    advice,
+    plan::Demand,
+    prices::{EXAMPLE, Prices},
+};
+use predis_types::parse_size;
+use serde_json::json;
+use std::path::PathBuf;
+
+#[derive(Debug, Args)]
+struct PriceArgs {
+    /// Your prices and round trips; begin with `predis deploy prices`.
+    #[arg(long, value_name = "FILE")]
+    prices: Option<PathBuf>,
+}
+
+impl PriceArgs {
+    /// The prices, and where they are from.
+    fn read(&self) -> Result<(Prices, String), Failure> {
+        let Some(path) = &self.prices else {
+            return Ok((
+                Prices::parse(EXAMPLE)?,
+                "example prices, not quotes: give yours by --prices".to_owned(),
+            ));
+        };
+        let prices = Prices::parse(&super::read(path)?)
+            .map_err(|error| Failure::from(error).say(|words| format!("{}: {words}", path.display())))?;
+        Ok((prices, path.display().to_string()))
+    }
+}
+
+/// What is needed.
+#[derive(Debug, Args)]
+pub(super) struct PlanArgs {
+    /// What all keys take, without copies.
+    #[arg(long, value_name = "SIZE", value_parser = super::gigabytes)]
+    memory: u64,
+    /// Calls a second.
+    #[arg(long, value_name = "N")]
+    rate: u64,
+    /// Where the clients are.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', num_args = 1.., required = true)]
+    regions: Vec<String>,
+    /// The longest round trip of a read, as 30ms.
+    #[arg(long, value_name = "MS", value_parser = |text: &str| text.trim_end_matches("ms").trim().parse::<u32>().map_err(|_| "must be milliseconds, as 30ms"))]
+    max_latency: Option<u32>,
+    /// The share of the calls that write.
+    #[arg(long, value_name = "N%", default_value = "10%", value_parser = |text: &str| percent(text).filter(|share| (0.0..=100.0).contains(share)).ok_or("must be 0% to 100%"))]
+    writes: f64,
+    /// What a call carries.
+    #[arg(long, value_name = "SIZE", default_value = "500", value_parser = parse_size)]
+    value_size: u64,
+    /// Copies in the home region.
+    #[arg(long, value_name = "N", default_value = "2", value_parser = clap::value_parser!(u32).range(1..=5))]
+    copies: u32,
+    /// Use this cloud alone.
+    #[arg(long, value_name = "NAME")]
+    cloud: Option<String>,
+    #[command(flatten)]
+    prices: PriceArgs,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Which cluster, and what it runs on.
+#[derive(Debug, Args)]
+pub(super) struct AdviseArgs {
+    /// The instance of the price file that each node runs on.
+    #[arg(long, value_name = "NAME")]
+    instance: Option<String>,
+    #[command(flatten)]
+    prices: PriceArgs,
+    #[command(flatten)]
+    cluster: AskArgs,
+}
+
+pub(super) fn plan(args: &PlanArgs) -> Result<(), Failure> {
+    let (prices, source) = args.prices.read()?;
+    let demand = Demand {
+        bytes: args.memory as f64,
+        rate: args.rate as f64,
+        writes: args.writes / 100.0,
+        value_bytes: args.value_size as f64,
+        regions: args
+            .regions
+            .iter()
+            .map(|region| region.trim().to_owned())
+            .filter(|region| !region.is_empty())
+            .collect(),
+        max_latency_ms: args.max_latency.map(f64::from),
+        copies: args.copies,
+        cloud: args.cloud.as_deref().map(str::to_lowercase),
+    };
+    let ((plan, costs), money) = (demand.plan(&prices)?, |sum: f64| format!("{sum:.0} {}", prices.currency));
+    let sites = plan.sites.iter().map(|one| {
+        vec![
+            one.region.clone(),
+            one.role.to_owned(),
+            format!("{} x {}", one.nodes, one.instance),
+            one.copies.to_string(),
+            money(one.month),
+        ]
+    });
+    let clients = plan.clients.iter().map(|one| {
+        vec![
+            one.region.clone(),
+            one.reads_from.clone(),
+            format!("{} ms", one.read_ms),
+            format!("{} ms", one.write_ms),
+        ]
+    });
+    let text = [
+        render(&["REGION", "ROLE", "NODES", "COPIES", "A MONTH"], &Vec::from_iter(sites)),
+        render(&["CLIENTS IN", "READ FROM", "A READ", "A WRITE"], &Vec::from_iter(clients)),
+        render(
+            &["CONSTRAINT", "COSTS A MONTH"],
+            &Vec::from_iter(costs.iter().map(|(words, sum)| vec![words.clone(), money(*sum)])),
+        ),
+        format!(
+            "{} a month, {} of it for transfer between regions\nby {source}",
+            money(plan.month),
+            money(plan.transfer)
+        ),
+    ];
+    let costs: Vec<_> =
+        costs.iter().map(|(constraint, month)| json!({"constraint": constraint, "month": month})).collect();
+    let json = json!({"plan": plan, "constraints": costs, "currency": prices.currency, "prices": source});
+    show(&Answer::new(text.join("\n\n"), json), args.json)
+}
+
+pub(super) fn advise(args: &AdviseArgs) -> Result<(), Failure> {
+    let (prices, source) = args.prices.read()?;
+    args.cluster.ask(async |session| {
+        let metrics =
+            Metrics::of_cluster(session.channel.clone()).await.map_err(|status| session.failure(&status))?;
+        let all = advice::advise(&session.status(false).await?, &metrics, &prices, args.instance.as_deref())?;
+        let saves = |month: Option<f64>| {
+            month.map(|sum| format!(": saves {sum:.0} {} a month", prices.currency)).unwrap_or_default()
+        };
+        let lines: String = all
+            .iter()
+            .map(|one| format!("{}{}\n  {}\n", one.advice, saves(one.month), one.evidence))
+            .collect();
+        let text = format!("{lines}\nof means since the nodes booted: look at your peaks first\nby {source}");
+        Ok(Some(Answer::new(text, json!({"advice": all, "currency": prices.currency, "prices": source}))))
+    })
+}

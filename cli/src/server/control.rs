@@ -1,0 +1,29 @@
+//! `predis health` and `predis reload`: what curl and kill do for a node, in an image that has neither.
+
+use super::ServerArgs;
+use crate::{failure::Failure, output, threads};
+use anyhow::{Context, anyhow};
+use predis_client::{Tls, http_get};
+use rustix::process::{Pid, Signal, kill_process};
+use std::time::Duration;
+
+/// Asks the node of these settings whether it is ready.
+pub(crate) fn health(args: ServerArgs) -> Result<(), Failure> {
+    let file = args.sources().resolve().map_err(Failure::usage)?.file;
+    let tls = super::tls(&file).map(|tls| Tls::read(&tls.authority, Some((&tls.certificate, &tls.key))));
+    let tls = tls.transpose().map_err(Failure::usage)?;
+    let addr = match file.metrics.rsplit_once(':') {
+        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
+        Some(("[::]", port)) => format!("[::1]:{port}"),
+        _ => file.metrics,
+    };
+    let said = threads::block_on(http_get(&addr, tls.as_ref(), "/readyz", Duration::from_secs(3)))?;
+    output::print(said.context(addr).map_err(Failure::failed)?.trim())
+}
+
+/// Sends SIGHUP.
+pub(crate) fn reload(pid: i32) -> Result<(), Failure> {
+    let process =
+        Pid::from_raw(pid.max(0)).ok_or_else(|| Failure::usage(anyhow!("PID must be above 0, got {pid}")))?;
+    kill_process(process, Signal::HUP).with_context(|| format!("process {pid}")).map_err(Failure::failed)
+}

@@ -1,0 +1,137 @@
+{{- $release := .Release.Name }}
+{{- $domain := printf "%s-nodes.%s.svc" $release .Release.Namespace }}
+{{- if not (dig .Values.founder "nodes" 0 .Values.groups) }}
+{{- fail "founder must be one of groups, with nodes" }}
+{{- end }}
+{{- $seeds := list }}
+{{- range $name, $group := .Values.groups }}
+{{- if gt (len (print $release "-" $name)) 52 }}
+{{- fail "RELEASE-GROUP must have at most 52 characters, or Kubernetes cannot label its pods" }}
+{{- end }}
+{{- range until (int (min 3 $group.nodes)) }}
+{{- $seeds = append $seeds (printf "%s-%s-%d.%s:7379" $release $name (add1 .) $domain) }}
+{{- end }}
+{{- end }}
+# What all nodes have in common. It counts at their first start, so a change restarts none.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $release | quote }}
+  namespace: {{ .Release.Namespace | quote }}
+data:
+  PREDIS_LISTEN: "0.0.0.0:6379"
+  PREDIS_PROXY_LISTEN: "0.0.0.0:6380"
+  PREDIS_GRPC: "0.0.0.0:7379"
+  PREDIS_METRICS: "0.0.0.0:9090"
+  PREDIS_FOUNDER: {{ $release }}-{{ .Values.founder }}-1
+  PREDIS_JOIN: {{ join "," $seeds | quote }}
+  PREDIS_REQUIRE_AUTH: "true"
+  PREDIS_ADMIN_SHA256: {{ .Values.adminSha256 | quote }}
+  PREDIS_TLS_AUTHORITY: /certs/ca.crt
+  PREDIS_TLS_CERTIFICATE: /certs/tls.crt
+  PREDIS_TLS_KEY: /certs/tls.key
+  PREDIS_DRAIN_TIMEOUT: {{ .Values.drainSeconds | quote }}
+  PREDIS_LOG_FORMAT: json
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $release | quote }}
+  namespace: {{ .Release.Namespace | quote }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "predis.labels" . | nindent 6 }}
+{{- range $name, $group := .Values.groups }}
+{{- $labels := printf "%s\napp.kubernetes.io/component: %q" (include "predis.labels" $) $name }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $release }}-{{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  annotations: {{- include "predis.unchecked" $ | nindent 4 }}
+spec:
+  serviceName: {{ $release }}-nodes
+  replicas: {{ $group.nodes }}
+  ordinals: {start: 1}
+  # No node is ready without a majority.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+      annotations:
+        predis/tls-version: {{ $.Values.tlsVersion | quote }}
+        {{- if eq $.Values.monitoring "datadog" }}
+        # The agent does not have the authority; the page holds no secret.
+        ad.datadoghq.com/predis.checks: >-
+          {"openmetrics": {"instances": [{"openmetrics_endpoint": "https://%%host%%:9090/metrics",
+          "metrics": ["predis_.*"], "tls_verify": false}]}}
+        {{- end }}
+    spec:
+      {{- include "predis.pod" $ | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 15 }}
+      nodeSelector: {{ toJson $.Values.nodeSelector }}
+      tolerations: {{ toJson $.Values.tolerations }}
+      topologySpreadConstraints:
+        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+        - topologyKey: {{ . }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- $labels | nindent 14 }}
+        {{- end }}
+      containers:
+        - name: predis
+          image: {{ $group.image | quote }}
+          {{- include "predis.container" $ | nindent 10 }}
+          envFrom:
+            - configMapRef: {name: {{ $release | quote }}}
+          env:
+            - {name: PREDIS_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: PREDIS_ADVERTISE, value: "$(PREDIS_NAME).{{ $domain }}"}
+            - {name: PREDIS_GROUP, value: {{ $name | quote }}}
+            # Kubernetes gives a pod its machine's zone from 1.35 on.
+            - {name: PREDIS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+            {{- $device := ternary (dict "device" "cuda:0") (dict) ($group.gpu | default false) }}
+            {{- range $setting, $value := merge (dict) ($group.settings | default dict) $device }}
+            - name: PREDIS_{{ upper $setting }}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | quote }}
+            {{- end }}
+          ports:
+            - {name: resp, containerPort: 6379}
+            - {name: proxy, containerPort: 6380}
+            - {name: grpc, containerPort: 7379}
+            - {name: metrics, containerPort: 9090}
+          startupProbe: {httpGet: {path: /healthz, port: metrics, scheme: HTTPS}, periodSeconds: 2, failureThreshold: 60}
+          livenessProbe: {httpGet: {path: /healthz, port: metrics, scheme: HTTPS}, timeoutSeconds: 5}
+          # Longer than a failover, in which no node is ready.
+          readinessProbe: {httpGet: {path: /readyz, port: metrics, scheme: HTTPS}, periodSeconds: 2, failureThreshold: 4}
+          resources:
+            {{- range list "requests" "limits" }}
+            {{ . }}:
+              cpu: {{ $group.cpus | quote }}
+              memory: {{ $group.memoryLimit }}
+              {{- if $group.gpu }}
+              nvidia.com/gpu: "1"
+              {{- end }}
+            {{- end }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: certs, mountPath: /certs, readOnly: true}
+      volumes:
+        - name: certs
+          secret: {secretName: {{ $.Values.tlsSecret | quote }}, defaultMode: 0440}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $.Values.storageClass }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests: {storage: 1Gi}
+{{- end }}

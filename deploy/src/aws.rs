@@ -1,0 +1,63 @@
+//! A stack on AWS, by its command line. Instances check themselves before they signal: nobody outside can reach them.
+
+use crate::{error::Error, folder::Folder, spec::Spec, tool::Tool};
+
+/// The stack's parameters that have no default.
+const NEEDED: [&str; 3] = ["VpcId", "SubnetIds", "ClientCidr"];
+
+fn aws(folder: &Folder, spec: &Spec, line: &str) -> Result<String, Error> {
+    let region = spec.region.as_ref().ok_or_else(|| Error::Refused("aws needs --region".to_owned()))?;
+    Tool::new(folder, "aws", &format!("{line} --region {region} --output text"))
+        .run()
+        .map(|said| said.trim().to_owned())
+}
+
+/// `None` for what is not there.
+fn found(answer: Result<String, Error>) -> Result<Option<String>, Error> {
+    match answer {
+        Err(error) if error.to_string().contains("NotFound") => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+pub(crate) fn check(spec: &Spec) -> Result<(), Error> {
+    let missing =
+        NEEDED.iter().filter(|name| spec.parameters.keys().all(|given| given.to_string() != **name));
+    let mut missing: Vec<String> = missing.map(|name| format!("--parameter {name}=...")).collect();
+    missing.extend(spec.region.is_none().then(|| "--region".to_owned()));
+    missing
+        .extend((!spec.blue.image.to_string().contains('/')).then(|| "an --image in a registry".to_owned()));
+    if missing.is_empty() { Ok(()) } else { Err(Error::Refused(format!("aws needs {}", missing.join(", ")))) }
+}
+
+/// Creates or updates secret and stack; where clients connect.
+pub(crate) fn apply(folder: &Folder, spec: &Spec) -> Result<String, Error> {
+    let (name, aws) = (spec.name(), |line: String| aws(folder, spec, &line));
+    let secret = "--secret-string file://secret.json --query ARN";
+    let arn = aws(
+        match found(aws(format!("secretsmanager get-secret-value --secret-id {name} --query SecretString")))?
+        {
+            None => format!("secretsmanager create-secret --name {name} {secret}"),
+            Some(there) if there == folder.read("secret.json")?.trim() => {
+                format!("secretsmanager describe-secret --secret-id {name} --query ARN")
+            }
+            Some(_) => format!("secretsmanager put-secret-value --secret-id {name} {secret}"),
+        },
+    )?;
+    let parameters: String = spec.parameters.iter().map(|(name, value)| format!(" {name}={value}")).collect();
+    aws(format!(
+        "cloudformation deploy --stack-name {name} --template-file cloudformation.yaml --capabilities CAPABILITY_IAM \
+         --no-fail-on-empty-changeset --parameter-overrides SecretArn={arn}{parameters}"
+    ))?;
+    aws(format!(
+        "cloudformation describe-stacks --stack-name {name} --query Stacks[0].Outputs[?OutputKey=='Endpoint'].OutputValue"
+    ))
+}
+
+pub(crate) fn remove(folder: &Folder, spec: &Spec) -> Result<(), Error> {
+    let (name, aws) = (spec.name(), |line: String| found(aws(folder, spec, &line)).map(drop));
+    aws(format!("cloudformation delete-stack --stack-name {name}"))?;
+    aws(format!("cloudformation wait stack-delete-complete --stack-name {name}"))?;
+    aws(format!("ssm delete-parameter --name /predis/{name}/founder"))?;
+    aws(format!("secretsmanager delete-secret --secret-id {name} --force-delete-without-recovery"))
+}

@@ -1,0 +1,202 @@
+{% set blue = groups[0] %}
+{% set sizes = ["large", "xlarge", "2xlarge", "4xlarge", "8xlarge", "16xlarge"] %}
+{% set size = [14, 29, 59, 119, 239] | select("lt", blue.limit_mib / 1024) | list | length %}
+{# An update keeps the values that parameters had: no default may depend on the deployment. #}
+{% set machine_image = "GpuMachineImage" if blue.gpu else "MachineImage" %}
+{% set path = blue.image | split("/") | list %}
+{% set host = path[0] | split(".") | list %}
+AWSTemplateFormatVersion: "2010-09-09"
+Description: "Predis for {{ spec.customer }}"
+Parameters:
+  VpcId: {Type: "AWS::EC2::VPC::Id"}
+  SubnetIds:
+    Type: List<AWS::EC2::Subnet::Id>
+    Description: Private ones in three zones, with a way out to the registry and to AWS
+  ClientCidr:
+    Type: String
+    AllowedPattern: ^[0-9.]+/([89]|[12][0-9]|3[0-2])$
+    Description: Where clients, operators and scrapers are
+  SecretArn: {Type: String, NoEcho: true}
+  InstanceType: {Type: String, Default: "", Description: Instead of the smallest that has the memory}
+  {{ machine_image }}:
+    Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
+    Default: /aws/service/{{ "ecs/optimized-ami/amazon-linux-2023/gpu/recommended/image_id" if blue.gpu
+      else "ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64" }}
+  AlarmTopic: {Type: String, Default: "", Description: The SNS topic that hears of alarms}
+Conditions:
+  HasType: !Not [!Equals [!Ref InstanceType, ""]]
+  HasTopic: !Not [!Equals [!Ref AlarmTopic, ""]]
+Resources:
+  Firewall:
+    Type: AWS::EC2::SecurityGroup
+    Properties:
+      GroupDescription: Predis nodes and their balancer
+      VpcId: !Ref VpcId
+      SecurityGroupIngress:
+        {% for first, last, what in [(6379, 6380, "RESP"), (7379, 7379, "gRPC"), (9090, 9090, "metrics")] %}
+        - {IpProtocol: tcp, FromPort: {{ first }}, ToPort: {{ last }}, CidrIp: !Ref ClientCidr, Description: {{ what }}}
+        {% endfor %}
+      SecurityGroupEgress:
+        - {IpProtocol: tcp, FromPort: 443, ToPort: 443, CidrIp: 0.0.0.0/0, Description: The registry and AWS}
+  {% for direction, other in [("Ingress", "Source"), ("Egress", "Destination")] %}
+  Members{{ direction }}:
+    Type: AWS::EC2::SecurityGroup{{ direction }}
+    Properties:
+      Description: Between members
+      GroupId: !GetAtt Firewall.GroupId
+      {{ other }}SecurityGroupId: !GetAtt Firewall.GroupId
+      IpProtocol: tcp
+      FromPort: 6379
+      ToPort: 9090
+  {% endfor %}
+  Role:
+    Type: AWS::IAM::Role
+    Properties:
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - {Effect: Allow, Action: "sts:AssumeRole", Principal: {Service: ec2.amazonaws.com}}
+      Policies:
+        - PolicyName: node
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - {Effect: Allow, Action: "secretsmanager:GetSecretValue", Resource: !Ref SecretArn}
+              - Effect: Allow
+                Action: ["ssm:PutParameter", "ssm:GetParameter"]
+                Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/predis/{{ name }}/founder"
+              - Effect: Allow
+                Action: autoscaling:CompleteLifecycleAction
+                Resource: !Sub "arn:${AWS::Partition}:autoscaling:${AWS::Region}:${AWS::AccountId}:autoScalingGroup:*:autoScalingGroupName/{{ name }}"
+              - {Effect: Allow, Action: "cloudformation:SignalResource", Resource: !Ref "AWS::StackId"}
+              {% if ".dkr.ecr." in path[0] %}
+              - Effect: Allow
+                Action: ["ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer"]
+                Resource: !Sub "arn:${AWS::Partition}:ecr:{{ host[3] }}:{{ host[0] }}:repository/{{
+                  path[1:] | join("/") | split("@") | first | split(":") | first }}"
+              {% endif %}
+              # These two cannot be bound to a resource.
+              - {Effect: Allow, Action: ["ec2:DescribeInstances", "ecr:GetAuthorizationToken"], Resource: "*"}
+  Profile:
+    Type: AWS::IAM::InstanceProfile
+    Properties:
+      Roles: [!Ref Role]
+  Launch:
+    Type: AWS::EC2::LaunchTemplate
+    Properties:
+      LaunchTemplateName: "{{ name }}"
+      LaunchTemplateData:
+        ImageId: !Ref {{ machine_image }}
+        InstanceType: !If [HasType, !Ref InstanceType, {{ "g6e." ~ sizes[size or 1] if blue.gpu else "r7i." ~ sizes[size] }}]
+        IamInstanceProfile: {Arn: !GetAtt Profile.Arn}
+        SecurityGroupIds: [!GetAtt Firewall.GroupId]
+        MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1}
+        BlockDeviceMappings:
+          - {DeviceName: /dev/xvda, Ebs: {Encrypted: true, VolumeType: gp3, VolumeSize: 30}}
+        UserData:
+          Fn::Base64: |
+            #!/bin/bash
+            # With another certificate the instances are replaced: {{ certificate_sha256 }}
+            export STACK="{{ name }}" IMAGE="{{ blue.image }}" AWS_DEFAULT_REGION="{{ spec.region }}"
+            {% for setting, value in blue.settings | items %}
+            export PREDIS_{{ setting | upper }}="{{ value }}"
+            {% endfor %}
+            {{ node_script | trim | indent(12) }}
+            {{ aws_script | trim | indent(12) }}
+  Balancer:
+    Type: AWS::ElasticLoadBalancingV2::LoadBalancer
+    Metadata:
+      checkov:
+        skip: [{id: CKV_AWS_91, comment: A balancer that passes TLS through writes no access log}]
+    Properties:
+      Type: network
+      Scheme: internal
+      Subnets: !Ref SubnetIds
+      SecurityGroups: [!GetAtt Firewall.GroupId]
+      LoadBalancerAttributes: [{Key: load_balancing.cross_zone.enabled, Value: "true"}]
+  {% for door, port in [("Resp", 6379), ("Proxy", 6380), ("Grpc", 7379)] %}
+  {{ door }}Targets:
+    Type: AWS::ElasticLoadBalancingV2::TargetGroup
+    Properties:
+      VpcId: !Ref VpcId
+      Protocol: TCP
+      Port: {{ port }}
+      HealthCheckProtocol: HTTPS
+      HealthCheckPort: "9090"
+      HealthCheckPath: /readyz
+      HealthCheckIntervalSeconds: 10
+      HealthCheckTimeoutSeconds: 5
+      TargetGroupAttributes: [{Key: deregistration_delay.timeout_seconds, Value: "30"}]
+  {{ door }}Listener:
+    Type: AWS::ElasticLoadBalancingV2::Listener
+    Properties:
+      LoadBalancerArn: !Ref Balancer
+      Protocol: TCP
+      Port: {{ port }}
+      DefaultActions: [{Type: forward, TargetGroupArn: !Ref {{ door }}Targets}]
+  {% endfor %}
+  Nodes:
+    Type: AWS::AutoScaling::AutoScalingGroup
+    DependsOn: [MembersIngress, MembersEgress]
+    CreationPolicy:
+      ResourceSignal: {Count: {{ spec.nodes }}, Timeout: PT15M}
+    UpdatePolicy:
+      AutoScalingRollingUpdate:
+        MinInstancesInService: {{ spec.nodes }}
+        MaxBatchSize: 1
+        WaitOnResourceSignals: true
+        PauseTime: PT30M
+        SuspendProcesses: [AlarmNotification, AZRebalance]
+    Properties:
+      AutoScalingGroupName: "{{ name }}"
+      MinSize: "{{ spec.nodes }}"
+      MaxSize: "{{ 2 * spec.nodes }}"
+      VPCZoneIdentifier: !Ref SubnetIds
+      LaunchTemplate: {LaunchTemplateId: !Ref Launch, Version: !GetAtt Launch.LatestVersionNumber}
+      TargetGroupARNs: [!Ref RespTargets, !Ref ProxyTargets, !Ref GrpcTargets]
+      LifecycleHookSpecificationList:
+        - LifecycleHookName: drain
+          LifecycleTransition: autoscaling:EC2_INSTANCE_TERMINATING
+          HeartbeatTimeout: 1200
+          DefaultResult: CONTINUE
+  Scaling:
+    Type: AWS::AutoScaling::ScalingPolicy
+    Properties:
+      AutoScalingGroupName: !Ref Nodes
+      PolicyType: TargetTrackingScaling
+      EstimatedInstanceWarmup: 600
+      TargetTrackingConfiguration:
+        PredefinedMetricSpecification: {PredefinedMetricType: ASGAverageCPUUtilization}
+        TargetValue: 50
+  NodesMissing:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmDescription: Fewer nodes are ready than there should be
+      Namespace: AWS/NetworkELB
+      MetricName: HealthyHostCount
+      Dimensions:
+        - {Name: LoadBalancer, Value: !GetAtt Balancer.LoadBalancerFullName}
+        - {Name: TargetGroup, Value: !GetAtt RespTargets.TargetGroupFullName}
+      Statistic: Maximum
+      Period: 60
+      EvaluationPeriods: 3
+      ComparisonOperator: LessThanThreshold
+      Threshold: {{ spec.nodes }}
+      TreatMissingData: breaching
+      AlarmActions: !If [HasTopic, [!Ref AlarmTopic], []]
+  NodeBusy:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmDescription: A node is short of processor time
+      Namespace: AWS/EC2
+      MetricName: CPUUtilization
+      Dimensions: [{Name: AutoScalingGroupName, Value: !Ref Nodes}]
+      Statistic: Maximum
+      Period: 300
+      EvaluationPeriods: 3
+      ComparisonOperator: GreaterThanThreshold
+      Threshold: 85
+      AlarmActions: !If [HasTopic, [!Ref AlarmTopic], []]
+Outputs:
+  Endpoint:
+    Value: !GetAtt Balancer.DNSName

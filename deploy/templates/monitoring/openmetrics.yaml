@@ -1,0 +1,9 @@
+instances:
+{% for node in groups[0].nodes %}
+  - openmetrics_endpoint: https://{{ node.name }}:9090/metrics
+    metrics: [predis_.*]
+    tags: ["customer:{{ spec.customer }}"]
+    headers: {Host: member.predis.internal}
+    tls_use_host_header: true
+    tls_ca_cert: /certs/ca.crt
+{% endfor %}

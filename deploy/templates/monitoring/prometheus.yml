@@ -1,0 +1,16 @@
+global:
+  scrape_interval: 15s
+  external_labels: {customer: "{{ spec.customer }}"}
+scrape_configs:
+  - job_name: predis
+    scheme: https
+    tls_config: {ca_file: ../certs/ca.crt, server_name: member.predis.internal}
+    {% if spec.kind == "aws" %}
+    ec2_sd_configs:
+      - region: "{{ spec.region }}"
+        port: 9090
+        filters: [{name: "tag:aws:autoscaling:groupName", values: ["{{ name }}"]}]
+    {% else %}
+    dns_sd_configs:
+      - {names: [nodes], type: A, port: 9090, refresh_interval: 10s}
+    {% endif %}

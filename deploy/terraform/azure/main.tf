@@ -1,0 +1,161 @@
+# One region's nodes on Azure.
+terraform {
+  required_version = ">= 1.9"
+  required_providers {
+    azurerm = { source = "hashicorp/azurerm", version = "~> 4.0" }
+  }
+}
+
+variable "cluster" {
+  description = "The module ../cluster."
+  type        = object({ name = string, cidrs = list(string), nodes = map(map(string)) })
+}
+
+variable "region" {
+  description = "The region whose nodes are made here."
+  type        = string
+}
+
+variable "size" {
+  description = "The kind of machine."
+  type        = string
+  default     = "Standard_E2s_v5"
+}
+
+variable "secret" {
+  description = "The resource id of the deployment's secret.json in a key vault, ending in /vaults/VAULT/secrets/NAME."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[A-Za-z0-9._:/-]+$", var.secret))
+    error_message = "The secret's id must be letters, digits or of . _ : / -."
+  }
+}
+
+variable "resource_group" {
+  description = "Where all is made."
+  type        = string
+}
+
+variable "ssh_public_key" {
+  description = "Azure asks for one; no rule lets SSH in."
+  type        = string
+}
+
+locals {
+  name  = "${var.cluster.name}-${var.region}"
+  nodes = { for name, node in var.cluster.nodes : name => node if node.region == var.region }
+
+  # By way of the role, so that machines wait for it.
+  secret = regex("/vaults/(?P<vault>[^/]+)/secrets/(?P<name>[^/]+)$", azurerm_role_assignment.node.scope)
+}
+
+resource "azurerm_user_assigned_identity" "node" {
+  name                = local.name
+  location            = var.region
+  resource_group_name = var.resource_group
+}
+
+resource "azurerm_role_assignment" "node" {
+  scope                = var.secret
+  role_definition_name = "Key Vault Secrets User"
+  principal_id         = azurerm_user_assigned_identity.node.principal_id
+  principal_type       = "ServicePrincipal"
+}
+
+resource "azurerm_network_security_group" "nodes" {
+  name                = local.name
+  location            = var.region
+  resource_group_name = var.resource_group
+
+  security_rule {
+    name                       = "predis"
+    priority                   = 100
+    direction                  = "Inbound"
+    access                     = "Allow"
+    protocol                   = "Tcp"
+    source_address_prefixes    = var.cluster.cidrs
+    source_port_range          = "*"
+    destination_address_prefix = "*"
+    destination_port_ranges    = ["6379-6380", "7379", "9090"]
+  }
+  security_rule {
+    name                       = "others"
+    priority                   = 200
+    direction                  = "Inbound"
+    access                     = "Deny"
+    protocol                   = "*"
+    source_address_prefix      = "*"
+    source_port_range          = "*"
+    destination_address_prefix = "*"
+    destination_port_range     = "*"
+  }
+}
+
+resource "azurerm_network_interface" "node" {
+  for_each            = local.nodes
+  name                = "${var.cluster.name}-${each.key}"
+  location            = var.region
+  resource_group_name = var.resource_group
+
+  ip_configuration {
+    name                          = "private"
+    subnet_id                     = each.value.subnet
+    private_ip_address_allocation = "Static"
+    private_ip_address            = each.value.ip
+  }
+}
+
+resource "azurerm_network_interface_security_group_association" "node" {
+  for_each                  = local.nodes
+  network_interface_id      = azurerm_network_interface.node[each.key].id
+  network_security_group_id = azurerm_network_security_group.nodes.id
+}
+
+resource "azurerm_linux_virtual_machine" "node" {
+  for_each                   = local.nodes
+  name                       = "${var.cluster.name}-${each.key}"
+  location                   = var.region
+  zone                       = each.value.zone
+  resource_group_name        = var.resource_group
+  size                       = var.size
+  admin_username             = "predis"
+  allow_extension_operations = false
+  network_interface_ids      = [azurerm_network_interface_security_group_association.node[each.key].network_interface_id]
+  custom_data = base64encode(<<-SCRIPT
+    #!/bin/bash
+    install_tools() { apt-get update && apt-get install -y docker.io jq curl; }
+    read_secret() {
+        curl -fsS -H Metadata:true "http://169.254.169.254/metadata/identity/oauth2/token" \
+            --get --data "api-version=2018-02-01&resource=https://vault.azure.net" |
+            jq -r '"Authorization: Bearer " + .access_token' |
+            curl -fsS -H @- "https://${local.secret.vault}.vault.azure.net/secrets/${local.secret.name}?api-version=7.4" |
+            jq -er .value
+    }
+    ${each.value.script}
+    SCRIPT
+  )
+
+  admin_ssh_key {
+    username   = "predis"
+    public_key = var.ssh_public_key
+  }
+  identity {
+    type         = "UserAssigned"
+    identity_ids = [azurerm_user_assigned_identity.node.id]
+  }
+  os_disk {
+    caching              = "None"
+    storage_account_type = "Premium_LRS"
+  }
+  source_image_reference {
+    publisher = "Debian"
+    offer     = "debian-12"
+    sku       = "12-gen2"
+    version   = "latest"
+  }
+  # Replacing all nodes at once would lose the cluster: replace one at a time, by -replace.
+  lifecycle {
+    ignore_changes = [custom_data, size]
+  }
+}

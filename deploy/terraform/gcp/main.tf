@@ -1,0 +1,108 @@
+# One region's nodes on Google Cloud.
+terraform {
+  required_version = ">= 1.9"
+  required_providers {
+    google = { source = "hashicorp/google", version = "~> 7.0" }
+  }
+}
+
+variable "cluster" {
+  description = "The module ../cluster."
+  type        = object({ name = string, cidrs = list(string), nodes = map(map(string)) })
+}
+
+variable "region" {
+  description = "The region whose nodes are made here."
+  type        = string
+}
+
+variable "size" {
+  description = "The kind of machine."
+  type        = string
+  default     = "n2-highmem-2"
+}
+
+variable "secret" {
+  description = "The name of the deployment's secret.json in Secret Manager."
+  type        = string
+
+  validation {
+    condition     = can(regex("^[A-Za-z0-9._:/-]+$", var.secret))
+    error_message = "The secret's id must be letters, digits or of . _ : / -."
+  }
+}
+
+variable "network" {
+  description = "The network of their subnets."
+  type        = string
+}
+
+locals {
+  name  = "${var.cluster.name}-${var.region}"
+  nodes = { for name, node in var.cluster.nodes : name => node if node.region == var.region }
+}
+
+resource "google_service_account" "node" {
+  account_id   = "predis-${substr(sha256(local.name), 0, 12)}"
+  display_name = local.name
+}
+
+resource "google_secret_manager_secret_iam_member" "node" {
+  secret_id = var.secret
+  role      = "roles/secretmanager.secretAccessor"
+  member    = google_service_account.node.member
+}
+
+resource "google_compute_firewall" "nodes" {
+  name                    = local.name
+  network                 = var.network
+  source_ranges           = var.cluster.cidrs
+  target_service_accounts = [google_service_account.node.email]
+
+  allow {
+    protocol = "tcp"
+    ports    = ["6379-6380", "7379", "9090"]
+  }
+}
+
+resource "google_compute_instance" "node" {
+  #checkov:skip=CKV_GCP_38:Google's own keys encrypt the disk, which holds no cached data
+  for_each                = local.nodes
+  name                    = "${var.cluster.name}-${each.key}"
+  machine_type            = var.size
+  zone                    = each.value.zone
+  metadata                = { block-project-ssh-keys = true }
+  metadata_startup_script = <<-SCRIPT
+    #!/bin/bash
+    install_tools() { apt-get update && apt-get install -y docker.io jq; }
+    log_in() { [[ $IMAGE != *.pkg.dev/* ]] || gcloud auth configure-docker --quiet "$(cut -d/ -f1 <<<"$IMAGE")"; }
+    read_secret() { gcloud secrets versions access latest --secret "${var.secret}"; }
+    ${each.value.script}
+    SCRIPT
+
+  boot_disk {
+    initialize_params {
+      image = "debian-cloud/debian-12"
+    }
+  }
+  network_interface {
+    subnetwork = each.value.subnet
+    network_ip = each.value.ip
+  }
+  service_account {
+    email  = google_service_account.node.email
+    scopes = ["cloud-platform"]
+  }
+  shielded_instance_config {
+    enable_secure_boot = true
+  }
+  # Replacing all nodes at once would lose the cluster: replace one at a time, by -replace.
+  lifecycle {
+    ignore_changes = [metadata_startup_script, machine_type]
+  }
+}
+
+output "member" {
+  description = "Who must be allowed to read a private registry."
+  value       = google_service_account.node.member
+}
