@@ -3,7 +3,9 @@
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::failure::Failure;
-use crate::{bench, certs, completions, config, ctl, demo, deploy, federate, logging, replay, server, up};
+use crate::{
+    bench, certs, completions, config, ctl, demo, deploy, doctor, federate, logging, ops, replay, server, up,
+};
 
 /// A Redis-compatible cache cluster.
 #[derive(Debug, Parser)]
@@ -31,6 +33,12 @@ enum Command {
     /// Hold a cluster's configuration against a standard.
     #[command(subcommand)]
     Compliance(ctl::compliance::ComplianceCommand),
+    /// Watch a cluster: the console, incidents with their causes, remediation, exporters.
+    Ops(ops::OpsArgs),
+    /// Say what is wrong with a Redis, Valkey or Predis, and what Predis would change.
+    Doctor(doctor::DoctorArgs),
+    /// Gather versions, licences, figures and findings into a folder.
+    Evidence(ctl::evidence::EvidenceArgs),
     Replay(replay::ReplayArgs),
     Train(replay::TrainArgs),
     Trainer(ctl::trainer::TrainerArgs),
@@ -51,6 +59,9 @@ impl Cli {
             Command::Reload { pid } => server::control::reload(pid),
             Command::Deploy(args) => deploy::run(*args),
             Command::Compliance(command) => ctl::compliance::run(&command),
+            Command::Ops(args) => ops::run(&args),
+            Command::Doctor(args) => doctor::run(&args),
+            Command::Evidence(args) => ctl::evidence::run(&args),
             Command::Up(args) => up::run(args),
             Command::Ctl(args) => ctl::run(&args),
             Command::Completions(args) => completions::run(&args, Cli::command()),

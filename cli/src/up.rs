@@ -44,6 +44,9 @@ pub(crate) struct UpArgs {
     /// How much memory each node's keys may take, as 512mb or 8gb [default: no bound].
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
+    /// Exporters and rules, as `predis ops --config` takes them.
+    #[arg(long, value_name = "FILE")]
+    ops_config: Option<PathBuf>,
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t)]
     log_format: logging::Format,
@@ -52,6 +55,7 @@ pub(crate) struct UpArgs {
 /// Runs the cluster until a signal.
 pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
     logging::init(args.log_format)?;
+    let config = crate::ops::config(args.ops_config.as_deref())?;
     let main = Runtime::new().context("cannot start threads").map_err(Failure::failed)?;
     // Before there is a directory: a signal that killed the process would leave it behind.
     let mut signals = main.block_on(async { Signals::install() }).map_err(Failure::failed)?;
@@ -72,11 +76,8 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
         }
     });
     let result = match ended {
-        Ok(None) => {
-            begin_training(&args, &main, &root).and_then(|()| output::print(welcome(&args))).map(|()| {
-                main.block_on(signals.next());
-            })
-        }
+        Ok(None) => begin_training(&args, &main, &root)
+            .and_then(|()| main.block_on(watch(&args, config, &root, signals.next()))),
         Ok(Some(_)) => Ok(()),
         Err(error) => Err(Failure::failed(error)),
     };
@@ -125,7 +126,7 @@ fn start(args: &UpArgs, root: &Path, number: u16, max_clients: usize) -> Result<
     LocalNode::boot(config, io)
 }
 
-fn welcome(args: &UpArgs) -> String {
+fn welcome(args: &UpArgs, console: &str) -> String {
     let base = args.base_port;
     let nodes: Vec<String> = (0..args.nodes).map(|n| format!("127.0.0.1:{}", base + n)).collect();
     format!(
@@ -134,6 +135,7 @@ fn welcome(args: &UpArgs) -> String {
          \n  redis-cli -p {}                                           any Redis client, through the proxy\
          \n  predis ctl --addr 127.0.0.1:{} cluster status             how it is\
          \n  curl http://127.0.0.1:{}/metrics                          what it measures\
+         \n  http://{console:<53}the console\
          \n\nCtrl-C stops it.",
         if args.nodes == 1 { "one node".to_owned() } else { format!("{} nodes", args.nodes) },
         nodes.join(" "),
@@ -141,4 +143,24 @@ fn welcome(args: &UpArgs) -> String {
         base + GRPC_OFFSET,
         base + METRICS_OFFSET,
     )
+}
+
+/// Says how to connect, and serves the console until the end; at any port, where another cluster has the usual one.
+async fn watch(
+    args: &UpArgs,
+    config: predis_ops::Config,
+    root: &Path,
+    end: impl Future,
+) -> Result<(), Failure> {
+    let cluster = predis_ops::Cluster { addr: grpc(args, 1), tls: None, token: None, token_file: None };
+    let ops = predis_ops::Ops::new(cluster, config, root.join("ops.json"))
+        .map_err(|why| Failure::usage(anyhow::anyhow!(why)))?;
+    let ports = [crate::ops::CONSOLE, "127.0.0.1:0"]
+        .iter()
+        .flat_map(|addr| addr.parse())
+        .collect::<Vec<std::net::SocketAddr>>();
+    let listener = tokio::net::TcpListener::bind(&ports[..]).await.map_err(Failure::failed)?;
+    output::print(welcome(args, &listener.local_addr().map_err(Failure::failed)?.to_string()))?;
+    ops.run(listener, std::time::Duration::from_secs(2), end).await;
+    Ok(())
 }

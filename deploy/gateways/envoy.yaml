@@ -36,7 +36,7 @@ static_resources:
                   health_check_config: {port_value: 9090}
       health_checks: &checks
         # Longer than a failover, in which no node is ready.
-        - {timeout: 1s, interval: 1s, unhealthy_threshold: 5, healthy_threshold: 1,
+        - {timeout: 1s, interval: 1s, no_traffic_interval: 1s, unhealthy_threshold: 5, healthy_threshold: 1,
            http_health_check: {path: /readyz, retriable_statuses: [{start: 503, end: 504}]},
            transport_socket_match_criteria: {health: true}}
       # Only the checks speak TLS themselves.

@@ -15,14 +15,22 @@ fn aws(folder: &Folder, spec: &Spec, line: &str) -> Result<String, Error> {
 /// `None` for what is not there.
 fn found(answer: Result<String, Error>) -> Result<Option<String>, Error> {
     match answer {
-        Err(error) if error.to_string().contains("NotFound") => Ok(None),
+        Err(error)
+            if ["NotFound", "does not exist"].iter().any(|words| error.to_string().contains(words)) =>
+        {
+            Ok(None)
+        }
         answer => answer.map(Some),
     }
 }
 
 pub(crate) fn check(spec: &Spec) -> Result<(), Error> {
-    let missing =
-        NEEDED.iter().filter(|name| spec.parameters.keys().all(|given| given.to_string() != **name));
+    // Beyond these sizes the template chooses no instance.
+    let is_large = spec.blue.memory_mib > if spec.blue.gpu { 42 << 10 } else { 380 << 10 };
+    let missing = NEEDED
+        .iter()
+        .chain(is_large.then_some(&"InstanceType"))
+        .filter(|name| spec.parameters.keys().all(|given| given.to_string() != **name));
     let mut missing: Vec<String> = missing.map(|name| format!("--parameter {name}=...")).collect();
     missing.extend(spec.region.is_none().then(|| "--region".to_owned()));
     missing
@@ -44,6 +52,13 @@ pub(crate) fn apply(folder: &Folder, spec: &Spec) -> Result<String, Error> {
             Some(_) => format!("secretsmanager put-secret-value --secret-id {name} {secret}"),
         },
     )?;
+    // A first attempt that failed has left a stack that cannot be updated, and the name of a founder that is gone.
+    let status = found(aws(format!(
+        "cloudformation describe-stacks --stack-name {name} --query Stacks[0].StackStatus"
+    )))?;
+    if status.is_none_or(|status| status == "ROLLBACK_COMPLETE") {
+        remove_stack(folder, spec)?;
+    }
     let parameters: String = spec.parameters.iter().map(|(name, value)| format!(" {name}={value}")).collect();
     aws(format!(
         "cloudformation deploy --stack-name {name} --template-file cloudformation.yaml --capabilities CAPABILITY_IAM \
@@ -54,10 +69,19 @@ pub(crate) fn apply(folder: &Folder, spec: &Spec) -> Result<String, Error> {
     ))
 }
 
-pub(crate) fn remove(folder: &Folder, spec: &Spec) -> Result<(), Error> {
+fn remove_stack(folder: &Folder, spec: &Spec) -> Result<(), Error> {
     let (name, aws) = (spec.name(), |line: String| found(aws(folder, spec, &line)).map(drop));
     aws(format!("cloudformation delete-stack --stack-name {name}"))?;
     aws(format!("cloudformation wait stack-delete-complete --stack-name {name}"))?;
-    aws(format!("ssm delete-parameter --name /predis/{name}/founder"))?;
-    aws(format!("secretsmanager delete-secret --secret-id {name} --force-delete-without-recovery"))
+    aws(format!("ssm delete-parameter --name /predis/{name}/founder"))
+}
+
+pub(crate) fn remove(folder: &Folder, spec: &Spec) -> Result<(), Error> {
+    remove_stack(folder, spec)?;
+    found(aws(
+        folder,
+        spec,
+        &format!("secretsmanager delete-secret --secret-id {} --force-delete-without-recovery", spec.name()),
+    ))
+    .map(drop)
 }

@@ -48,7 +48,7 @@ pub struct Deployment<'a> {
 
 fn platform<'f>(folder: &'f Folder, spec: &mut Spec) -> Result<Option<Box<dyn Platform + 'f>>, Error> {
     Ok(match spec.kind {
-        Kind::Docker => Some(Box::new(Docker::find(folder)?)),
+        Kind::Docker => Some(Box::new(Docker::find(folder, spec)?)),
         Kind::Kubernetes => Some(Box::new(Kubernetes::find(folder, spec)?)),
         Kind::Aws | Kind::Terraform => None,
     })

@@ -67,29 +67,20 @@ impl Target {
             .await
             .map_err(|status| failed("users", status.message(), "see predis ctl users list"))?;
         let mut checks = vec![checked];
-        if exchange(&self.proxy, None, b"PING\r\nQUIT\r\n", CALL)
-            .await
-            .is_ok_and(|said| said.ends_with("+OK\r\n"))
-        {
-            return Err(failed("TLS", "the node answers in the clear", "give it its certificate"));
-        }
-        checks
-            .push("TLS: the certificate is the authority's, and nothing is answered in the clear".to_owned());
         let (token, key) = (&self.tokens.of("app")?.token, "predis:deploy:check");
         let request =
             format!("GET {key}\r\nAUTH app {token}\r\nSET {key} held EX 10\r\nGET {key}\r\nQUIT\r\n");
         let said = exchange(&self.proxy, Some(&self.tls), request.as_bytes(), CALL).await;
         let said = said.map_err(|error| failed("proxy endpoint", error, "its port must be reachable"))?;
         match said.lines().collect::<Vec<_>>()[..] {
-            [first, ..] if !first.starts_with("-NOAUTH") => {
+            [first, ..] if !first.starts_with('-') => {
                 return Err(failed("token", "none is needed", "predis ctl config set require-auth yes"));
             }
             [_, "+OK", "+OK", "$4", "held", ..] => {}
             ref lines => {
                 let error = lines
                     .iter()
-                    .skip(1)
-                    .find(|line| line.starts_with('-'))
+                    .find(|line| line.starts_with('-') && !line.starts_with("-NOAUTH"))
                     .unwrap_or(&"the value did not come back");
                 return Err(failed(
                     "SET and GET as app",
@@ -112,6 +103,15 @@ impl Target {
             let bytes = metrics.sum("predis_device_capacity_bytes").ok_or_else(missing)?;
             checks.push(format!("GPU: {} MiB for strings", bytes as u64 >> 20));
         }
+        // Last, since the node logs it, and its log is shown where a check fails.
+        if exchange(&self.proxy, None, b"PING\r\nQUIT\r\n", CALL)
+            .await
+            .is_ok_and(|said| said.ends_with("+OK\r\n"))
+        {
+            return Err(failed("TLS", "the node answers in the clear", "give it its certificate"));
+        }
+        checks
+            .push("TLS: the certificate is the authority's, and nothing is answered in the clear".to_owned());
         Ok(checks)
     }
 

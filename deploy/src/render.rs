@@ -20,13 +20,19 @@ type Texts = &'static [(&'static str, &'static str)];
 const COMMON: Texts = embedded!("templates/": "ONBOARDING.md");
 const DOCKER: Texts = embedded!("templates/": "predis.toml", "docker-compose.yml");
 const PROMETHEUS: Texts = embedded!("templates/": "monitoring/prometheus.yml");
-const GRAFANA: Texts = embedded!("templates/": "grafana/datasources/prometheus.yml");
+const GRAFANA: Texts =
+    embedded!("templates/": "grafana/datasources/prometheus.yml", "grafana/dashboards/files.yml");
 const DATADOG: Texts = embedded!("templates/": "monitoring/openmetrics.yaml");
 const KUBERNETES: Texts = embedded!("templates/": "values.yaml");
 const AWS: Texts = embedded!("templates/": "cloudformation.yaml");
 const CHART: Texts = embedded!("": "chart/Chart.yaml", "chart/values.yaml", "chart/values.schema.json",
     "chart/templates/_helpers.tpl", "chart/templates/nodes.yaml", "chart/templates/network.yaml",
     "chart/templates/monitor.yaml", "chart/templates/rollout.yaml");
+
+const WATCHING: Texts = &[
+    ("monitoring/alerts.yml", include_str!("../../ops/monitoring/alerts.yml")),
+    ("grafana/dashboards/predis.json", include_str!("../../ops/monitoring/dashboard.json")),
+];
 
 /// Who may read a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +139,8 @@ pub fn render(spec: &Spec, secrets: &Secrets) -> Result<Vec<File>, Error> {
         ("server.key", &server.key),
     ];
     match spec.kind {
-        Kind::Docker => {}
+        // In a folder of its own, which shows the console this token alone, and its successors.
+        Kind::Docker => add("tokens/console/monitor.token", &tokens.of("monitor")?.token, Reader::Container),
         Kind::Kubernetes => {
             let data = BTreeMap::from(
                 pems.map(|(name, pem)| (name.replace("server", "tls"), BASE64_STANDARD.encode(pem.trim()))),
@@ -148,7 +155,18 @@ pub fn render(spec: &Spec, secrets: &Secrets) -> Result<Vec<File>, Error> {
             add("secret.json", &format!("{secret:#}"), Reader::Owner);
         }
     }
-    let templates: &[Texts] = match (spec.kind, spec.monitoring) {
+    if spec.monitoring == Monitoring::Prometheus {
+        WATCHING.iter().for_each(|(path, text)| add(path, text, Reader::Any));
+    }
+    for (path, template) in templates(spec).iter().copied().flatten().chain(COMMON) {
+        add(path, &environment(AutoEscape::None).render_named_str(path, template, &context)?, Reader::Any);
+    }
+    add("deployment.json", &format!("{:#}", json!(spec)), Reader::Any);
+    Ok(files)
+}
+
+fn templates(spec: &Spec) -> &'static [Texts] {
+    match (spec.kind, spec.monitoring) {
         (Kind::Docker, Monitoring::Prometheus) => &[DOCKER, PROMETHEUS, GRAFANA],
         (Kind::Docker, Monitoring::Datadog) => &[DOCKER, DATADOG],
         (Kind::Docker, Monitoring::None) => &[DOCKER],
@@ -156,10 +174,5 @@ pub fn render(spec: &Spec, secrets: &Secrets) -> Result<Vec<File>, Error> {
         (Kind::Aws, Monitoring::Prometheus) => &[AWS, PROMETHEUS],
         (Kind::Aws, _) => &[AWS],
         (Kind::Terraform, _) => &[],
-    };
-    for (path, template) in templates.iter().copied().flatten().chain(COMMON) {
-        add(path, &environment(AutoEscape::None).render_named_str(path, template, &context)?, Reader::Any);
     }
-    add("deployment.json", &format!("{:#}", json!(spec)), Reader::Any);
-    Ok(files)
 }

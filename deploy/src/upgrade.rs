@@ -68,11 +68,11 @@ impl Cluster<'_, '_> {
         self.run.write()?;
         let (step, every, health) = self.run.options.pace;
         let line = format!(
-            "rollouts start --from blue --to green --step {step}% --every {}s --health {health}",
+            "rollouts start --no-wait --from blue --to green --step {step}% --every {}s --health {health}",
             every.as_secs()
         );
         let started = self.platform.start(&self.run.spec, "green").and_then(|()| self.until_up("green"));
-        let rolled = started.map(|()| self.follow(&line));
+        let rolled = started.and_then(|()| self.ctl(&line)).map(|_| self.follow("rollouts wait"));
         match (self.conclude()?, rolled) {
             (true, _) => self.finish(),
             (false, Err(error)) => Err(error.hint("the nodes run what they ran")),
@@ -107,11 +107,12 @@ impl Cluster<'_, '_> {
                 .iter()
                 .try_for_each(|node| self.ctl(&format!("cluster activate {}", node["id"])).map(drop))?;
             let line = format!(
-                "rollouts start --from green --to blue --step 25% --every 1s --health {}",
+                "rollouts start --no-wait --from green --to blue --step 25% --every 1s --health {}",
                 self.run.options.pace.2
             );
-            self.follow(&line)
-                .map_err(|_| Error::Failed("green goes on serving: run this again".to_owned()))?;
+            self.ctl(&line)
+                .and_then(|_| self.follow("rollouts wait"))
+                .map_err(|error| error.hint("green goes on serving: run this again"))?;
         }
         self.say("removing the green nodes");
         self.ctl("cluster wait --timeout 1h")?;

@@ -49,6 +49,21 @@ services:
     {% endif %}
 {% endfor %}
 {% endfor %}
+  console:
+    <<: *guarded
+    image: "{{ spec.blue.image }}"
+    user: "{{ user }}:{{ user }}"
+    cpus: 1
+    mem_limit: 512m
+    healthcheck: {disable: true}
+    command: >-
+      ops --addr blue-1:7379 --tls-authority /ca.crt --token-file /console/monitor.token --state /data/ops.json
+      --listen 0.0.0.0:8889 --insecure
+    ports: ["127.0.0.1:{{ 8889 + spec.port_offset }}:8889"]
+    volumes:
+      - ./certs/ca.crt:/ca.crt:ro
+      - ./tokens/console:/console:ro
+      - ./data/console:/data
 {% if spec.monitoring == "prometheus" %}
   prometheus:
     <<: *guarded

@@ -4,15 +4,33 @@
 //! nor the ranges that they keep to.
 
 use crate::config::{NodeConfig, QUERY_BUFFER_BYTES};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::watch;
 
 /// The values in force.
 pub struct Tunables {
     memory_bytes: watch::Sender<Option<u64>>,
+    pub(crate) slow: SlowLimits,
     max_clients: AtomicUsize,
     timeout_s: AtomicU64,
     query_buffer_bytes: AtomicUsize,
+}
+
+/// What is slow, as Redis's settings have it.
+pub(crate) struct SlowLimits {
+    /// For the slow log; below 0: nothing is.
+    pub(crate) log_us: AtomicI64,
+    pub(crate) log_len: AtomicI64,
+    /// For LATENCY; 0: nothing is.
+    pub(crate) spike_ms: AtomicI64,
+}
+
+impl SlowLimits {
+    /// Nothing shorter is slow for either.
+    #[inline]
+    pub(crate) fn least_us(&self) -> u64 {
+        (self.log_us.load(Relaxed) as u64).min((self.spike_ms.load(Relaxed) * 1000 - 1) as u64)
+    }
 }
 
 impl Tunables {
@@ -26,6 +44,7 @@ impl Tunables {
     pub(crate) fn of(memory_bytes: Option<u64>, max_clients: usize, timeout_s: u64) -> Tunables {
         Tunables {
             memory_bytes: watch::Sender::new(memory_bytes),
+            slow: SlowLimits { log_us: 10_000.into(), log_len: 128.into(), spike_ms: 0.into() },
             max_clients: AtomicUsize::new(max_clients),
             timeout_s: AtomicU64::new(timeout_s),
             query_buffer_bytes: AtomicUsize::new(QUERY_BUFFER_BYTES),

@@ -1,15 +1,8 @@
 //! The arguments of `predis bench`. Does not know what is done with them.
 
 use super::plan::{Distribution, Mix};
-use crate::{
-    failure::Failure,
-    wire::{Credentials, Dialer},
-};
-use anyhow::{Context, anyhow};
 use clap::Args;
-use predis_client::Tls;
-use predis_types::{Secret, limits::MAX_BULK_BYTES};
-use std::path::PathBuf;
+use predis_types::limits::MAX_BULK_BYTES;
 
 /// Drive a Redis-compatible server and print its throughput and latency.
 ///
@@ -58,45 +51,11 @@ pub(crate) struct BenchArgs {
     /// Send so many requests a second, and measure each from when it was to be sent.
     #[arg(long, value_name = "OPS", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub(super) rate: Option<u64>,
-    /// Authenticate as this user; --token-file has the token.
-    #[arg(long, value_name = "NAME", requires = "token_file")]
-    pub(super) user: Option<String>,
-    /// The file with the token, or the password.
-    #[arg(long, value_name = "FILE")]
-    pub(super) token_file: Option<PathBuf>,
-    /// Speak TLS, and trust the authority whose certificates are in this file.
-    #[arg(long, value_name = "FILE")]
-    pub(super) tls_authority: Option<PathBuf>,
-    /// The certificate to show to servers that ask for one; --tls-key has its key.
-    #[arg(long, value_name = "FILE", requires = "tls_key", requires = "tls_authority")]
-    pub(super) tls_certificate: Option<PathBuf>,
-    /// The key of --tls-certificate.
-    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
-    pub(super) tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) dial: crate::wire::DialArgs,
     /// Print JSON instead of a table.
     #[arg(long)]
     pub(super) json: bool,
-}
-
-impl BenchArgs {
-    /// How connections are made.
-    pub(super) fn dialer(&self) -> Result<Dialer, Failure> {
-        let identity = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
-        let tls = self.tls_authority.as_deref().map(|authority| Tls::read(authority, identity));
-        Ok(Dialer { tls: tls.transpose().map_err(Failure::usage)?, credentials: self.credentials()? })
-    }
-
-    fn credentials(&self) -> Result<Option<Credentials>, Failure> {
-        let Some(path) = &self.token_file else { return Ok(None) };
-        let read = std::fs::read_to_string(path);
-        let text = read.with_context(|| format!("--token-file {}: cannot be read", path.display()));
-        let text = text.map_err(Failure::usage)?;
-        let token = Secret::new(text.trim());
-        if token.expose().is_empty() {
-            return Err(Failure::usage(anyhow!("--token-file {}: must hold a token", path.display())));
-        }
-        Ok(Some(Credentials { user: self.user.clone(), token }))
-    }
 }
 
 fn value_size(text: &str) -> Result<usize, String> {

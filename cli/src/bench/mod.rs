@@ -38,7 +38,7 @@ const FILL_PIPELINE: usize = 64;
 
 /// Runs the benchmark and prints the result on standard output.
 pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
-    let dialer = args.dialer()?;
+    let dialer = args.dial.dialer()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start threads").map_err(Failure::failed)?;
     let report = runtime.block_on(bench(args, &dialer))?;

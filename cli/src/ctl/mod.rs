@@ -15,8 +15,10 @@ mod context;
 mod contexts;
 mod drain;
 mod events;
+pub(crate) mod evidence;
 mod experiments;
 mod follow;
+mod hotkeys;
 mod majority;
 mod metrics;
 mod models;
@@ -81,6 +83,8 @@ enum CtlCommand {
     Rollouts(rollouts::RolloutsCommand),
     /// The metrics of all nodes.
     Metrics(metrics::MetricsArgs),
+    /// The hottest or biggest keys in use.
+    Hotkeys(hotkeys::HotkeysArgs),
     Audit(audit::AuditArgs),
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -117,6 +121,7 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
         CtlCommand::Experiments(command) => experiments::run(session, command).await?,
         CtlCommand::Rollouts(command) => rollouts::run(session, command).await?,
         CtlCommand::Metrics(args) => metrics::run(session, args).await?,
+        CtlCommand::Hotkeys(args) => hotkeys::run(session, args).await?,
         CtlCommand::Audit(args) => audit::run(session, args).await?,
         CtlCommand::Backup(command) => return backup::run(session, command).await,
         CtlCommand::Topology(args) => {

@@ -27,7 +27,28 @@ pub(super) struct StatusArgs {
 pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, Failure> {
     let request = StatusRequest { stale: args.stale, copying: args.partitions };
     let reply = session.ask_status(request).await?;
-    Ok(Answer::new(text(&reply, args.partitions), json(&reply)))
+    let mut answer = Answer::new(text(&reply, args.partitions), json(&reply));
+    // The status does not wait for a node that is slow, or too old to say.
+    let metrics = tokio::time::timeout(
+        std::time::Duration::from_millis(300),
+        predis_client::Metrics::of_cluster(session.channel.clone()),
+    );
+    let nodes = if args.stale { None } else { metrics.await.ok().and_then(Result::ok) };
+    if let Some(nodes) =
+        nodes.filter(|nodes| nodes.len() == reply.nodes.iter().filter(|node| node.status == "up").count())
+    {
+        let sum = |name| nodes.values().filter_map(|node| node.sum(name)).sum::<f64>() as u64;
+        let [keys, bytes, copies] =
+            ["predis_keys", "predis_memory_used_bytes", "predis_replica_memory_used_bytes"].map(sum);
+        let line = format!(
+            "\nkeys        {keys} in {}, and {} of copies\nleader ",
+            indicatif::HumanBytes(bytes),
+            indicatif::HumanBytes(copies)
+        );
+        answer.text = answer.text.replacen("\nleader ", &line, 1);
+        answer.json["memory"] = json!({"keys": keys, "used_bytes": bytes, "copies_bytes": copies});
+    }
+    Ok(answer)
 }
 
 fn text(reply: &StatusReply, partitions: bool) -> String {

@@ -45,8 +45,8 @@ pub(super) struct TargetArgs {
 /// How a node is reached, files read.
 pub(super) struct Target {
     pub(super) addr: String,
-    token: Option<Secret>,
-    tls: Option<Tls>,
+    pub(super) token: Option<Secret>,
+    pub(super) tls: Option<Tls>,
 }
 
 impl TargetArgs {

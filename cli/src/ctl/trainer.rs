@@ -43,7 +43,7 @@ pub(crate) struct TrainerArgs {
 
 /// Which cluster a process works on.
 #[derive(Debug, Args)]
-pub(super) struct ClusterArgs {
+pub(crate) struct ClusterArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// The context to use instead of the one in use.
@@ -52,6 +52,13 @@ pub(super) struct ClusterArgs {
 }
 
 impl ClusterArgs {
+    /// The cluster as `predis ops` reaches it.
+    pub(crate) fn watched(&self) -> Result<predis_ops::Cluster, Failure> {
+        let context = self.target.settle(self.context.as_deref())?;
+        let (token_file, Target { addr, token, tls }) = (context.token_file.clone(), Target::read(context)?);
+        Ok(predis_ops::Cluster { addr, tls, token, token_file })
+    }
+
     pub(super) fn members(&self) -> Result<Members, Failure> {
         Ok(members(Arc::new(Target::read(self.target.settle(self.context.as_deref())?)?)))
     }

@@ -7,7 +7,7 @@ use super::numbers::{SECONDS, milliseconds as clock_ms, whole};
 
 /// Milliseconds since 1970 of a text such as `2024-01-31 12:00:00`. There may be slashes for the hyphens, a `T` for the
 /// space, no seconds or a fraction of them, and `Z` or an offset; without one the time is UTC.
-pub(super) fn milliseconds(text: &[u8]) -> Option<u64> {
+pub(crate) fn milliseconds(text: &[u8]) -> Option<u64> {
     let (minute, rest) = text.split_at_checked(16)?;
     let marks = [minute[4], minute[7], minute[10], minute[13]];
     if !matches!(marks, [b'-', b'-', b' ' | b'T', b':'] | [b'/', b'/', b' ', b':']) {

@@ -8,7 +8,7 @@
 
 mod binary;
 mod columns;
-mod dates;
+pub(crate) mod dates;
 mod error;
 mod layout;
 mod numbers;

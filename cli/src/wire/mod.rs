@@ -5,10 +5,12 @@
 //! ```
 //! One connection answers in order; nothing is retried or redirected here. Does not know what is measured.
 
+mod args;
 mod error;
 mod slots;
 mod wires;
 
+pub(crate) use args::DialArgs;
 pub(crate) use error::WireError;
 pub(crate) use slots::SlotMap;
 pub(crate) use wires::Wires;

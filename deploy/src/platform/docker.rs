@@ -11,6 +11,8 @@ use crate::{
 
 pub(crate) struct Docker<'f> {
     folder: &'f Folder,
+    /// Selects what belongs to its project.
+    filter: String,
     /// Whether compose is a subcommand of docker.
     is_plugin: bool,
 }
@@ -20,11 +22,24 @@ fn services(spec: &Spec, group: &str) -> Vec<String> {
 }
 
 impl Docker<'_> {
-    pub(crate) fn find(folder: &Folder) -> Result<Docker<'_>, Error> {
-        Tool::new(folder, "docker", "ps --quiet")
-            .run()
-            .map_err(|error| error.hint("start Docker, or pass --no-start for the files alone"))?;
-        Ok(Docker { folder, is_plugin: Tool::new(folder, "docker", "compose version").run().is_ok() })
+    pub(crate) fn find<'f>(folder: &'f Folder, spec: &Spec) -> Result<Docker<'f>, Error> {
+        let filter = format!("--filter label=com.docker.compose.project={}", spec.name());
+        let homes = Tool::new(
+            folder,
+            "docker",
+            &format!("ps --all {filter} --format {{{{`com.docker.compose.project.working_dir`|.Label}}}}"),
+        )
+        .run()
+        .map_err(|error| error.hint("start Docker, or pass --no-start for the files alone"))?;
+        // Compose would take a namesake's containers for this folder's, and make them anew, empty.
+        let here = folder.path("").canonicalize().ok();
+        if let Some(other) = homes.lines().find(|home| std::fs::canonicalize(home).ok() != here) {
+            return Err(Error::Failed(format!(
+                "{} is deployed from {other} already: name its parent by --out, or choose another id",
+                spec.customer
+            )));
+        }
+        Ok(Docker { folder, filter, is_plugin: Tool::new(folder, "docker", "compose version").run().is_ok() })
     }
 
     fn compose(&self, line: &str) -> Result<String, Error> {
@@ -81,6 +96,8 @@ impl Platform for Docker<'_> {
                 "the nodes run an earlier build of {image}: give the new one a tag of its own, and name that by --image"
             )));
         }
+        self.folder.lend("data/console")?;
+        self.compose("up --detach console")?;
         let watchers: &[&str] = match spec.monitoring {
             Monitoring::Prometheus => &["prometheus", "grafana"],
             Monitoring::Datadog => &["datadog"],
@@ -113,6 +130,11 @@ impl Platform for Docker<'_> {
     }
 
     fn remove(&self) -> Result<(), Error> {
-        self.compose("down --volumes --remove-orphans --timeout 1").map(drop)
+        self.compose("down --volumes --remove-orphans --timeout 1")?;
+        // Those of services that the file no longer has.
+        let docker = |line: String| Tool::new(self.folder, "docker", &line).run();
+        docker(format!("volume ls --quiet {}", self.filter))?
+            .lines()
+            .try_for_each(|volume| docker(format!("volume rm {volume}")).map(drop))
     }
 }

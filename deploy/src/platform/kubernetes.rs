@@ -47,12 +47,18 @@ impl<'f> Kubernetes<'f> {
         let line = format!(
             "upgrade --install predis ./chart --values values.yaml --kube-context {context} --namespace {namespace}"
         );
-        Tool::new(folder, "helm", &line).run().map(drop)
+        Tool::new(folder, "helm", &line)
+            .run()
+            .map(drop)
+            .map_err(|error| error.hint("one that was killed half-way is ended by helm rollback"))
     }
 
     fn roll(&self, group: &str) -> Result<(), Error> {
         self.apply()?;
-        let rolled = self.kubectl(&format!("rollout status statefulset/predis-{group} --timeout 20m")).run();
+        // Green pods start together; blue ones may drain one after the other.
+        let limit = if group == "green" { "5m" } else { "2h" };
+        let rolled =
+            self.kubectl(&format!("rollout status statefulset/predis-{group} --timeout {limit}")).run();
         rolled.map(drop).map_err(|error| {
             error.hint(format_args!("see kubectl describe pods --namespace {}", self.namespace))
         })

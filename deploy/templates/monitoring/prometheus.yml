@@ -1,6 +1,7 @@
 global:
   scrape_interval: 15s
   external_labels: {customer: "{{ spec.customer }}"}
+rule_files: [alerts.yml]
 scrape_configs:
   - job_name: predis
     scheme: https

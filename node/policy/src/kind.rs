@@ -173,6 +173,9 @@ impl PolicyKind {
 
     /// How often an entry was used; `None` where that is not kept.
     pub fn uses(self, rank: Rank) -> Option<u64> {
+        if self == PolicyKind::Learned {
+            return Some(crate::learned::uses(rank));
+        }
         let is_kept = self == PolicyKind::Lfu || self == PolicyKind::VolatileLfu && rank.class() != KEPT;
         is_kept.then(|| lfu::uses(rank))
     }

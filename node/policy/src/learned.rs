@@ -32,6 +32,7 @@ pub use hints::{Hint, Unheeded};
 use learner::Learner;
 pub use model::{Lesson, Model};
 use past::Past;
+pub(crate) use past::uses;
 use split::{ARMS, CONTROL, Split, TRIAL};
 pub(crate) use sweep::{Look, Places, Sweep};
 use worth::Worth;

@@ -173,7 +173,10 @@ fn busier<'v>(old: &'v Vitals, baseline: &'v Vitals) -> &'v Vitals {
 
 fn errors([old, new]: &[Vitals; 2], baseline: &Vitals, health: f64) -> Option<String> {
     let share = |vitals: &Vitals| Share::of(vitals.errors, vitals.calls);
-    share(new).worse(share(busier(old, baseline)), 1.0 - health, "its calls failed")
+    // An old group that nobody has called would excuse anything: it is taken to have failed none of as many.
+    let usual =
+        Some(busier(old, baseline)).filter(|old| old.calls > 0).map_or(Share::of(0, new.calls), share);
+    share(new).worse(usual, 1.0 - health, "its calls failed")
 }
 
 /// Holds each partition to its own ratio before it moved, and to how the old group's have changed since.

@@ -48,6 +48,8 @@ pub(super) struct Connection {
     pub(super) long: Vec<Long>,
     /// What is being fetched for them.
     pub(super) gaps: Gaps,
+    /// The trace that its next command is a part of.
+    pub(super) trace: Option<predis_types::TraceParent>,
     /// When the requests came that are carried out next, unless others were before: in microseconds of the monotonic clock.
     pub(super) came_us: Option<u64>,
     /// Whether the client takes no replies any more: what it sent before is carried out all the same, as it would be had it
@@ -79,6 +81,7 @@ impl Connection {
             output: BytesMut::new(),
             long: Vec::new(),
             gaps: Gaps::default(),
+            trace: None,
             came_us: None,
             deaf: false,
             begun: Begun::default(),

@@ -19,6 +19,7 @@ mod dispatch;
 mod error;
 mod glob;
 mod histogram;
+mod insight;
 pub(crate) mod process;
 mod proxy;
 mod rates;
@@ -89,6 +90,7 @@ pub struct Front {
     pub(crate) collector: Collector,
     /// Keys of look-ups, by [`LOOKUP_SOURCES`].
     looked_up: [AtomicU64; 3],
+    pub(crate) insight: insight::Insight,
     /// Where each door is.
     listening: [OnceLock<SocketAddr>; 2],
     /// When it was last said that a web page talks to a door; 0: never.
@@ -105,6 +107,7 @@ impl Front {
             stats: Stats::default(),
             collector: Collector::default(),
             looked_up: Default::default(),
+            insight: Default::default(),
             listening: Default::default(),
             http_warned_us: AtomicU64::new(0),
         })
@@ -261,7 +264,10 @@ impl Front {
             let timeout_us = self.serving.tunables.timeout_s().saturating_mul(1_000_000);
             let is_over = |client: &&Arc<Session>| {
                 // A consumer that is silent may be reading its ring.
-                (timeout_us > 0 && client.idle_us(now_us) > timeout_us && client.ring.load().is_none())
+                (timeout_us > 0
+                    && client.idle_us(now_us) > timeout_us
+                    && client.ring.load().is_none()
+                    && !client.is_monitor.load(Relaxed))
                     || client.stalled_for_us(now_us) > STALL_US
             };
             clients.iter().filter(is_over).for_each(|client| client.kill());

@@ -293,6 +293,7 @@ impl Connection {
         self.session.note_command(call.spec.id);
         if call.spec.id == CommandId::Reset {
             self.end_transaction();
+            self.session.is_monitor.store(false, std::sync::atomic::Ordering::Relaxed);
         }
         let (front, session) = (self.front.clone(), self.session.clone());
         let request = Request { front: &front, session: &session, spec: call.spec, args: &call.args };
@@ -305,6 +306,17 @@ impl Connection {
         });
         let nanos = elapsed_ns(since_us, self.now_us());
         self.count(call.spec.id, 1, nanos);
+        let (is_trace, took_us) = (
+            call.spec.id == CommandId::PredisTrace,
+            if call.spec.id == CommandId::Wait { 0 } else { nanos / 1000 },
+        );
+        self.observe(usize::from(!is_trace), took_us, |_| {
+            Some((call.spec, &call.args[..], &[][..])).filter(|_| !is_trace)
+        });
+        self.trace = is_trace
+            .then(|| commands::insight::trace_parent(&call.args).ok())
+            .flatten()
+            .filter(|parent| parent.is_sampled);
         self.say(call.spec, &reply).await
     }
 
@@ -341,6 +353,7 @@ impl Connection {
     }
 
     fn say_refusal(&mut self, spec: Option<&CommandSpec>, error: Error) {
+        self.trace = None;
         self.front.audit(&self.session, &error);
         let reply = Reply::from(error);
         if let Reply::Error(message) = &reply {

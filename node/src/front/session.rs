@@ -68,6 +68,9 @@ pub(super) struct Session {
     /// Whether it came by the Unix socket, and the ring that it has then asked for.
     pub(super) is_local: AtomicBool,
     pub(super) ring: ArcSwapOption<Ring>,
+    /// Whether it is shown all commands, and how many of its own pass before the next is sampled.
+    pub(super) is_monitor: AtomicBool,
+    pub(super) unsampled: AtomicU64,
     /// Who it is; nobody before it has authenticated.
     identity: ArcSwapOption<Identity>,
     /// What it presents to other nodes, when it came in by the proxy.
@@ -120,6 +123,8 @@ impl Session {
             created_us: now_us,
             door,
             held: Held::default(),
+            is_monitor: AtomicBool::new(false),
+            unsampled: AtomicU64::new(id % 128),
             is_local: AtomicBool::new(false),
             ring: ArcSwapOption::empty(),
             identity: ArcSwapOption::empty(),

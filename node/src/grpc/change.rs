@@ -86,3 +86,32 @@ impl Admin {
         Err(last)
     }
 }
+
+/// For how long a role is given, in milliseconds.
+const LEASE_MS: u64 = 30_000;
+
+impl Admin {
+    /// Takes a role, or renews it by its token; the token.
+    pub(super) async fn hold_role(&self, permit: &Permit, role: &str, token: u64) -> Result<u64, Status> {
+        let taken = self.change(permit, |state, at_ms| {
+            let (held, holder) = (state.roles().get(role), self.holder(state)?);
+            // A right that lasts much longer than any is given for was given by a clock that jumped.
+            let lasts = at_ms + 1..at_ms + 2 * LEASE_MS;
+            if let Some(lease) = held.filter(|lease| lasts.contains(&lease.until_ms) && lease.token != token)
+            {
+                let node = lease.holder.node;
+                return Err(Status::failed_precondition(format!(
+                    "another {role} is at work, through node {node}; its right ends 30 s after its death"
+                )));
+            }
+            let is_renewed = held.is_some_and(|lease| (lease.token, lease.holder) == (token, holder));
+            let token = if is_renewed { token } else { state.next_fencing_token() };
+            let (role, until_ms) = (role.to_owned(), at_ms.saturating_add(LEASE_MS));
+            Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))
+        });
+        match taken.await? {
+            Outcome::RoleHeld { token } => Ok(token),
+            other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
+        }
+    }
+}

@@ -6,6 +6,7 @@ use super::{
     change::Admin,
     codes, copying,
     events::{Watcher, events},
+    gather,
     guard::Permit,
     majority,
     membership::ask_what_was_heard,
@@ -16,11 +17,12 @@ use futures_util::stream::BoxStream;
 use predis_meta::{Action, ClusterState, Member, Mode, Rejected};
 use predis_proto::{
     admin::{
-        Event, ForgetReply, ForgetRequest, MetricsReply, MetricsRequest, NodeMetrics, RecoverMajorityReply,
-        RecoverMajorityRequest, RecoverReply, RecoverRequest, SetModeReply, SetModeRequest, SetWeightReply,
-        SetWeightRequest, StatusReply, StatusRequest, WatchRequest, cluster_server,
+        Event, ForgetReply, ForgetRequest, InsightsReply, InsightsRequest, MetricsReply, MetricsRequest,
+        RecoverMajorityReply, RecoverMajorityRequest, RecoverReply, RecoverRequest, RemediateReply,
+        RemediateRequest, SetModeReply, SetModeRequest, SetWeightReply, SetWeightRequest, StatusReply,
+        StatusRequest, WatchRequest, cluster_server,
     },
-    node::{self, HeardReply, node_client::NodeClient},
+    node::HeardReply,
 };
 use predis_types::NodeId;
 use std::sync::Arc;
@@ -67,17 +69,23 @@ impl cluster_server::Cluster for Cluster {
     }
 
     async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {
-        let (shared, state) = (&self.admin.shared, self.admin.shared.meta.published().state);
-        let pages = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
-            let call =
-                |channel| async move { NodeClient::new(channel).metrics(node::MetricsRequest {}).await };
-            let page =
-                shared.meta.channels().call(&member.addrs.grpc, shared.limit / 4, call).await.ok()?.page;
-            Some(NodeMetrics { node_id: member.id.0, page })
-        });
-        Ok(Response::new(MetricsReply {
-            nodes: futures_util::future::join_all(pages).await.into_iter().flatten().collect(),
-        }))
+        Ok(Response::new(gather::metrics(&self.admin.shared).await))
+    }
+
+    async fn insights(&self, request: Request<InsightsRequest>) -> Result<Response<InsightsReply>, Status> {
+        let is_admin = Permit::of(&request)?.identity.role == predis_resp::Role::Admin;
+        let mut all = gather::insights(&self.admin.shared, request.get_ref().take_spans).await;
+        all.keys.retain(|key| is_admin || key.tenant == "default");
+        Ok(Response::new(all))
+    }
+
+    async fn remediate(
+        &self,
+        request: Request<RemediateRequest>,
+    ) -> Result<Response<RemediateReply>, Status> {
+        let token =
+            self.admin.hold_role(&Permit::of(&request)?, "remediator", request.get_ref().token).await?;
+        Ok(Response::new(RemediateReply { token }))
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

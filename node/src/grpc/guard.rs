@@ -46,7 +46,7 @@ const fn row(service: &'static str, name: &'static str, role: Role, scope: Scope
 }
 
 /// All methods of the admin API.
-pub(super) static METHODS: [Method; 40] = [
+pub(super) static METHODS: [Method; 42] = [
     row("Cluster", "Status", Role::Operator, Scope::Cluster),
     row("Cluster", "Watch", Role::Operator, Scope::Cluster),
     row("Cluster", "SetMode", Role::Admin, Scope::Cluster),
@@ -55,6 +55,8 @@ pub(super) static METHODS: [Method; 40] = [
     row("Cluster", "Recover", Role::Admin, Scope::Cluster),
     row("Cluster", "RecoverMajority", Role::Admin, Scope::Cluster),
     row("Cluster", "Metrics", Role::Operator, Scope::Cluster),
+    row("Cluster", "Insights", Role::Operator, Scope::Cluster),
+    row("Cluster", "Remediate", Role::Admin, Scope::Cluster),
     row("Rollouts", "Get", Role::Operator, Scope::Cluster),
     row("Rollouts", "Start", Role::Admin, Scope::Cluster),
     row("Rollouts", "Steer", Role::Admin, Scope::Cluster),

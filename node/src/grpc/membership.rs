@@ -10,9 +10,9 @@ use crate::{
 };
 use predis_meta::{Action, Addresses, ClusterState, Member, MetaCommand, NewMember, Outcome, VERSION};
 use predis_proto::node::{
-    Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest, JoinReply, JoinRequest,
-    MetricsReply, MetricsRequest, Move, Peer, Refused, RenewReply, RenewRequest, VitalsReply, VitalsRequest,
-    node_client::NodeClient, node_server::Node, renew_reply,
+    Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest, InsightsReply, InsightsRequest,
+    JoinReply, JoinRequest, MetricsReply, MetricsRequest, Move, Peer, Refused, RenewReply, RenewRequest,
+    VitalsReply, VitalsRequest, node_client::NodeClient, node_server::Node, renew_reply,
 };
 use predis_raft::{CallError, Channels, ProposeError};
 use predis_replica::Renewal;
@@ -245,6 +245,15 @@ impl Node for Membership {
 
     async fn metrics(&self, _: Request<MetricsRequest>) -> Result<Response<MetricsReply>, Status> {
         Ok(Response::new(MetricsReply { page: self.0.status.metrics() }))
+    }
+
+    async fn insights(&self, request: Request<InsightsRequest>) -> Result<Response<InsightsReply>, Status> {
+        let running = self.0.status.running().ok_or_else(|| Status::unavailable("this node is not up"))?;
+        let insight = &running.front.insight;
+        let spans = if request.get_ref().take_spans { insight.spans.take() } else { Vec::new() };
+        let reply =
+            predis_proto::admin::InsightsReply { keys: insight.keys.notable(&running.serving), spans };
+        Ok(Response::new(InsightsReply { encoded: prost::Message::encode_to_vec(&reply).into() }))
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {

@@ -11,6 +11,7 @@ mod codes;
 mod config;
 mod copying;
 mod events;
+mod gather;
 mod guard;
 mod lockout;
 mod majority;
@@ -23,6 +24,7 @@ mod rollouts;
 mod settings;
 mod tenants;
 mod topology;
+mod traced;
 mod users;
 mod view;
 
@@ -154,6 +156,7 @@ pub async fn serve(
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let status = shared.status.clone();
     let server = tonic::transport::Server::builder()
+        .layer(tower::layer::layer_fn(|service| traced::Traced(service, status.clone())))
         .max_concurrent_streams(MAX_CALLS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))

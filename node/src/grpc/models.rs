@@ -7,7 +7,7 @@ use crate::{
     agent::{MODEL_SIGNERS, is_trusted},
     node::Running,
 };
-use predis_meta::{Action, ClusterState, Outcome, limits::MAX_SHARE};
+use predis_meta::{Action, ClusterState, limits::MAX_SHARE};
 use predis_model::Document;
 use predis_policy::{Lesson, PolicyKind};
 use predis_proto::admin::{
@@ -22,9 +22,6 @@ use tonic::{Request, Response, Status};
 
 /// The role of who may train.
 const TRAINER: &str = "trainer";
-
-/// How long the right to train lasts, unless it is renewed.
-const LEASE_MS: u64 = 30_000;
 
 /// For how many of 10,000 keys a model on trial decides when nobody says, and how long.
 const USUAL_SHARE: u32 = 1_000;
@@ -228,25 +225,6 @@ impl models_server::Models for Models {
     async fn train(&self, request: Request<TrainRequest>) -> Result<Response<TrainReply>, Status> {
         let permit = Permit::of(&request)?;
         let token = request.into_inner().token;
-        let taken = self.0.change(&permit, |state, at_ms| {
-            let (held, holder) = (state.roles().get(TRAINER), self.0.holder(state)?);
-            // A right that lasts much longer than any is given for was given by a clock that jumped.
-            let lasts = at_ms + 1..at_ms + 2 * LEASE_MS;
-            if let Some(lease) = held.filter(|lease| lasts.contains(&lease.until_ms) && lease.token != token)
-            {
-                let node = lease.holder.node;
-                return Err(Status::failed_precondition(format!(
-                    "another trainer is at work, through node {node}; its right ends 30 s after its death"
-                )));
-            }
-            let is_renewed = held.is_some_and(|lease| (lease.token, lease.holder) == (token, holder));
-            let token = if is_renewed { token } else { state.next_fencing_token() };
-            let (role, until_ms) = (TRAINER.to_owned(), at_ms.saturating_add(LEASE_MS));
-            Ok(Some(Action::AcquireRole { role, holder, token, until_ms }))
-        });
-        match taken.await? {
-            Outcome::RoleHeld { token } => Ok(Response::new(TrainReply { token })),
-            other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
-        }
+        Ok(Response::new(TrainReply { token: self.0.hold_role(&permit, TRAINER, token).await? }))
     }
 }

@@ -42,6 +42,8 @@ pub fn render(status: &Status) -> String {
         keys(&mut page, &running);
         learning::write(&mut page, &running);
         device::write(&mut page, &running.serving, &running.front);
+        let dropped = running.front.insight.spans.dropped.load(std::sync::atomic::Ordering::Relaxed);
+        page.counter("predis_spans_dropped_total", "Spans that nobody took in time.", &[([], dropped)]);
         clients(&mut page, &running);
         commands(&mut page, &running);
     }

@@ -956,6 +956,9 @@ pub struct NodeMetrics {
     pub node_id: u64,
     #[prost(string, tag = "2")]
     pub page: ::prost::alloc::string::String,
+    /// How long it took to answer.
+    #[prost(uint64, tag = "3")]
+    pub took_us: u64,
 }
 /// What is asked of a rollout. Shares are percent of the partitions.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1029,6 +1032,67 @@ pub struct SteerRolloutRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SteerRolloutReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InsightsRequest {
+    /// Whether the spans are wanted; each is given once.
+    #[prost(bool, tag = "1")]
+    pub take_spans: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InsightsReply {
+    /// The hottest first.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<SampledKey>,
+    #[prost(message, repeated, tag = "2")]
+    pub spans: ::prost::alloc::vec::Vec<Span>,
+}
+/// A key that was seen in a sample of the last seconds' commands.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SampledKey {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Its first 256 bytes, escaped to ASCII.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(double, tag = "4")]
+    pub calls_per_second: f64,
+    /// The longest value that it took or gave.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+}
+/// Ids are hexadecimal.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Span {
+    #[prost(string, tag = "1")]
+    pub trace_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub span_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub parent_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub node_id: u64,
+    #[prost(uint64, tag = "6")]
+    pub start_us: u64,
+    #[prost(uint64, tag = "7")]
+    pub took_us: u64,
+    #[prost(bool, tag = "8")]
+    pub is_error: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemediateRequest {
+    /// Of the right that is renewed; 0 at first.
+    #[prost(uint64, tag = "1")]
+    pub token: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemediateReply {
+    #[prost(uint64, tag = "1")]
+    pub token: u64,
+}
 /// Generated client implementations.
 pub mod cluster_client {
     #![allow(
@@ -1309,6 +1373,50 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Cluster", "Metrics"));
             self.inner.unary(req, path, codec).await
         }
+        /// Hot and big keys of all nodes, of other tenants for admins alone; and the spans of traces. Role: operator.
+        pub async fn insights(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InsightsRequest>,
+        ) -> std::result::Result<tonic::Response<super::InsightsReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Cluster/Insights",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Cluster", "Insights"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes or renews for 30 s the right to remediate, which one caller has at a time. Role: admin.
+        pub async fn remediate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemediateRequest>,
+        ) -> std::result::Result<tonic::Response<super::RemediateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Cluster/Remediate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Cluster", "Remediate"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1380,6 +1488,16 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::MetricsRequest>,
         ) -> std::result::Result<tonic::Response<super::MetricsReply>, tonic::Status>;
+        /// Hot and big keys of all nodes, of other tenants for admins alone; and the spans of traces. Role: operator.
+        async fn insights(
+            &self,
+            request: tonic::Request<super::InsightsRequest>,
+        ) -> std::result::Result<tonic::Response<super::InsightsReply>, tonic::Status>;
+        /// Takes or renews for 30 s the right to remediate, which one caller has at a time. Role: admin.
+        async fn remediate(
+            &self,
+            request: tonic::Request<super::RemediateRequest>,
+        ) -> std::result::Result<tonic::Response<super::RemediateReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -1791,6 +1909,92 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MetricsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Cluster/Insights" => {
+                    #[allow(non_camel_case_types)]
+                    struct InsightsSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::InsightsRequest>
+                    for InsightsSvc<T> {
+                        type Response = super::InsightsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InsightsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::insights(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InsightsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Cluster/Remediate" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemediateSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::RemediateRequest>
+                    for RemediateSvc<T> {
+                        type Response = super::RemediateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemediateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::remediate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemediateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -202,6 +202,17 @@ pub struct MetricsReply {
     #[prost(string, tag = "1")]
     pub page: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InsightsRequest {
+    #[prost(bool, tag = "1")]
+    pub take_spans: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InsightsReply {
+    /// An InsightsReply of the admin API.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub encoded: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 pub mod node_client {
     #![allow(
@@ -422,6 +433,28 @@ pub mod node_client {
                 .insert(GrpcMethod::new("predis.node.v1.Node", "Metrics"));
             self.inner.unary(req, path, codec).await
         }
+        /// This node's hot and big keys, and its spans.
+        pub async fn insights(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InsightsRequest>,
+        ) -> std::result::Result<tonic::Response<super::InsightsReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.node.v1.Node/Insights",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.node.v1.Node", "Insights"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -468,6 +501,11 @@ pub mod node_server {
             &self,
             request: tonic::Request<super::MetricsRequest>,
         ) -> std::result::Result<tonic::Response<super::MetricsReply>, tonic::Status>;
+        /// This node's hot and big keys, and its spans.
+        async fn insights(
+            &self,
+            request: tonic::Request<super::InsightsRequest>,
+        ) -> std::result::Result<tonic::Response<super::InsightsReply>, tonic::Status>;
     }
     /// Membership and leases. Any member answers; what only the leader can do is passed on to it.
     #[derive(Debug)]
@@ -789,6 +827,49 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MetricsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.node.v1.Node/Insights" => {
+                    #[allow(non_camel_case_types)]
+                    struct InsightsSvc<T: Node>(pub Arc<T>);
+                    impl<T: Node> tonic::server::UnaryService<super::InsightsRequest>
+                    for InsightsSvc<T> {
+                        type Response = super::InsightsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InsightsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::insights(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InsightsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

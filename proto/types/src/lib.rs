@@ -14,6 +14,7 @@ mod rng;
 mod secret;
 mod size;
 mod slot;
+mod trace;
 
 pub use clock::{Clock, ManualClock};
 pub use cursor::ScanCursor;
@@ -22,3 +23,4 @@ pub use rng::{Rng, SplitMix64, mix64};
 pub use secret::{Secret, TokenDigest};
 pub use size::parse_size;
 pub use slot::{PartitionCount, PartitionId, SLOTS, Slot, key_slot};
+pub use trace::TraceParent;

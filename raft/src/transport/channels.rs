@@ -68,6 +68,17 @@ pub struct Channels {
     round_trips: Arc<RoundTrips>,
 }
 
+/// Drops a channel whose first call is given up: its handshake would stay half made, and fail the next call.
+struct Opening<'c>(Option<(&'c Channels, &'c str)>);
+
+impl Drop for Opening<'_> {
+    fn drop(&mut self) {
+        if let Some((channels, addr)) = self.0 {
+            channels.forget(addr);
+        }
+    }
+}
+
 impl Channels {
     /// No channels yet; connections come from `connector`.
     pub fn new(connector: Arc<dyn Connector>) -> Channels {
@@ -113,9 +124,12 @@ impl Channels {
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
+        let mut opening = Opening((!self.lock().contains_key(addr)).then_some((self, addr)));
         let line = self.channel(addr)?;
         let answer = async { call(line).await.map(tonic::Response::into_inner) };
-        self.answer(addr, limit, answer).await
+        let answer = self.answer(addr, limit, answer).await;
+        opening.0.take();
+        answer
     }
 
     /// Waits for an answer on a stream that a call to `addr` opened, as [`Channels::call`] waits for one to a call.

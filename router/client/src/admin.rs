@@ -124,6 +124,9 @@ impl Interceptor for Bearer {
         if let Some(value) = &self.0 {
             request.metadata_mut().insert("authorization", value.clone());
         }
+        if let Some(parent) = crate::trace::header().and_then(|text| text.parse().ok()) {
+            request.metadata_mut().insert("traceparent", parent);
+        }
         Ok(request)
     }
 }

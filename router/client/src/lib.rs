@@ -35,6 +35,7 @@ mod retry;
 mod routing;
 mod settings;
 mod tls;
+mod trace;
 mod upstream;
 mod view;
 
@@ -48,8 +49,10 @@ pub use exchange::{exchange, http_get};
 pub use metrics::{Metrics, Sample};
 pub use net::{BoxedStream, Connecting, Connector, Stream, Tcp};
 pub use predis_resp::Reply;
+pub use predis_types::TraceParent;
 pub use settings::{BreakerSettings, Config, NearSettings, ReadFrom, RetrySettings, Settings};
 pub use tls::{Tls, TlsError};
+pub use trace::traced;
 pub use view::{BadView, View};
 
 #[cfg(test)]

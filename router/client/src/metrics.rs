@@ -39,7 +39,7 @@ impl Sample {
 }
 
 impl Metrics {
-    /// Those of every node that answers the one that is asked, by id.
+    /// Those of every node that answers the one that is asked, by id; with how long it took as `predis_answer_seconds`.
     ///
     /// # Errors
     /// What that node said.
@@ -48,7 +48,21 @@ impl Metrics {
             .max_decoding_message_size(MAX_BYTES)
             .metrics(MetricsRequest {})
             .await?;
-        Ok(reply.into_inner().nodes.iter().map(|node| (node.node_id, Metrics::parse(&node.page))).collect())
+        Ok(reply
+            .into_inner()
+            .nodes
+            .iter()
+            .map(|node| {
+                (
+                    node.node_id,
+                    Metrics::parse(&format!(
+                        "{}predis_answer_seconds {}",
+                        node.page,
+                        node.took_us as f64 / 1e6
+                    )),
+                )
+            })
+            .collect())
     }
 
     /// Of a page.

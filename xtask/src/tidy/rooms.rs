@@ -120,6 +120,12 @@ pub(crate) const ROOMS: &[Room] = &[
         may_know: &["predis-types", "predis-proto", "predis-client"],
     },
     Room {
+        package: "predis-ops",
+        folder: "ops",
+        pure_room: false,
+        may_know: &["predis-types", "predis-proto", "predis-client"],
+    },
+    Room {
         package: "predis-backup",
         folder: "cli/backup",
         pure_room: false,
@@ -142,6 +148,7 @@ pub(crate) const ROOMS: &[Room] = &[
             "predis-learn",
             "predis-node",
             "predis-backup",
+            "predis-ops",
             "predis-deploy",
             "predis-emulator",
             "predis-kernels",

@@ -21,7 +21,7 @@ struct Line {
 struct Row(&'static str, &'static [&'static str]);
 
 const ROWS: &[Row] = &[
-    Row("cluster status --partitions", &["Cluster/Status"]),
+    Row("cluster status --partitions", &["Cluster/Metrics", "Cluster/Status"]),
     Row("cluster watch --count 1", &["Cluster/Watch"]),
     Row("cluster wait --timeout 5s", &["Cluster/Status"]),
     Row("cluster drain one --force", &["Cluster/Status", "Cluster/SetMode", "Cluster/Watch"]),
@@ -55,6 +55,7 @@ const ROWS: &[Row] = &[
     Row("models train --key DIR/key", &["Cluster/Status", "Models/Lesson", "Models/List", "Models/Add"]),
     Row("models status", &["Cluster/Status", "Models/Judge"]),
     Row("models roll-back ab", &["Models/List", "Models/RollBack"]),
+    Row("hotkeys --big", &["Cluster/Insights"]),
     Row("metrics keys", &["Cluster/Metrics"]),
     Row(
         "rollouts start --from blue --to green --step 5% --health 99.9%",
@@ -125,7 +126,7 @@ fn described() -> BTreeSet<String> {
 #[test]
 fn every_method_has_a_command_and_every_command_a_row() {
     // Processes of their own call these.
-    let others = ["Models/Train", "Models/Collect"];
+    let others = ["Cluster/Remediate", "Models/Train", "Models/Collect"];
     let called: BTreeSet<String> =
         ROWS.iter().flat_map(|row| row.1).chain(&others).map(|&method| method.to_owned()).collect();
     assert_eq!(called, described());

@@ -72,6 +72,11 @@ pub(super) struct Past {
     uses: u32,
 }
 
+/// How often an entry was used, up to 255; a burst counts once.
+pub(crate) fn uses(rank: Rank) -> u64 {
+    Past::of(rank).uses.into()
+}
+
 impl Past {
     /// Of a key that is used for the first time.
     pub(super) fn first(now: u64) -> Past {

@@ -48,6 +48,9 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     for change in changes {
         match change {
             Change::MaxClients(count) => request.front.serving.tunables.set_max_clients(count),
+            Change::Slow(limit, value) => {
+                limit(&request.front.serving.tunables.slow).store(value, std::sync::atomic::Ordering::Relaxed)
+            }
             Change::Timeout(seconds) => request.front.serving.tunables.set_timeout_s(seconds),
             Change::QueryBuffer(bytes) => request.front.serving.tunables.set_query_buffer_bytes(bytes),
             Change::MaxMemory(_) | Change::Policy(_) => {}
@@ -92,7 +95,7 @@ async fn agree(request: &Request<'_>, changes: &[Change]) -> Result<(), Error> {
             match change {
                 Change::MaxMemory(bytes) => settings.memory_bytes = *bytes,
                 Change::Policy(kind) => settings.policy = kind.name().to_owned(),
-                Change::MaxClients(_) | Change::Timeout(_) | Change::QueryBuffer(_) => {}
+                Change::MaxClients(_) | Change::Timeout(_) | Change::Slow(..) | Change::QueryBuffer(_) => {}
             }
         }
         let update = Action::UpdateTenant { tenant, settings, expect: Some(current) };

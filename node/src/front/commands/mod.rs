@@ -12,6 +12,7 @@ mod config;
 mod connection;
 mod consumer;
 mod info;
+pub(super) mod insight;
 mod keyspace;
 mod parameters;
 mod partition;
@@ -106,10 +107,17 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         ClusterCountkeysinslot | ClusterGetkeysinslot => cluster::run_in_slot(request).await,
         PredisRing => consumer::ring(request).await,
         PredisLookup => consumer::look_up(request).await,
+        SlowlogGet | SlowlogLen | SlowlogReset => insight::slowlog(request),
+        LatencyDoctor | LatencyHistogram | LatencyHistory | LatencyLatest | LatencyReset => {
+            insight::latency(request)
+        }
+        Monitor => Ok(insight::monitor(request)),
+        MemoryStats => Ok(insight::memory_stats(request)),
+        PredisTrace => insight::trace_parent(request.args).map(|_| Reply::ok()),
         Time => Ok(server::time(request)),
         Wait => wait::run(request).await,
-        AclHelp | ClientHelp | CommandHelp | ConfigHelp | MemoryHelp | ObjectHelp | ClusterHelp
-        | PartitionHelp => help(request.spec),
+        SlowlogHelp | LatencyHelp | AclHelp | ClientHelp | CommandHelp | ConfigHelp | MemoryHelp
+        | ObjectHelp | ClusterHelp | PartitionHelp => help(request.spec),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }

@@ -4,13 +4,15 @@
 //! true. Knows nothing of how a change is carried out.
 
 use super::Request;
+use crate::tunables::SlowLimits;
 use crate::{config::LEAST_QUERY_BUFFER_BYTES, front::session::Door};
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;
 use predis_types::limits::MAX_BULK_BYTES;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// A parameter that can be set, with its new value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Change {
     /// The default tenant's budget on each node; `None` shares the node's. Agreed on by all nodes.
     MaxMemory(Option<u64>),
@@ -20,6 +22,8 @@ pub(super) enum Change {
     MaxClients(usize),
     /// After how many seconds this node closes an idle connection.
     Timeout(u64),
+    /// One of the limits of what is slow.
+    Slow(fn(&SlowLimits) -> &AtomicI64, i64),
     /// How much a client of this node may send ahead of the replies that it reads, in bytes.
     QueryBuffer(usize),
 }
@@ -42,7 +46,7 @@ impl Parameter {
 }
 
 /// All parameters, by name.
-pub(super) static PARAMETERS: [Parameter; 14] = [
+pub(super) static PARAMETERS: [Parameter; 17] = [
     Parameter::fixed("appendonly", |_| "no".to_owned()),
     Parameter::fixed("bind", |request| listening(request).0),
     Parameter {
@@ -55,6 +59,11 @@ pub(super) static PARAMETERS: [Parameter; 14] = [
     }),
     Parameter::fixed("cluster-require-full-coverage", |_| "no".to_owned()),
     Parameter::fixed("databases", |_| "1".to_owned()),
+    Parameter {
+        name: "latency-monitor-threshold",
+        get: |request| request.front.serving.tunables.slow.spike_ms.load(Relaxed).to_string(),
+        parse: Some(|value| parse_slow(value, (0, 1 << 40), |limits| &limits.spike_ms)),
+    },
     Parameter {
         name: "maxclients",
         get: |request| request.front.serving.tunables.max_clients().to_string(),
@@ -70,6 +79,16 @@ pub(super) static PARAMETERS: [Parameter; 14] = [
     Parameter::fixed("port", |request| listening(request).1.to_string()),
     Parameter::fixed("proto-max-bulk-len", |_| MAX_BULK_BYTES.to_string()),
     Parameter::fixed("save", |_| String::new()),
+    Parameter {
+        name: "slowlog-log-slower-than",
+        get: |request| request.front.serving.tunables.slow.log_us.load(Relaxed).to_string(),
+        parse: Some(|value| parse_slow(value, (-1, i64::MAX), |limits| &limits.log_us)),
+    },
+    Parameter {
+        name: "slowlog-max-len",
+        get: |request| request.front.serving.tunables.slow.log_len.load(Relaxed).to_string(),
+        parse: Some(|value| parse_slow(value, (0, 10_000), |limits| &limits.log_len)),
+    },
     Parameter {
         name: "timeout",
         get: |request| request.front.serving.tunables.timeout_s().to_string(),
@@ -125,6 +144,17 @@ fn parse_max_clients(value: &str) -> Result<Change, String> {
     count.map(Change::MaxClients).ok_or(rule.to_owned())
 }
 
+fn parse_slow(
+    value: &str,
+    (least, most): (i64, i64),
+    limit: fn(&SlowLimits) -> &AtomicI64,
+) -> Result<Change, String> {
+    let value = value.parse().ok().filter(|value| (least..=most).contains(value));
+    value
+        .map(|value| Change::Slow(limit, value))
+        .ok_or_else(|| format!("argument must be between {least} and {most} inclusive"))
+}
+
 fn parse_timeout(value: &str) -> Result<Change, String> {
     let rule = "argument must be between 0 and 2147483647 inclusive";
     let seconds = value.parse().ok().filter(|seconds| *seconds <= i32::MAX as u64);
@@ -170,17 +200,17 @@ mod tests {
         for text in ["", "kb", "-1", "1tb", "1.5gb", "99999999999gb"] {
             assert_eq!(memory_bytes(text), None, "{text}");
         }
-        assert_eq!(parse_policy("allkeys-LRU"), Ok(Change::Policy(PolicyKind::Lru)));
-        assert_eq!(parse_policy("s3fifo"), Ok(Change::Policy(PolicyKind::S3fifo)));
-        assert_eq!(parse_policy("volatile-TTL"), Ok(Change::Policy(PolicyKind::VolatileTtl)));
+        assert!(matches!(parse_policy("allkeys-LRU"), Ok(Change::Policy(PolicyKind::Lru))));
+        assert!(matches!(parse_policy("s3fifo"), Ok(Change::Policy(PolicyKind::S3fifo))));
+        assert!(matches!(parse_policy("volatile-TTL"), Ok(Change::Policy(PolicyKind::VolatileTtl))));
         assert_eq!(
             parse_policy("mru").unwrap_err(),
             "argument(s) must be one of the following: allkeys-lru, fifo, s3fifo, sieve, 2q, arc, allkeys-lfu, gdsf, \
              lirs, wtinylfu, learned, allkeys-random, volatile-lru, volatile-lfu, volatile-random, volatile-ttl, noeviction"
         );
-        assert_eq!(parse_max_memory("0"), Ok(Change::MaxMemory(None)));
+        assert!(matches!(parse_max_memory("0"), Ok(Change::MaxMemory(None))));
         assert!(parse_max_clients("0").is_err() && parse_timeout("-1").is_err());
-        assert_eq!(parse_query_buffer("1mb"), Ok(Change::QueryBuffer(1 << 20)));
+        assert!(matches!(parse_query_buffer("1mb"), Ok(Change::QueryBuffer(1_048_576))));
         assert!(parse_query_buffer("1048575").is_err() && parse_query_buffer("much").is_err());
     }
 

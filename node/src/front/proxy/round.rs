@@ -106,7 +106,7 @@ impl Connection {
 
     async fn gather(&mut self, call: Call, since_us: &mut u64) -> io::Result<()> {
         let came = match self.front.proxy.upstream(&self.session) {
-            Ok(upstream) => Came::There(upstream.call(&call.args).await),
+            Ok(upstream) => Came::There(within(self.trace, upstream.call(&call.args)).await),
             Err(error) => Came::Refused(error),
         };
         self.answer(vec![(call, came)], since_us).await
@@ -125,7 +125,7 @@ impl Connection {
             }
             return Ok(());
         };
-        let serving = &self.front.serving;
+        let (serving, trace) = (&self.front.serving, self.trace);
         let (protocol, now_us) = (self.session.protocol(), *since_us);
         let (upstream, identity) = (&*upstream, &*identity);
         let runs = calls.into_iter().map(|(partition, (places, calls))| async move {
@@ -134,7 +134,7 @@ impl Connection {
             let came = if own {
                 here(serving, upstream, (identity, protocol), partition, &calls, now_us).await
             } else {
-                there(upstream, &calls).await
+                within(trace.filter(|_| places[0] == 0), there(upstream, &calls)).await
             };
             places.into_iter().zip(calls.into_iter().zip(came))
         });
@@ -148,6 +148,11 @@ impl Connection {
     /// Counts and says what came at the same time.
     async fn answer(&mut self, came: Vec<(Call, Came)>, since_us: &mut u64) -> io::Result<()> {
         let nanos = elapsed_ns(since_us, self.now_us()) / came.len().max(1) as u64;
+        self.observe(came.len(), nanos * came.len() as u64 / 1000, |at| match came.get(at)? {
+            (call, Came::Here(replied)) => Some((call.spec, &call.args[..], &replied.bytes[..])),
+            _ => None,
+        });
+        self.trace = None;
         self.countdown.pass(came.len(), &self.front.collector, |at| {
             // What another node has carried out is sampled there.
             if let (call, Came::Here(replied)) = &came[at] {
@@ -204,4 +209,12 @@ async fn here(
     }
     came.extend(over.iter().map(|_| Came::Refused(Error::OverQuota(identity.gate.over()))));
     came
+}
+
+/// Passes the caller's trace on to other nodes.
+async fn within<F: Future>(trace: Option<predis_types::TraceParent>, calls: F) -> F::Output {
+    match trace {
+        Some(parent) => predis_client::traced(parent, calls).await,
+        None => calls.await,
+    }
 }

@@ -46,6 +46,11 @@ impl Connection {
         let count = said.iter().filter(executed).count() as u64;
         if let Some(last) = said.iter().rfind(executed) {
             let nanos = elapsed_ns(since_us, now_us) / count.max(1);
+            self.observe(said.len(), nanos * count / 1000, |at| {
+                let one = said.get(at).filter(executed)?;
+                Some((one.spec, requests.get(next - said.len() + at), &self.output[one.start..]))
+            });
+            self.trace = None;
             self.countdown.pass(said.len(), &self.front.collector, |at| {
                 let (one, args) = (&said[at], requests.get(next - said.len() + at));
                 if one.executed {

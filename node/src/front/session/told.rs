@@ -69,8 +69,17 @@ impl Session {
     /// Has something told to it that answers no request, unless it tracks no more or anew. One that does not listen is
     /// disconnected.
     pub(in crate::front) fn push(&self, id: u64, message: &Reply) {
+        self.push_if(|| self.tracking_id() == Some(id), message);
+    }
+
+    /// Has a monitor shown a line; one that does not keep up is ended.
+    pub(in crate::front) fn show(&self, line: &Reply) {
+        self.push_if(|| true, line);
+    }
+
+    fn push_if(&self, is_wanted: impl FnOnce() -> bool, message: &Reply) {
         let mut pushes = self.pushes.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.tracking_id() != Some(id) {
+        if !is_wanted() {
             return;
         }
         message.encode(Protocol::Resp3, &mut pushes);
@@ -86,7 +95,7 @@ impl Session {
 
     /// Adds what it is to be told to its output.
     pub(in crate::front) fn take_pushes(&self, out: &mut BytesMut) {
-        if self.tracking_id().is_some() {
+        if self.tracking_id().is_some() || self.is_monitor.load(std::sync::atomic::Ordering::Relaxed) {
             out.extend_from_slice(&self.pushes.lock().unwrap_or_else(PoisonError::into_inner).split());
         }
     }

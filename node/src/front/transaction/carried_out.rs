@@ -90,6 +90,14 @@ impl Connection {
         let nanos = elapsed_ns(since_us, self.now_us());
         self.session.note_commands(spec.id, starts.len() as u64 + 1);
         self.count(spec.id, 1, nanos);
+        let exec = [bytes::Bytes::from_static(b"EXEC")];
+        self.observe(starts.len() + 1, nanos / 1000, |at| {
+            Some(match calls.get(at).zip(starts.get(at)) {
+                Some((call, start)) => (call.spec, &call.args[..], &self.output[*start..]),
+                None => (spec, &exec[..], &[][..]),
+            })
+        });
+        self.trace = None;
         for (call, start) in calls.iter().zip(&starts) {
             self.count(call.spec.id, 1, nanos / starts.len() as u64);
             self.note_error(call.spec, *start);

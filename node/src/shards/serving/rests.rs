@@ -111,6 +111,20 @@ impl Serving {
         (withheld, self.partitions.clock.mono_us())
     }
 
+    /// Waits until the replicas in sync have all that a partition has now; whether they came to. `None` without replicas.
+    pub async fn replicated(&self, partition: PartitionId) -> Option<bool> {
+        let last = |lead: &Lead<_>| {
+            lead.has_followers().then(|| Basis {
+                partition,
+                epoch: lead.epoch(),
+                observed: lead.last(),
+                wrote: false,
+            })
+        };
+        let basis = last(&self.partitions.get(partition)?.lock().leading()?.lead)?;
+        Some(self.withheld(Rests::on(vec![basis])).await.0 == Withheld::Nothing)
+    }
+
     /// Whether an answer may be given that rests on this.
     fn standing(&self, guarded: &Guarded, basis: &Basis) -> Standing {
         let &Basis { partition, epoch, observed, wrote } = basis;

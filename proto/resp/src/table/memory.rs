@@ -15,6 +15,9 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(N), N being the samples taken")
         .flags(&[Flag::Readonly])
         .key(2, &[KeyFlag::Ro]),
+    CommandSpec::new(CommandId::MemoryStats, 2, Group::Server, "4.0.0")
+        .summary("Says what the tenant's keys take")
+        .complexity("O(1)"),
     CommandSpec::new(CommandId::MemoryHelp, 2, Group::Server, "4.0.0")
         .summary("Lists the subcommands")
         .complexity("O(1)")

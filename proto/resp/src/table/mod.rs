@@ -11,6 +11,7 @@ mod config;
 mod connection;
 mod expire;
 mod hash;
+mod insight;
 mod key;
 mod memory;
 mod object;
@@ -30,6 +31,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     command::COMMANDS,
     config::COMMANDS,
     memory::COMMANDS,
+    insight::COMMANDS,
     string::COMMANDS,
     hash::COMMANDS,
     set::COMMANDS,

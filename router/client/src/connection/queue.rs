@@ -101,6 +101,10 @@ impl Queue {
         due: Instant,
     ) -> Result<Option<oneshot::Receiver<Answer>>, Closed> {
         let Some(mut inner) = self.enter(1)? else { return Ok(None) };
+        if let Some(parent) = crate::trace::header() {
+            // Nobody waits for its answer, which from an older node is an error.
+            drop(inner.put(&[b"PREDIS.TRACE", parent.as_bytes()], due));
+        }
         let answer = inner.put(command, due);
         self.leave(inner);
         Ok(Some(answer))

@@ -63,10 +63,10 @@ pub(super) fn latency(request: &Request<'_>, fields: &mut Fields) {
         if latency.count == 0 {
             continue;
         }
-        let [p50, p99, p999] = [50.0, 99.0, 99.9].map(|percent| latency.percentile_us(percent));
+        let [p50, p95, p99, p999] = [50.0, 95.0, 99.0, 99.9].map(|percent| latency.percentile_us(percent));
         fields.put(
             &format!("latency_percentiles_usec_{}", id.name()),
-            format_args!("p50={p50}.000,p99={p99}.000,p99.9={p999}.000"),
+            format_args!("p50={p50}.000,p99={p99}.000,p99.9={p999}.000,p95={p95}.000"),
         );
     }
 }

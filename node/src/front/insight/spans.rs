@@ -1,0 +1,86 @@
+//! This node's parts of callers' traces, kept until somebody takes them. They name no key.
+
+use super::lock;
+use crate::front::{Front, connection::Connection};
+use predis_proto::admin::Span;
+use predis_resp::{CommandSpec, Flag};
+use predis_types::{TraceParent, key_slot};
+use std::sync::{
+    Mutex,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+/// So many are kept; more are dropped, and counted.
+const KEPT: usize = 8192;
+
+#[derive(Default)]
+pub(crate) struct Spans {
+    kept: Mutex<Vec<Span>>,
+    pub(crate) dropped: AtomicU64,
+}
+
+impl Spans {
+    pub(crate) fn take(&self) -> Vec<Span> {
+        std::mem::take(&mut lock(&self.kept))
+    }
+}
+
+impl Front {
+    /// Records a span that ends now; it as a parent, if there was room.
+    pub(crate) fn span(
+        &self,
+        parent: TraceParent,
+        name: &str,
+        took_us: u64,
+        is_error: bool,
+    ) -> Option<TraceParent> {
+        let (mut kept, span) = (lock(&self.insight.spans.kept), self.serving.random() | 1);
+        if kept.len() >= KEPT {
+            self.insight.spans.dropped.fetch_add(1, Relaxed);
+            return None;
+        }
+        let (trace_id, span_id, parent_id) =
+            (format!("{:032x}", parent.trace), format!("{span:016x}"), format!("{:016x}", parent.span));
+        let (node_id, start_us) =
+            (self.serving.node().0, self.serving.clock.wall_us().saturating_sub(took_us));
+        kept.push(Span {
+            trace_id,
+            span_id,
+            parent_id,
+            name: name.to_owned(),
+            node_id,
+            start_us,
+            took_us,
+            is_error,
+        });
+        Some(TraceParent { span, ..parent })
+    }
+}
+
+impl Connection {
+    /// One for the command, and for a write one that lasts until the replicas in sync have it.
+    #[cold]
+    pub(super) fn record_span(
+        &self,
+        parent: TraceParent,
+        (spec, key): (&CommandSpec, Option<&[u8]>),
+        took_us: u64,
+        reply: &[u8],
+    ) {
+        let own = self.front.span(parent, &spec.name.to_uppercase(), took_us, reply.starts_with(b"-"));
+        let (Some(own), Some(key), true) =
+            (own, key, spec.keys.first > 0 && spec.flags.contains(Flag::Write))
+        else {
+            return;
+        };
+        let (front, since_us) = (self.front.clone(), self.now_us().saturating_sub(took_us));
+        let partition = self
+            .session
+            .home()
+            .unwrap_or_else(|| front.serving.shards.partitions.count().partition_of(key_slot(key)));
+        tokio::spawn(async move {
+            let is_committed = front.serving.shards.serving.replicated(partition).await?;
+            front.span(own, "replicate", front.serving.clock.mono_us() - since_us, !is_committed)
+        });
+    }
+}

@@ -1,0 +1,35 @@
+//! What all nodes that are up say, asked at once. One that does not answer in time is left out.
+
+use super::Shared;
+use futures_util::future::join_all;
+use predis_proto::{
+    admin::{InsightsReply, MetricsReply, NodeMetrics},
+    node::{InsightsRequest, MetricsRequest, node_client::NodeClient},
+};
+use prost::Message;
+
+pub(super) async fn metrics(shared: &Shared) -> MetricsReply {
+    let (state, since_us) = (shared.meta.published().state, shared.clock.mono_us());
+    let pages = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
+        let call = |channel| async move { NodeClient::new(channel).metrics(MetricsRequest {}).await };
+        let page = shared.meta.channels().call(&member.addrs.grpc, shared.limit / 2, call).await.ok()?.page;
+        Some(NodeMetrics { node_id: member.id.0, page, took_us: shared.clock.mono_us() - since_us })
+    });
+    MetricsReply { nodes: join_all(pages).await.into_iter().flatten().collect() }
+}
+
+pub(super) async fn insights(shared: &Shared, take_spans: bool) -> InsightsReply {
+    let state = shared.meta.published().state;
+    let replies = state.nodes().values().filter(|member| member.is_up()).map(|member| {
+        let call = move |channel| async move {
+            NodeClient::new(channel).insights(InsightsRequest { take_spans }).await
+        };
+        shared.meta.channels().call(&member.addrs.grpc, shared.limit / 2, call)
+    });
+    // Messages that follow each other are one with all their lists.
+    let encoded: Vec<u8> =
+        join_all(replies).await.into_iter().flatten().flat_map(|reply| reply.encoded).collect();
+    let mut all = InsightsReply::decode(&encoded[..]).unwrap_or_default();
+    all.keys.sort_by(|a, b| b.calls_per_second.total_cmp(&a.calls_per_second));
+    all
+}

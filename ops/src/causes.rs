@@ -1,0 +1,174 @@
+//! Why something is wrong: what a snapshot says outright, and what probably lies behind an anomaly.
+
+use crate::{history::History, signals::parts, snapshot::Snapshot};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// An event explains what begins within so many seconds.
+const RECENT: f64 = 30.0;
+
+/// Of an incident. An earlier one explains more: see [`probable`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Cause {
+    Unreachable,
+    NoMajority,
+    DataLost,
+    NodeDown,
+    Certificate,
+    Rollout,
+    SlowNode,
+    Flush,
+    MemoryFull,
+    MassExpiry,
+    AuthFailures,
+    Quota,
+    ConnectionFlood,
+    ClientErrors,
+    HotKey,
+    TenantBurst,
+    Model,
+    Move,
+    SlowCommands,
+    NewKeys,
+    TrafficDrop,
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// A cause, and the node or tenant that it is about, if any.
+pub(crate) type Reason = (Cause, String);
+
+/// What needs no statistics, with words.
+pub(crate) fn facts(now: &Snapshot, lost_before: u64) -> Vec<(Reason, String)> {
+    let (status, mut facts) = (&now.status, Vec::new());
+    let mut say = |cause, subject: &str, words: String| facts.push(((cause, subject.to_owned()), words));
+    if !now.has_lease() {
+        say(
+            Cause::NoMajority,
+            "",
+            format!(
+                "{} of {} nodes answer, and none that was asked may serve",
+                now.metrics.len(),
+                status.nodes.len()
+            ),
+        );
+    }
+    if status.partitions_lost > lost_before {
+        say(
+            Cause::DataLost,
+            "",
+            format!("{} partitions began anew, empty", status.partitions_lost - lost_before),
+        );
+    }
+    for node in &status.nodes {
+        let expires = now
+            .metrics
+            .get(&node.id)
+            .and_then(|node| node.sum("predis_tls_certificate_expires_timestamp_seconds"));
+        if node.status == "down" && node.incarnation > 0 {
+            say(
+                Cause::NodeDown,
+                &node.name,
+                format!("{} has no lease any more; its partitions go to others", node.name),
+            );
+        } else if let Some(days) = expires.map(|at| (at - now.at) / 86_400.0).filter(|days| *days < 14.0) {
+            say(Cause::Certificate, &node.name, format!("its certificate expires in {days:.0} days"));
+        }
+    }
+    if let Some(last) = &now.rollout
+        && !last.reason.is_empty()
+        && (last.is_stuck
+            || last.history.last().is_some_and(|event| now.at - event.at_ms as f64 / 1e3 < RECENT))
+    {
+        say(Cause::Rollout, "", format!("rollout {} goes back: {}", last.number, last.reason));
+    }
+    facts
+}
+
+/// The cause of an anomaly of a series, by the others that are `odd`, the incidents that began lately, and the cluster's events.
+pub(crate) fn probable(
+    series: &str,
+    odd: &[&str],
+    fresh: &[Reason],
+    now: &Snapshot,
+    history: &History,
+) -> Reason {
+    use Cause::*;
+    let of = |kind: &str| {
+        [series]
+            .iter()
+            .chain(odd)
+            .map(|series| parts(series))
+            .find(|(odd, _)| *odd == kind)
+            .map(|(_, subject)| subject.to_owned())
+    };
+    let by = |kind: &str, cause| of(kind).map(|subject| (cause, subject));
+    let when = |holds: bool, cause| holds.then(|| (cause, String::new()));
+    let lately = |series| {
+        history.points(series, false).into_iter().rev().take(8).map(|(_, value)| value).collect::<Vec<f64>>()
+    };
+    let fell =
+        |cause, series| when(lately(series).iter().any(|rate| *rate > 0.0) && of("keys").is_some(), cause);
+    let full = || {
+        by("tenant_evictions", MemoryFull).or_else(|| of("oom_errors").map(|_| (MemoryFull, fullest(now))))
+    };
+    let gone = || fell(Flush, "flushes").or_else(full).or_else(|| fell(MassExpiry, "expirations"));
+    let burst = || by("hottest_key_share", HotKey).or(by("tenant_reads", TenantBurst));
+    let refused = || by("auth_failures", AuthFailures).or(by("quota_refusals", Quota));
+    let rollout =
+        when(now.rollout.as_ref().is_some_and(|last| last.moved > 0 && last.phase != "done"), Rollout);
+    let moving =
+        when(now.status.partitions_in_place.is_some_and(|count| count < now.status.partition_count), Move);
+    let swapped = now.models.iter().find(|model| {
+        model.status == "production" && now.at - model.changed_at_ms as f64 / 1e3 < 20.0 * RECENT
+    });
+    let outage = fresh.iter().filter(|(cause, _)| *cause <= NodeDown).min().cloned();
+    let (cause, otherwise) = match parts(series).0 {
+        "auth_failures" => (None, AuthFailures),
+        "quota_refusals" => (None, Quota),
+        "connections" => (outage, ConnectionFlood),
+        "answer_ms" => (rollout.or(by("answer_ms", SlowNode)), SlowNode),
+        "tenant_evictions" | "oom_errors" => (outage.or(rollout).or_else(full), MemoryFull),
+        "errors" => {
+            (refused().or(outage).or(rollout).or_else(full).or(by("answer_ms", SlowNode)), ClientErrors)
+        }
+        "latency_us" => (
+            outage.or(rollout).or(by("answer_ms", SlowNode)).or_else(burst).or_else(full).or(moving),
+            SlowCommands,
+        ),
+        "keys" => (outage.or(rollout).or_else(gone), Flush),
+        "hit_ratio" => (
+            outage
+                .or(rollout)
+                .or_else(gone)
+                .or_else(burst)
+                .or(swapped.map(|model| (Model, model.tenant.clone()))),
+            NewKeys,
+        ),
+        "calls" => (
+            outage.or(by("answer_ms", SlowNode)).or_else(refused).or(by("latency_us", SlowCommands)),
+            TrafficDrop,
+        ),
+        _ => (burst(), TenantBurst),
+    };
+    cause.unwrap_or((otherwise, String::new()))
+}
+
+/// The tenant that has used most of its budget on some node.
+fn fullest(now: &Snapshot) -> String {
+    let shares = now.metrics.values().flat_map(|node| {
+        node.named("predis_memory_limit_bytes").filter_map(|limit| {
+            Some((
+                node.named("predis_memory_used_bytes").find(|used| used.labels == limit.labels)?.value
+                    / limit.value,
+                limit.label("tenant"),
+            ))
+        })
+    });
+    shares.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, tenant)| tenant.to_owned()).unwrap_or_default()
+}
