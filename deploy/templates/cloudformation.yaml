@@ -64,10 +64,12 @@ Resources:
               - {Effect: Allow, Action: "secretsmanager:GetSecretValue", Resource: !Ref SecretArn}
               - Effect: Allow
                 Action: ["ssm:PutParameter", "ssm:GetParameter"]
-                Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/predis/{{ name }}/founder"
+                Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:\
+                  parameter/predis/{{ name }}/founder"
               - Effect: Allow
                 Action: autoscaling:CompleteLifecycleAction
-                Resource: !Sub "arn:${AWS::Partition}:autoscaling:${AWS::Region}:${AWS::AccountId}:autoScalingGroup:*:autoScalingGroupName/{{ name }}"
+                Resource: !Sub "arn:${AWS::Partition}:autoscaling:${AWS::Region}:${AWS::AccountId}:\
+                  autoScalingGroup:*:autoScalingGroupName/{{ name }}"
               - {Effect: Allow, Action: "cloudformation:SignalResource", Resource: !Ref "AWS::StackId"}
               {% if ".dkr.ecr." in path[0] %}
               - Effect: Allow
