@@ -199,9 +199,14 @@ def containers():
     return {one["Config"]["Labels"]["com.docker.compose.service"]: one for one in found}
 
 
+def nodes():
+    """Those that are nodes."""
+    return {name: one for name, one in containers().items() if name.startswith(("blue-", "green-"))}
+
+
 def boots():
-    """When each container started."""
-    return {name: one["State"]["StartedAt"] for name, one in containers().items()}
+    """When each node started."""
+    return {name: one["State"]["StartedAt"] for name, one in nodes().items()}
 
 
 def build(acme):
@@ -232,9 +237,9 @@ def first(acme, checks):
 
 
 def whole(acme, checks, image, when):
-    """Blue alone is there, with this image, its addresses and all keys."""
+    """Blue and the console alone are there, with this image, the same addresses and all keys."""
     images = {name: one["Config"]["Image"] for name, one in containers().items()}
-    checks.that(images == dict.fromkeys(BLUE, image), f"{when}: the containers are {images}")
+    checks.that(images == dict.fromkeys([*BLUE, "console"], image), f"{when}: the containers are {images}")
     members = sorted((node["name"], node["status"], node["resp_addr"]) for node in acme.ask("ctl", "nodes")["nodes"])
     wanted = [(name, "up", f"127.0.0.1:{acme.port + number}") for number, name in enumerate(BLUE)]
     checks.that(members == wanted, f"{when}: the members are {members}")
@@ -269,7 +274,7 @@ def guarded(acme, checks):
         }
         for what, held in holds.items():
             checks.that(held, f"{name} is not {what}")
-    lab.until("healthy", 45, lambda: all(one["State"]["Health"]["Status"] == "healthy" for one in containers().values()), 1)
+    lab.until("healthy", 45, lambda: all(one["State"]["Health"]["Status"] == "healthy" for one in nodes().values()), 1)
     with acme.connect(101) as proxy:
         checks.that(str(proxy.call("GET", KEYS[0])).startswith("NOAUTH"), "anybody may read")
         proxy.call("AUTH", "reader", acme.token("reader"))
@@ -363,7 +368,7 @@ def monitored(acme, checks):
         lab.until("three targets are up over TLS", 60, lambda: targets() == [("https:", "up")] * 3, 1)
     finally:
         acme.deploy("--monitoring", "none")
-    checks.that(sorted(containers()) == BLUE, "Prometheus is left")
+    checks.that("prometheus" not in containers(), "Prometheus is left")
 
 
 def upgrade(acme, checks):

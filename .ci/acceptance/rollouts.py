@@ -84,7 +84,7 @@ class Checker:
 
 
 class Traffic:
-    """Paced calls, timed from when they were due. Unlike `predis bench` it follows MOVED, but repeats no more."""
+    """Paced calls, timed from when they were due. Unlike `predis bench` it repeats after MOVED and TRYAGAIN."""
 
     TICK_S = 0.01
 
@@ -92,6 +92,7 @@ class Traffic:
         self.seed, self.batch, self.green = seed, round(rate * self.TICK_S), {node.resp for node in green}
         self.ports, self.connections, self.values, self.due = {}, {}, {}, None
         self.calls, self.touched, self.faults, self.longest_s = 0, 0, collections.Counter(), 0.0
+        self.tried_again = 0
         self.sweep("SET")
 
     def sweep(self, verb):
@@ -128,7 +129,8 @@ class Traffic:
         """A call is touched when green has answered it, or when it went wrong."""
         value = b"%0200d" % self.calls
         self.calls += len(calls)
-        for _ in range(16):
+        end = time.monotonic() + 5
+        while time.monotonic() < end:
             by_port = collections.defaultdict(list)
             for verb, key in calls:
                 by_port[self.ports.get(key, self.seed)].append((verb, key, value) if verb == "SET" else (verb, key))
@@ -138,6 +140,8 @@ class Traffic:
                     fault = reply.split()[0] if isinstance(reply, lab.RespError) else None
                     if fault == "MOVED":
                         self.ports[key] = int(reply.rsplit(":", 1)[1])
+                    if fault in ("MOVED", "TRYAGAIN"):
+                        self.tried_again += fault == "TRYAGAIN"
                         calls.append((verb, key))
                         continue
                     if fault:
@@ -151,7 +155,7 @@ class Traffic:
                     self.touched += bool(fault) or port in self.green
             if not calls:
                 return
-        self.faults["redirected 16 times"] += len(calls)
+        self.faults["repeated for 5 s"] += len(calls)
 
 
 class Cluster:
@@ -217,6 +221,7 @@ def switch(cluster, checks):
         cluster.ctl("cluster", "wait")
     took, calls, longest_ms = time.monotonic() - began, traffic.calls - filled, 1000 * traffic.longest_s
     print(f"    {calls} calls in {took:.1f} s, {traffic.faults.total()} failed, the longest {longest_ms:.0f} ms; {load()}")
+    print(f"    {traffic.tried_again} answers were TRYAGAIN, which not every client repeats")
     checks.that(not traffic.faults, f"calls failed: {traffic.faults}")
     checks.that(checker.calls and not checker.faults, f"redis-py: {checker.faults[:3]}")
     checks.that(longest_ms <= LIMITS.longest_ms, f"a call took {longest_ms:.0f} ms")
@@ -468,7 +473,15 @@ def lives(cluster, checks):
 
     first.kill()
     shutil.rmtree(first.data)
-    cluster.start([first])
+
+    def restarted():
+        # It is refused until its old self is missed; an engine starts it again.
+        if not first.alive():
+            first.start()
+        return first.ready()
+
+    lab.until("the founder is back without its disk", 30, restarted, 0.5)
+    cluster.ctl("cluster", "wait")
     checks.that(cluster.ask("cluster", "status")["cluster"] == name, "the founder has founded a second cluster")
     checks.that(traffic.sweep("GET") == 0, f"keys went with the founder's disk: {traffic.faults}")
 
