@@ -10,6 +10,7 @@ RUN cargo build --release --locked && deploy/rootfs.sh target/release/predis /ro
 FROM scratch AS prebuilt
 COPY target/rootfs /rootfs
 
+# checkov:skip=CKV_DOCKER_7:ROOTFS names a stage of this file
 # hadolint ignore=DL3006
 FROM ${ROOTFS} AS rootfs
 

@@ -275,6 +275,7 @@ class Machine:
             put-parameter) ln -s {name} founder;;
             get-parameter) readlink founder;;
             describe-instances) cat instances.json;;
+            describe-auto-scaling-groups) cat desired || echo 3;;
             get-secret-value) cat acme-corp/secret.json;;
             esac""")
 
@@ -356,7 +357,7 @@ def scaling(predis, _, folder, checks):
         names = {node["name"] for node in ctl(predis, folder, group[0].host, "cluster", "status")["nodes"]}
         checks.that(names == {one.name for one in group}, f"the founder has left: {names}")
         checks.that(is_filled(folder, group[0].host), "and the keys have stayed")
-        # As when the stack is deleted.
+        (folder / "desired").write_text("0\n")  # As when the stack is deleted.
         boot(group, lambda one: one.read("predis-leave"))
         checks.that(all("complete-lifecycle-action" in one.read("calls") for one in [founder, *group]), "each may be ended")
 

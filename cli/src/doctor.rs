@@ -63,12 +63,15 @@ async fn look(wire: &mut Wire, sample: usize) -> Result<Seen, WireError> {
     seen.unknown_commands =
         called.filter(|name| predis_resp::find(name.as_bytes()).is_none()).map(str::to_uppercase).collect();
     seen.unknown_commands.dedup();
+    // Keeps the sample from looking used, where the server can.
+    wire.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]).await?;
     for _ in (0..sample).take_while(|_| begun.elapsed() < LIMIT) {
         let Reply::Bulk(key) = wire.call(&[b"RANDOMKEY"]).await? else { break };
         let Some(bytes) = number(wire, &[b"MEMORY", b"USAGE", &key]).await? else { continue };
         seen.keys += 1;
         seen.largest = seen.largest.max((bytes, format!("{:.80}", key.escape_ascii().to_string())));
-        if wire.call(&[b"TYPE", &key]).await? == Reply::Simple("string".into())
+        if !seen.info.contains_key("predis_version")
+            && wire.call(&[b"TYPE", &key]).await? == Reply::Simple("string".into())
             && let Some(length) = number(wire, &[b"STRLEN", &key]).await?
         {
             let expires = number(wire, &[b"TTL", &key]).await?.is_some();
@@ -144,7 +147,7 @@ impl Seen {
         );
         let lacking = (!self.unknown_commands.is_empty())
             .then(|| format!("Predis lacks commands that are called: {}", self.unknown_commands.join(" ")));
-        [memory, misses].into_iter().chain(lacking).collect()
+        [memory].into_iter().chain((!evicted.is_nan()).then_some(misses)).chain(lacking).collect()
     }
 }
 
@@ -171,8 +174,9 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
         (seen.findings(), if server.starts_with("predis") { Vec::new() } else { seen.on_predis() });
     let list = |lines: &[String]| lines.iter().map(|line| format!("\n  {line}")).collect::<String>();
     let text = format!(
-        "{addr}, {server}: {} findings{}{}{}",
+        "{addr}, {server}: {} finding{}{}{}{}",
         findings.len(),
+        if findings.len() == 1 { "" } else { "s" },
         list(&findings),
         if on_predis.is_empty() { "" } else { "\non Predis" },
         list(&on_predis)

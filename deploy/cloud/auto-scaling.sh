@@ -24,7 +24,9 @@ find_members() {
 
 leave_when_told() {
     until [ "$(about autoscaling/target-lifecycle-state)" = Terminated ]; do sleep 5; done
-    ctl cluster leave "$PREDIS_NAME" --timeout 18m
+    # When the stack is deleted, nobody stays to take the keys.
+    [ "$(aws autoscaling describe-auto-scaling-groups --auto-scaling-group-names "$STACK" \
+        --query 'AutoScalingGroups[0].DesiredCapacity')" = 0 ] || ctl cluster leave "$PREDIS_NAME" --timeout 18m
     docker stop predis
     aws autoscaling complete-lifecycle-action --auto-scaling-group-name "$STACK" --lifecycle-hook-name drain \
         --instance-id "$PREDIS_NAME" --lifecycle-action-result CONTINUE

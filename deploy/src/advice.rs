@@ -83,6 +83,12 @@ pub fn advise(
             },
         });
     }
+    all.extend(idle_tenants(status, metrics));
+    Ok(all)
+}
+
+fn idle_tenants(status: &StatusReply, metrics: &BTreeMap<u64, Metrics>) -> Vec<Advice> {
+    let mut all = Vec::new();
     for tenant in status.tenants.iter().map(|tenant| &tenant.name) {
         let sum = |name| {
             metrics
@@ -101,5 +107,5 @@ pub fn advise(
             all.push(Advice { advice: format!("give tenant {tenant} less memory"), evidence, month: None });
         }
     }
-    Ok(all)
+    all
 }

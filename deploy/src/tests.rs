@@ -45,7 +45,9 @@ proptest! {
             let spec = spec(&id, kind, monitoring, &word);
             let files = render(&spec, &Secrets::masked(&spec).unwrap()).unwrap();
             prop_assert!(files.iter().all(|file| !file.path.contains("qq")));
-            for line in files.iter().filter(|file| ![".env", "ONBOARDING.md"].contains(&&*file.path)).flat_map(|file| file.text.lines()) {
+            let texts = files.iter().filter(|file| ![".env", "ONBOARDING.md"].contains(&&*file.path));
+            let joined: String = texts.map(|file| file.text.replace("\\\n", "") + "\n").collect();
+            for line in joined.lines() {
                 prop_assert!(line.split('"').step_by(2).all(|outside| !outside.contains("qq")), "{}", line);
             }
         }

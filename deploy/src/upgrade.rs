@@ -72,7 +72,7 @@ impl Cluster<'_, '_> {
             every.as_secs()
         );
         let started = self.platform.start(&self.run.spec, "green").and_then(|()| self.until_up("green"));
-        let rolled = started.and_then(|()| self.ctl(&line)).map(|_| self.follow("rollouts wait"));
+        let rolled = started.and_then(|()| self.begin(&line)).map(|()| self.follow("rollouts wait"));
         match (self.conclude()?, rolled) {
             (true, _) => self.finish(),
             (false, Err(error)) => Err(error.hint("the nodes run what they ran")),
@@ -110,8 +110,8 @@ impl Cluster<'_, '_> {
                 "rollouts start --no-wait --from green --to blue --step 25% --every 1s --health {}",
                 self.run.options.pace.2
             );
-            self.ctl(&line)
-                .and_then(|_| self.follow("rollouts wait"))
+            self.begin(&line)
+                .and_then(|()| self.follow("rollouts wait"))
                 .map_err(|error| error.hint("green goes on serving: run this again"))?;
         }
         self.say("removing the green nodes");
@@ -133,6 +133,13 @@ impl Cluster<'_, '_> {
         }
         self.run.spec.green = None;
         self.run.write().map(|()| proved.is_some())
+    }
+
+    /// Starts a rollout, and only one: an attempt that failed may have begun it.
+    fn begin(&self, line: &str) -> Result<(), Error> {
+        let last = || self.ctl("rollouts status").map(|status| status["last"]["number"].clone());
+        let before = last()?;
+        patiently(|| if last()? == before { self.follow(line) } else { Ok(()) })
     }
 
     fn until_up(&self, group: &str) -> Result<(), Error> {

@@ -77,8 +77,10 @@ Resources:
                 Resource: !Sub "arn:${AWS::Partition}:ecr:{{ host[3] }}:{{ host[0] }}:repository/{{
                   path[1:] | join("/") | split("@") | first | split(":") | first }}"
               {% endif %}
-              # These two cannot be bound to a resource.
-              - {Effect: Allow, Action: ["ec2:DescribeInstances", "ecr:GetAuthorizationToken"], Resource: "*"}
+              # These cannot be bound to a resource.
+              - Effect: Allow
+                Action: ["ec2:DescribeInstances", "autoscaling:DescribeAutoScalingGroups", "ecr:GetAuthorizationToken"]
+                Resource: "*"
   Profile:
     Type: AWS::IAM::InstanceProfile
     Properties:

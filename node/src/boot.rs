@@ -15,7 +15,7 @@ pub use error::BootError;
 
 use crate::{
     access::Access,
-    config::{MOST_ROUND_TRIP_MS, NodeConfig, Start},
+    config::{NodeConfig, Start},
     front, grpc, http,
     identity::Identity,
     io::{Io, Listener},
@@ -29,7 +29,7 @@ use crate::{
 };
 use ports::Ports;
 use predis_device::DeviceQueue;
-use predis_raft::{Channels, MetaRaft, Options};
+use predis_raft::{MetaRaft, Options};
 use predis_rollout::Labels;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
@@ -50,12 +50,9 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     }
     let Ports { resp, proxy, grpc, metrics, addrs, inner_resp } =
         Ports::bind(&config, &io, tls.as_ref()).await?;
-    // How far the members are is known once one of them has answered.
-    let farthest = config.profile.over(Duration::from_millis(MOST_ROUND_TRIP_MS.into()));
-    let channels = Channels::new(io.connector.clone()).connect_within(farthest.raft.connect);
     // Until the node belongs to a cluster, clients are told so instead of waiting.
     let mut identity = tokio::select! {
-        identity = joining::identify(&config, &addrs, &io, &channels) => identity?,
+        identity = joining::identify(&config, &addrs, &io) => identity?,
         never = front::refuse_all(&resp, proxy.as_ref()) => match never {},
     };
     config.profile = config.profile.over(Duration::from_millis(identity.round_trip_ms.into()));
@@ -67,8 +64,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let desk = Arc::new(Desk::new(meta.clone(), io.clock.clone(), config.profile));
     let time = Arc::new(SteadyTime::new(io.clock.clone()));
     let (stop, stopped) = watch::channel(false);
-    let tunables = Tunables::new(&config);
-    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, tunables));
+    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, Tunables::new(&config)));
     let mut tasks = Tasks::new();
     let announcer = announcer(identity.node, io.random());
     let shared = grpc::Shared {

@@ -19,6 +19,7 @@ pub(crate) enum Cause {
     Rollout,
     SlowNode,
     Flush,
+    Deletes,
     MemoryFull,
     MassExpiry,
     AuthFailures,
@@ -44,7 +45,8 @@ impl fmt::Display for Cause {
 pub(crate) type Reason = (Cause, String);
 
 /// What needs no statistics, with words.
-pub(crate) fn facts(now: &Snapshot, lost_before: u64) -> Vec<(Reason, String)> {
+pub(crate) fn facts(now: &Snapshot, before: &Snapshot) -> Vec<(Reason, String)> {
+    let lost_before = if before.at > 0.0 { before.status.partitions_lost } else { u64::MAX };
     let (status, mut facts) = (&now.status, Vec::new());
     let mut say = |cause, subject: &str, words: String| facts.push(((cause, subject.to_owned()), words));
     if !now.has_lease() {
@@ -76,6 +78,13 @@ pub(crate) fn facts(now: &Snapshot, lost_before: u64) -> Vec<(Reason, String)> {
                 &node.name,
                 format!("{} has no lease any more; its partitions go to others", node.name),
             );
+        } else if before
+            .status
+            .nodes
+            .iter()
+            .any(|then| then.id == node.id && (1..node.incarnation).contains(&then.incarnation))
+        {
+            say(Cause::NodeDown, &node.name, format!("{} has begun anew", node.name));
         } else if let Some(days) = expires.map(|at| (at - now.at) / 86_400.0).filter(|days| *days < 14.0) {
             say(Cause::Certificate, &node.name, format!("its certificate expires in {days:.0} days"));
         }
@@ -109,23 +118,20 @@ pub(crate) fn probable(
     };
     let by = |kind: &str, cause| of(kind).map(|subject| (cause, subject));
     let when = |holds: bool, cause| holds.then(|| (cause, String::new()));
-    let lately = |series| {
-        history.points(series, false).into_iter().rev().take(8).map(|(_, value)| value).collect::<Vec<f64>>()
-    };
-    let fell =
-        |cause, series| when(lately(series).iter().any(|rate| *rate > 0.0) && of("keys").is_some(), cause);
     let full = || {
         by("tenant_evictions", MemoryFull).or_else(|| of("oom_errors").map(|_| (MemoryFull, fullest(now))))
     };
-    let gone = || fell(Flush, "flushes").or_else(full).or_else(|| fell(MassExpiry, "expirations"));
+    let gone = || of("keys").map(|_| why_keys_went(now, history)).or_else(full);
     let burst = || by("hottest_key_share", HotKey).or(by("tenant_reads", TenantBurst));
     let refused = || by("auth_failures", AuthFailures).or(by("quota_refusals", Quota));
     let rollout =
-        when(now.rollout.as_ref().is_some_and(|last| last.moved > 0 && last.phase != "done"), Rollout);
+        when(now.rollout.as_ref().is_some_and(|last| last.moved > 0 && last.phase == "running"), Rollout);
     let moving =
         when(now.status.partitions_in_place.is_some_and(|count| count < now.status.partition_count), Move);
     let swapped = now.models.iter().find(|model| {
-        model.status == "production" && now.at - model.changed_at_ms as f64 / 1e3 < 20.0 * RECENT
+        model.status == "production"
+            && lately(history, "hits_beyond_lru") < 0.0
+            && now.at - model.changed_at_ms as f64 / 1e3 < 20.0 * RECENT
     });
     let outage = fresh.iter().filter(|(cause, _)| *cause <= NodeDown).min().cloned();
     let (cause, otherwise) = match parts(series).0 {
@@ -134,6 +140,9 @@ pub(crate) fn probable(
         "connections" => (outage, ConnectionFlood),
         "answer_ms" => (rollout.or(by("answer_ms", SlowNode)), SlowNode),
         "tenant_evictions" | "oom_errors" => (outage.or(rollout).or_else(full), MemoryFull),
+        "errors" if 2.0 * lately(history, "cluster_errors") > lately(history, "errors") => {
+            (outage.or(rollout).or(by("answer_ms", SlowNode)).or(moving), NoMajority)
+        }
         "errors" => {
             (refused().or(outage).or(rollout).or_else(full).or(by("answer_ms", SlowNode)), ClientErrors)
         }
@@ -141,7 +150,7 @@ pub(crate) fn probable(
             outage.or(rollout).or(by("answer_ms", SlowNode)).or_else(burst).or_else(full).or(moving),
             SlowCommands,
         ),
-        "keys" => (outage.or(rollout).or_else(gone), Flush),
+        "keys" => (outage.or(rollout).or_else(gone), Deletes),
         "hit_ratio" => (
             outage
                 .or(rollout)
@@ -157,6 +166,20 @@ pub(crate) fn probable(
         _ => (burst(), TenantBurst),
     };
     cause.unwrap_or((otherwise, String::new()))
+}
+
+/// The sum of the last looks.
+fn lately(history: &History, series: &str) -> f64 {
+    history.points(series, false).iter().rev().take(8).map(|(_, value)| value).sum()
+}
+
+fn why_keys_went(now: &Snapshot, history: &History) -> Reason {
+    match ["flushes", "evictions", "expirations"].map(|series| lately(history, series)) {
+        [flushes, ..] if flushes > 0.0 => (Cause::Flush, String::new()),
+        [_, evicted, expired] if evicted.max(expired) < 50.0 => (Cause::Deletes, String::new()),
+        [_, evicted, expired] if evicted > expired => (Cause::MemoryFull, fullest(now)),
+        _ => (Cause::MassExpiry, String::new()),
+    }
 }
 
 /// The tenant that has used most of its budget on some node.

@@ -55,6 +55,11 @@ fn origins(length: usize, least: usize, count: usize) -> impl Iterator<Item = us
     (least..=length.saturating_sub(count)).rev().step_by(count.div_ceil(4)).take(40)
 }
 
+/// How much history a forecast needs: a trend shows between two seasons.
+fn least(season: usize, count: usize) -> usize {
+    count.max(2 * season)
+}
+
 fn errors(values: &[f64], origin: usize, season: usize, count: usize) -> Vec<f64> {
     extend(&values[..origin], season, count)
         .0
@@ -66,7 +71,7 @@ fn errors(values: &[f64], origin: usize, season: usize, count: usize) -> Vec<f64
 
 fn within(values: &[f64], season: usize, count: usize) -> Option<f64> {
     quantile(
-        origins(values.len(), season.max(count), count)
+        origins(values.len(), least(season, count), count)
             .flat_map(|origin| errors(values, origin, season, count))
             .collect(),
         COVERAGE,
@@ -91,7 +96,7 @@ pub fn of(points: &[(f64, f64)], limit: Option<f64>) -> Option<Forecast> {
         .unwrap_or(1);
     let count = (length / 6).min((WEEK / step) as usize).max(1);
     let (mut sums, mut tried) = ([0.0; 3], 0.0);
-    for origin in origins(values.len(), season.max(count) + 2 * count, count) {
+    for origin in origins(values.len(), least(season, count) + 2 * count, count) {
         let bound = within(&values[..origin], season, count)?;
         for (ahead, error) in errors(&values, origin, season, count).into_iter().enumerate() {
             let naive = (values[origin + ahead % season - season] - values[origin + ahead]).abs();
@@ -135,7 +140,11 @@ mod tests {
         let points: Vec<(f64, f64)> = (0..8 * 168).map(hour).collect();
         let found = super::of(&points, Some(2_414.0)).unwrap();
         assert!((found.per_day - 24.0).abs() < 1.0 && (found.days_until_full.unwrap() - 30.0).abs() < 3.0);
-        assert!(found.error < found.naive_error / 2.0 && (0.85..0.98).contains(&found.coverage));
+        assert!(
+            found.error < found.naive_error / 2.0 && (0.85..0.98).contains(&found.coverage),
+            "{}",
+            found.coverage
+        );
         assert!((0..200).all(|count| super::of(&points[..count], None).is_some() == (count >= 24)));
     }
 }

@@ -111,13 +111,14 @@ impl Incidents {
             *looks |= 1;
             // An election looks like these for a moment.
             if reason.0 > Cause::NoMajority || looks.count_ones() > LOOKS {
-                Some(self.of(reason, at))
-                    .filter(|one| one.story.is_empty())
-                    .into_iter()
-                    .for_each(|one| one.story.push((at, words.clone())));
+                let one = self.of(reason, at);
+                if one.story.is_empty() || one.cause == Cause::DataLost {
+                    one.story.push((at, words));
+                }
             }
         }
         self.facts.retain(|_, looks| *looks > 0);
+        self.watched.retain(|series, _| signals.contains_key(series) || history.0.contains_key(series));
         self.judge(at, signals);
         let odd: Vec<String> = self
             .watched
@@ -127,8 +128,9 @@ impl Incidents {
             .collect();
         let odd: Vec<&str> = odd.iter().map(String::as_str).collect();
         let fresh: Vec<Reason> = self
-            .open()
-            .filter(|one| at - one.began < 30.0)
+            .all
+            .iter()
+            .filter(|one| at - one.ended.unwrap_or(one.began) < 30.0)
             .map(|one| (one.cause, one.subject.clone()))
             .collect();
         for series in &odd {
@@ -149,6 +151,11 @@ impl Incidents {
                 incident.story.push((at, format!("{series} is {}, usually {}", short(*value), short(usual))));
             }
         }
+        self.end(at, signals);
+    }
+
+    /// Ends the incidents that have no fact and no symptom any more.
+    fn end(&mut self, at: f64, signals: &Signals) {
         let symptoms = self.watched.values().filter_map(|one| Some(&one.symptom.as_ref()?.1));
         let lasting: BTreeSet<Reason> = symptoms.chain(self.facts.keys()).cloned().collect();
         // Nothing is known to be over while the cluster is not heard, or the detectors are still learning.

@@ -38,61 +38,35 @@ pub(crate) fn plan(
         .ok_or(format!("{name} is not as it was"));
     let tenant =
         status.tenants.iter().find(|tenant| tenant.name == name).ok_or(format!("there is no tenant {name}"));
-    let update = admin::UpdateTenantRequest { name: name.clone(), ..Default::default() };
+    let unchanged = admin::UpdateTenantRequest { name: name.clone(), ..Default::default() };
     Ok(match rule.action.ok_or("the rule has no action")? {
-        Action::Drain => (
-            format!("drain {name}"),
-            call!(ClusterClient(channel).set_mode(admin::SetModeRequest {
-                node_id: node?.id,
-                mode: "draining".to_owned(),
-                force: false
-            })),
-        ),
-        Action::Forget => (
-            format!("forget {name}"),
-            call!(ClusterClient(channel).forget(admin::ForgetRequest { node_id: node?.id })),
-        ),
+        Action::Drain => {
+            let node = Some(node?).filter(|node| node.mode == "active").ok_or("it is drained already")?;
+            let request = admin::SetModeRequest { node_id: node.id, mode: "draining".into(), force: false };
+            (format!("drain {name}"), call!(ClusterClient(channel).set_mode(request)))
+        }
+        Action::Forget => {
+            let request = admin::ForgetRequest { node_id: node?.id };
+            (format!("forget {name}"), call!(ClusterClient(channel).forget(request)))
+        }
         Action::LowerWeight => {
-            let (node_id, weight) =
-                node.map(|node| (node.id, (f64::from(node.weight) / factor).ceil() as u32))?;
-            (
-                format!("give {name} the weight {weight}"),
-                call!(ClusterClient(channel).set_weight(admin::SetWeightRequest { node_id, weight })),
-            )
+            let weight = (f64::from(node.clone()?.weight) / factor).ceil() as u32;
+            let request = admin::SetWeightRequest { node_id: node?.id, weight };
+            (format!("give {name} the weight {weight}"), call!(ClusterClient(channel).set_weight(request)))
         }
         Action::RaiseBudget => {
-            let bytes =
-                (tenant?.memory_bytes.ok_or(format!("{name} has no budget of its own: the nodes are full"))?
-                    as f64
-                    * factor) as u64;
-            (
-                format!("give {name} {bytes} bytes"),
-                call!(
-                    TenantsClient(channel)
-                        .update(admin::UpdateTenantRequest { memory_bytes: Some(bytes), ..update })
-                ),
-            )
+            let has = tenant?.memory_bytes.ok_or("it has no budget of its own: the nodes are full")?;
+            let bytes = (has as f64 * factor) as u64;
+            let request = admin::UpdateTenantRequest { memory_bytes: Some(bytes), ..unchanged };
+            (format!("give {name} {bytes} bytes"), call!(TenantsClient(channel).update(request)))
         }
         Action::Throttle => {
-            // A quota holds for each node.
-            let usual =
-                incident.series.get(&format!("tenant_reads/{name}")).ok_or("its usual rate is not known")?
-                    * calls_per_read;
-            let nodes = tenant.map(|tenant| {
-                if tenant.placement == "spread" {
-                    status.nodes.iter().filter(|node| node.primaries > 0).count()
-                } else {
-                    1
-                }
-            })?;
-            let most = (usual * factor / nodes.max(1) as f64).ceil() as u64;
-            (
-                format!("hold {name} to {most} calls a second on each node"),
-                call!(
-                    TenantsClient(channel)
-                        .update(admin::UpdateTenantRequest { max_ops_per_second: Some(most), ..update })
-                ),
-            )
+            let reads =
+                incident.series.get(&format!("tenant_reads/{name}")).ok_or("its rate is not known")?;
+            let most = quota(tenant?, status, reads * calls_per_read * factor);
+            let request = admin::UpdateTenantRequest { max_ops_per_second: Some(most), ..unchanged };
+            let words = format!("hold {name} to {most} calls a second on each node");
+            (words, call!(TenantsClient(channel).update(request)))
         }
         Action::RollBackModel => {
             let model = models
@@ -111,6 +85,13 @@ pub(crate) fn plan(
             call!(RolloutsClient(channel).steer(admin::SteerRolloutRequest { order: "back".to_owned() })),
         ),
     })
+}
+
+/// One node's part of a tenant's calls a second, and no more than it may have already.
+fn quota(tenant: &admin::Tenant, status: &admin::StatusReply, calls: f64) -> u64 {
+    let serving = status.nodes.iter().filter(|node| node.primaries > 0).count();
+    let nodes = if tenant.placement == "spread" { serving.max(1) } else { 1 };
+    ((calls / nodes as f64).ceil() as u64).min(tenant.max_ops_per_second.unwrap_or(u64::MAX))
 }
 
 /// Takes or renews the right to act.

@@ -27,6 +27,8 @@ pub struct Cluster {
 #[derive(Default)]
 pub(crate) struct Snapshot {
     pub(crate) at: f64,
+    /// Whether the node that was asked took long itself, and so times the others badly.
+    pub(crate) was_slow: bool,
     pub(crate) status: admin::StatusReply,
     pub(crate) metrics: BTreeMap<u64, Metrics>,
     pub(crate) insights: admin::InsightsReply,
@@ -70,6 +72,7 @@ impl Snapshot {
         before: &Snapshot,
     ) -> Result<Snapshot, Status> {
         let mut cluster = ClusterClient::new(channel.clone()).max_decoding_message_size(64 << 20);
+        let began = crate::now();
         let status = answer(cluster.status(admin::StatusRequest { stale: true, copying: false })).await?;
         let (mut rollouts, mut models) = (
             RolloutsClient::new(channel.clone()),
@@ -82,16 +85,15 @@ impl Snapshot {
             answer(rollouts.get(admin::GetRolloutRequest {})),
             answer(models.list(admin::ListModelsRequest {})),
         );
+        let warn = |status: &Status| {
+            if take_spans {
+                tracing::warn!("spans may be lost: {}", status.message());
+            }
+        };
+        let insights = insights.inspect_err(warn).unwrap_or_default();
         let rollout = rollout.map_or_else(|_| before.rollout.clone(), |reply| reply.last);
         let models = models.map_or_else(|_| before.models.clone(), |reply| reply.models);
-        Ok(Snapshot {
-            at,
-            status,
-            metrics: metrics?,
-            insights: insights.unwrap_or_default(),
-            rollout,
-            models,
-        })
+        Ok(Snapshot { at, was_slow: at - began > 0.03, status, metrics: metrics?, insights, rollout, models })
     }
 
     /// Over all nodes; `None` if none has it.

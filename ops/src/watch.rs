@@ -24,8 +24,9 @@ use std::{
 use tokio::{
     net::TcpListener,
     task::JoinSet,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, timeout_at},
 };
+use tonic::Code;
 
 /// So many lines of an incident's story are kept.
 const STORY: usize = 50;
@@ -36,6 +37,8 @@ pub(crate) struct State {
     pub(crate) incidents: Incidents,
     pub(crate) assumptions: BTreeMap<String, f64>,
     acts: Acts,
+    /// Some nodes beside the one that is asked.
+    others: Vec<String>,
     #[serde(skip)]
     pub(crate) snapshot: Arc<Snapshot>,
     #[serde(skip)]
@@ -101,21 +104,21 @@ impl Ops {
         };
         tokio::select! { () = watch => {} _ = stop => {} }
         keep();
-        self.lanes.iter().for_each(|lane| lane.give_up());
+        let deadline = Instant::now() + Duration::from_secs(3);
+        for lane in &self.lanes {
+            let _ = timeout_at(deadline, lane.flushed()).await;
+            lane.give_up();
+        }
     }
 
     /// Asks the node that answered last, else the others, until one has its lease.
     async fn look(&self, before: &Snapshot) -> Result<Snapshot, String> {
         let (asked, mut last) = (lock(&self.state).asked.clone(), Err(String::new()));
-        let others = before
-            .status
-            .nodes
-            .iter()
-            .filter(|node| node.status == "up" && node.id != before.status.answered_by)
-            .map(|node| &node.grpc_addr);
-        let others: Vec<_> =
-            others.take(4).chain([&self.cluster.addr]).map(|addr| (addr.clone(), None)).collect();
-        for (addr, channel) in asked.map(|(addr, channel)| (addr, Some(channel))).into_iter().chain(others) {
+        let others = lock(&self.state).others.clone().into_iter().chain([self.cluster.addr.clone()]);
+        let asked = asked.map(|(addr, channel)| (addr, Some(channel)));
+        let mut nodes: Vec<_> = asked.into_iter().chain(others.map(|addr| (addr, None))).collect();
+        nodes.rotate_left(before.was_slow.into());
+        for (addr, channel) in nodes {
             let taken = async {
                 let channel =
                     if let Some(channel) = channel { channel } else { self.cluster.connect(&addr).await? };
@@ -135,23 +138,27 @@ impl Ops {
     }
 
     fn judge(&self, before: &Snapshot, now: Result<Snapshot, String>) {
-        let (State { history, incidents, snapshot, signals, .. }, at) =
+        let (State { history, incidents, snapshot, signals, others, .. }, at) =
             (&mut *lock(&self.state), crate::now());
         let facts;
         (facts, *signals) = match now {
             Ok(now) => {
+                let up = now
+                    .status
+                    .nodes
+                    .iter()
+                    .filter(|node| node.status == "up" && node.id != now.status.answered_by);
+                *others = up.take(4).map(|node| node.grpc_addr.clone()).collect();
                 *snapshot = Arc::new(now);
-                (
-                    causes::facts(
-                        snapshot,
-                        if before.at > 0.0 { before.status.partitions_lost } else { u64::MAX },
-                    ),
-                    signals::between(before, snapshot),
-                )
+                (causes::facts(snapshot, before), signals::between(before, snapshot))
             }
             Err(why) => (vec![((Cause::Unreachable, String::new()), why)], Signals::new()),
         };
-        history.add(at, if before.at > 0.0 { snapshot.at - before.at } else { 0.0 }.max(0.001), signals);
+        history.add(
+            at,
+            if before.at > 0.0 { snapshot.at - before.at } else { 0.0 }.clamp(0.001, 300.0),
+            signals,
+        );
         incidents.look(at, facts, signals, (snapshot, history));
         incidents.open().for_each(|incident| rules::escalate(&self.config.rule, incident, at));
         let dropped: u64 = self.lanes.iter().map(|lane| lane.counts().dropped).sum();
@@ -168,9 +175,20 @@ impl Ops {
 
     async fn remediate(&self, token: &mut u64) {
         let (at, is_real) = (crate::now(), |rule: &rules::Rule| rule.dry_run == Some(false));
-        let (channel, due, is_needed) = {
-            let State { incidents, acts, asked, snapshot, history, .. } = &mut *lock(&self.state);
-            let Some((_, channel)) = asked.clone() else { return };
+        let Some((_, channel)) = lock(&self.state).asked.clone() else { return };
+        let needs_lease = |cause| self.config.rule.iter().any(|rule| is_real(rule) && rule.when == cause);
+        let is_needed = lock(&self.state).incidents.open().any(|one| needs_lease(one.cause));
+        // Held for as long as an incident lasts, so that a second process does not act on it again.
+        let held = if is_needed { remediation::hold(&channel, token).await } else { Ok(()) };
+        // A rule keeps its turn while another process has the lease, or there is an election.
+        if held
+            .as_ref()
+            .is_err_and(|status| !matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated))
+        {
+            return;
+        }
+        let due: Vec<_> = {
+            let State { incidents, acts, snapshot, history, .. } = &mut *lock(&self.state);
             let [calls, hits, misses] =
                 ["calls", "hits", "misses"].map(|series| history.mean(series, at).unwrap_or_default().0);
             let cluster = (&**snapshot, (calls / (hits + misses).max(1.0)).max(1.0));
@@ -184,17 +202,8 @@ impl Ops {
                     (index, is_real(rule), remediation::plan(rule, one, cluster, channel.clone()))
                 })
             });
-            let due: Vec<_> = due.collect();
-            (
-                channel,
-                due,
-                incidents
-                    .open()
-                    .any(|one| self.config.rule.iter().any(|rule| is_real(rule) && rule.when == one.cause)),
-            )
+            due.collect()
         };
-        // Held for as long as an incident lasts, so that a second process does not act on it again.
-        let held = if is_needed { remediation::hold(&channel, token).await } else { Ok(()) };
         for (index, is_real, planned) in due {
             let line = match planned {
                 Err(why) => format!("nothing can be done: {why}"),

@@ -44,7 +44,11 @@ pub(crate) struct EvidenceArgs {
 
 /// Gathers.
 pub(crate) fn run(EvidenceArgs { out, source, cluster }: &EvidenceArgs) -> Result<(), Failure> {
-    fs::create_dir(out).with_context(|| out.display().to_string()).map_err(Failure::usage)?;
+    out.parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::create_dir(out))
+        .with_context(|| out.display().to_string())
+        .map_err(Failure::usage)?;
     let (mut files, mut missing) =
         (PAGES.map(|(name, text)| (name.to_owned(), text.to_owned())).to_vec(), Vec::new());
     let mut index =

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn the_cluster_has_all_that_is_said_for_a_founding() {
-        for field in fields() {
+        // The first token is meant to be replaced, so it is not compared.
+        for field in fields().iter().filter(|field| field.key != "admin_sha256") {
             let found = agreed(&field.key, &Founding::default(), false);
             assert_eq!(found.is_some(), field.change == Change::Founding, "{}", field.key);
             assert!(found.is_none() || found == field.default, "{}", field.key);

@@ -196,7 +196,8 @@ fn misses(sides: &[Vitals; 2], baseline: &Vitals, health: f64) -> Option<String>
     });
     // Without the old group nothing tells a change of the traffic from a fault.
     let expected = (old.1 > 0.0).then(|| new_before.ratio() + (old.ratio() - old_before.ratio()).max(0.0))?;
-    let count = new_before.1.min(old.1);
+    // A few reads before the move may all have hit by chance, and would count in every window.
+    let count = Some(new_before.1.min(old.1)).filter(|count| *count >= 30.0)?;
     new.worse(Share(expected.min(1.0) * count, count), MISS_FACTOR * (1.0 - health), "its reads missed")
 }
 

@@ -6,6 +6,7 @@ use crate::{
     grpc::{describe, is_refusal, join_through},
     identity::Identity,
     io::Io,
+    links::MOST_ROUND_TRIP_MS,
 };
 use predis_meta::Addresses;
 use predis_proto::node::{IdentifyRequest, node_client::NodeClient};
@@ -20,12 +21,10 @@ const JOIN_LIMIT: Duration = Duration::from_secs(60);
 const JOIN_CALL_LIMIT: Duration = Duration::from_secs(3);
 
 /// The node's identity, before this boot is counted.
-pub(super) async fn identify(
-    config: &NodeConfig,
-    addrs: &Addresses,
-    io: &Io,
-    channels: &Channels,
-) -> Result<Identity, BootError> {
+pub(super) async fn identify(config: &NodeConfig, addrs: &Addresses, io: &Io) -> Result<Identity, BootError> {
+    // How far the members are is known once one of them has answered.
+    let farthest = config.profile.over(Duration::from_millis(MOST_ROUND_TRIP_MS.into()));
+    let channels = &Channels::new(io.connector.clone()).connect_within(farthest.raft.connect);
     let identity = match Identity::load(io.disk.as_ref())? {
         Some(identity) => {
             let identity = known(config, identity, addrs, channels).await?;

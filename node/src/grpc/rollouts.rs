@@ -54,7 +54,9 @@ impl rollouts_server::Rollouts for Rollouts {
         // A leader that knows no groups would spread the partitions over both.
         let state = self.0.read_for(&permit).await?.state;
         let silent = state.nodes().values().filter(|member| member.is_up()).map(|member| async move {
-            vitals::ask(&shared.meta, member.id, true, shared.limit / 2).await.is_none().then_some(member.id)
+            // Twice, since a connection between followers may have died unused.
+            let ask = || vitals::ask(&shared.meta, member.id, true, shared.limit / 2);
+            (ask().await.is_none() && ask().await.is_none()).then_some(member.id)
         });
         if let Some(node) = join_all(silent).await.into_iter().flatten().next() {
             return Err(Status::failed_precondition(format!(

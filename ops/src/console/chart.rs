@@ -5,9 +5,16 @@ use serde_json::{Value, json};
 
 /// Of all series of these kinds.
 pub(super) fn of(state: &State, title: &str, kinds: &[&str], by_hour: bool) -> Value {
-    let names = state.history.0.keys().filter(|name| kinds.contains(&parts(name).0)).take(6);
+    let mut names: Vec<&String> =
+        state.history.0.keys().filter(|name| kinds.contains(&parts(name).0)).collect();
+    // Those of the latest incidents are among the six.
+    if names.len() > 6 {
+        names.sort_by_key(|name| {
+            state.incidents.all.iter().position(|one| one.series.contains_key(*name)).unwrap_or(usize::MAX)
+        });
+    }
     let series: Vec<(&String, Vec<(f64, f64)>)> =
-        names.map(|name| (name, state.history.points(name, by_hour))).collect();
+        names.into_iter().take(6).map(|name| (name, state.history.points(name, by_hour))).collect();
     let (all, to) = (|| series.iter().flat_map(|(_, points)| points), crate::now());
     let (from, top) =
         (all().map(|point| point.0).fold(to - 1.0, f64::min), all().map(|point| point.1).fold(0.0, f64::max));

@@ -47,6 +47,8 @@ struct Console {
     ops: Arc<Ops>,
     pages: Environment<'static>,
     sessions: Mutex<VecDeque<Session>>,
+    /// How its cookie begins: browsers do not keep those of two ports apart.
+    cookie: String,
 }
 
 pub(crate) async fn serve(ops: Arc<Ops>, listener: tokio::net::TcpListener) {
@@ -71,25 +73,26 @@ pub(crate) async fn serve(ops: Arc<Ops>, listener: tokio::net::TcpListener) {
         ops,
         pages,
         sessions: Mutex::default(),
+        cookie: format!("predis_session_{}=", listener.local_addr().map_or(0, |addr| addr.port())),
     }));
     if let Err(error) = axum::serve(listener, routes).await {
         tracing::error!(%error, "the console has stopped");
     }
 }
 
+/// Another site must neither post here nor, by a name that it points at loopback, read.
+fn is_foreign(host: &str, origin: Option<&str>) -> bool {
+    let name =
+        host.trim_end_matches(char::is_numeric).strip_suffix(':').unwrap_or(host).trim_matches(['[', ']']);
+    name != "localhost" && name.parse::<std::net::IpAddr>().is_err()
+        || origin.is_some_and(|origin| origin.split("://").nth(1) != Some(host))
+}
+
 impl Console {
     async fn handle(&self, method: &Method, uri: &Uri, headers: &HeaderMap, body: &str) -> Response {
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let host = header("host").unwrap_or_default();
-        // Another site must neither post here nor, by a name that it points at loopback, read.
-        let name = host
-            .trim_end_matches(char::is_numeric)
-            .strip_suffix(':')
-            .unwrap_or(host)
-            .trim_matches(['[', ']']);
-        if name != "localhost" && name.parse::<std::net::IpAddr>().is_err()
-            || header("origin").is_some_and(|origin| origin.split("://").nth(1) != Some(host))
-        {
+        if is_foreign(host, header("origin")) {
             return (
                 StatusCode::FORBIDDEN,
                 "the console answers at localhost or an address, and to its own pages\n",
@@ -97,8 +100,8 @@ impl Console {
                 .into_response();
         }
         let form: BTreeMap<String, String> = form_urlencoded::parse(body.as_bytes()).into_owned().collect();
-        let cookie = header("cookie")
-            .and_then(|all| all.split("; ").find_map(|one| one.strip_prefix("predis_session=")));
+        let cookie =
+            header("cookie").and_then(|all| all.split("; ").find_map(|one| one.strip_prefix(&self.cookie)));
         let bearer = header("authorization").and_then(|value| value.strip_prefix("Bearer "));
         let (id, is_api) = (
             TokenDigest::of(bearer.or(cookie).unwrap_or_default().as_bytes()),
@@ -130,20 +133,29 @@ impl Console {
         let seen = match self.admit(id, bearer.map(Secret::new)).await {
             Ok(seen) => seen,
             Err(status) if is_api => {
-                return (StatusCode::UNAUTHORIZED, status.message().to_owned()).into_response();
+                let is_away = status.code() == Code::Unavailable;
+                let code = if is_away { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::UNAUTHORIZED };
+                return (code, status.message().to_owned()).into_response();
             }
             Err(status) => {
                 return self.refuse((status.code() != Code::Unauthenticated).then(|| status.message()));
             }
         };
-        let (page, mut view) = match uri.path() {
-            _ if method == Method::POST => {
-                return self
-                    .assume(&form)
-                    .map(|()| Redirect::to("/roi"))
-                    .map_err(|rule| (StatusCode::BAD_REQUEST, rule))
-                    .into_response();
-            }
+        if method == Method::POST {
+            let assumed = self.assume(&form).map(|()| Redirect::to("/roi"));
+            return assumed.map_err(|rule| (StatusCode::BAD_REQUEST, rule)).into_response();
+        }
+        let (page, mut view) = self.view(uri, seen).await;
+        if is_api {
+            return ([("content-type", "application/json")], view.to_string()).into_response();
+        }
+        view["logged_in"] = cookie.is_some().into();
+        self.page(page, &view)
+    }
+
+    /// The template of a page, and what it shows.
+    async fn view(&self, uri: &Uri, seen: Option<(AdminChannel, Vec<SampledKey>)>) -> (&'static str, Value) {
+        match uri.path() {
             "/api/series" => ("", json!(lock(&self.ops.state).history)),
             "/roi" | "/api/roi" => {
                 let state = lock(&self.ops.state);
@@ -152,7 +164,7 @@ impl Console {
             _ => {
                 let (channel, keys) = seen.unzip();
                 let audit = async {
-                    answer(AuditClient::new(channel?).list(ListAuditRequest { limit: 15 })).await.ok()
+                    answer(AuditClient::new(channel?).list(ListAuditRequest { limit: 200 })).await.ok()
                 }
                 .await;
                 (
@@ -165,12 +177,7 @@ impl Console {
                     ),
                 )
             }
-        };
-        if is_api {
-            return ([("content-type", "application/json")], view.to_string()).into_response();
         }
-        view["logged_in"] = cookie.is_some().into();
-        self.page(page, &view)
     }
 
     /// Asks the cluster as the viewer; nothing of it, if no node answers and the viewer was let in before.
@@ -213,7 +220,7 @@ impl Console {
         let id = data_encoding::HEXLOWER.encode(&bits.expose());
         match self.admit(TokenDigest::of(id.as_bytes()), Some(token)).await {
             Ok(_) => (
-                [("set-cookie", format!("predis_session={id}; HttpOnly; SameSite=Strict; Path=/"))],
+                [("set-cookie", format!("{}{id}; HttpOnly; SameSite=Strict; Path=/", self.cookie))],
                 Redirect::to("/"),
             )
                 .into_response(),

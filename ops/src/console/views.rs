@@ -65,7 +65,7 @@ pub(super) fn cluster(ops: &Ops, keys: &[SampledKey], audit: Option<Vec<Event>>,
         "partition_count": status.partition_count, "in_place": status.partitions_in_place, "forecasts": forecasts,
         "charts": CHARTS.map(|(title, kinds)| chart::of(&state, title, kinds, by_hour)), "by_hour": by_hour,
         "hot_keys": Value::from_iter(keys), "models": Value::from_iter(models), "rollout": rollout,
-        "audit": audit.map(|all| Value::from_iter(all.iter().rev().map(event))),
+        "audit": audit.map(|all| Value::from_iter(all.iter().rev().filter(|one| one.action != "place").take(15).map(event))),
         "exports": Vec::from_iter(ops.lanes.iter().map(|lane| lane.counts())),
     })
 }

@@ -24,6 +24,9 @@ const BODY_BYTES: usize = 500_000;
 const LIMIT: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE_S: u64 = 60;
 
+/// What AWS says with status 400 that is no fault of the items.
+const MENDABLE: [&str; 5] = ["Throttling", "Expired", "Signature", "AccessDenied", "NotAuthorized"];
+
 type Encode = Box<dyn Fn(&[Item]) -> Result<Post, String> + Send + Sync>;
 
 #[derive(Clone, Default, Serialize)]
@@ -99,6 +102,13 @@ impl Lane {
         }
     }
 
+    /// Returns when all is sent, or cannot be.
+    pub(crate) async fn flushed(&self) {
+        while matches!(self.counts(), Counts { waiting: 1.., error: None, .. }) {
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
     /// Says what is lost as the process ends.
     pub(crate) fn give_up(&self) {
         let Counts { name, waiting, dropped, .. } = self.counts();
@@ -143,7 +153,9 @@ impl Lane {
                     self.put_back(batch, error);
                 }
                 // These items will never be taken. A wrong key or address can be mended, so those wait.
-                400 | 413 | 422 if !body.contains("Throttling") => self.settle(count, count, Some(error)),
+                400 | 413 | 422 if !MENDABLE.iter().any(|word| body.contains(word)) => {
+                    self.settle(count, count, Some(error))
+                }
                 _ => {
                     self.put_back(batch, error);
                     failures += 1;
@@ -167,6 +179,7 @@ impl Lane {
                 "datadog metrics" => 3600.0,
                 "datadog checks" => 600.0,
                 "newrelic traces" => 1200.0,
+                "cloudwatch alarm" => f64::INFINITY,
                 _ => 18.0 * 3600.0,
             };
         let stale = items

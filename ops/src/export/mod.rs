@@ -55,125 +55,92 @@ fn secret(path: &Path) -> Result<String, String> {
         .ok_or(format!("{} is empty", path.display()))
 }
 
-pub(crate) fn lanes(config: &Config) -> Result<Vec<Arc<Lane>>, String> {
-    let mut lanes = Vec::new();
-    for export in &config.export {
-        let mut add = |name,
-                       takes,
-                       most,
-                       url: String,
-                       key: Option<(&'static str, &'static str, &PathBuf)>,
-                       body: fn(&[Item], &Tags) -> serde_json::Value| {
-            let (tags, key) =
-                (config.tags.clone(), key.map(|(header, prefix, path)| (header, prefix, path.clone())));
-            let endpoint =
-                Endpoint::new(&url, config, key.is_some()).map_err(|rule| format!("{name}: {rule}"))?;
-            let encode = move |items: &[Item]| {
-                let key = key
-                    .as_ref()
-                    .map(|(header, prefix, path)| secret(path).map(|key| (*header, format!("{prefix}{key}"))))
-                    .transpose()?;
-                Ok(Post {
-                    headers: key
-                        .into_iter()
-                        .chain([("content-type", "application/json".to_owned())])
-                        .collect(),
-                    body: body(items, &tags).to_string(),
-                })
-            };
-            Lane::new(name, (takes, most), endpoint, Box::new(encode)).map(|lane| lanes.push(lane))
+/// A header, what stands before the secret in it, and the secret's file.
+type Key = (&'static str, &'static str, PathBuf);
+
+/// What the JSON APIs of one far side have in common.
+struct Vendor<'c> {
+    config: &'c Config,
+    key: Option<Key>,
+    body: fn(&[Item], &Tags) -> serde_json::Value,
+}
+
+impl Vendor<'_> {
+    fn lane(&self, name: &'static str, takes: (Takes, usize), url: String) -> Result<Arc<Lane>, String> {
+        let (tags, key, body) = (self.config.tags.clone(), self.key.clone(), self.body);
+        let endpoint =
+            Endpoint::new(&url, self.config, key.is_some()).map_err(|rule| format!("{name}: {rule}"))?;
+        let encode = move |items: &[Item]| {
+            let mut headers = vec![("content-type", "application/json".to_owned())];
+            if let Some((header, prefix, path)) = &key {
+                headers.push((header, format!("{prefix}{}", secret(path)?)));
+            }
+            Ok(Post { headers, body: body(items, &tags).to_string() })
         };
-        let at = |url: &Option<String>, own: &str, path: &str| {
-            format!("{}{path}", url.as_deref().unwrap_or(own).trim_end_matches('/'))
-        };
-        match export {
-            Export::Otlp { url, token_file } => {
-                let key = token_file.as_ref().map(|path| ("authorization", "Bearer ", path));
-                add("otlp metrics", Takes::Points, 1000, at(&None, url, "/v1/metrics"), key, json::otlp)?;
-                add("otlp logs", Takes::Events, 500, at(&None, url, "/v1/logs"), key, json::otlp)?;
-                add("otlp traces", Takes::Spans, 1000, at(&None, url, "/v1/traces"), key, json::otlp)?;
-            }
-            Export::Datadog { key_file, url } => {
-                let (key, at) =
-                    (Some(("dd-api-key", "", key_file)), |path| at(url, "https://api.datadoghq.com", path));
-                add("datadog metrics", Takes::Points, 500, at("/api/v2/series"), key, json::datadog)?;
-                add("datadog events", Takes::Events, 1, at("/api/v1/events"), key, json::datadog)?;
-                add(
-                    "datadog checks",
-                    Takes::Health,
-                    100,
-                    at("/api/v1/check_run"),
-                    key,
-                    json::datadog_checks,
-                )?;
-            }
-            Export::Newrelic { key_file, account, url } => {
-                let (key, is_eu) = (Some(("api-key", "", key_file)), secret(key_file)?.starts_with("eu"));
-                let (site, events) = if is_eu {
-                    ("eu.newrelic.com", "eu01.nr-data.net")
-                } else {
-                    ("newrelic.com", "newrelic.com")
-                };
-                add(
-                    "newrelic metrics",
-                    Takes::Points,
-                    1000,
-                    at(url, &format!("https://metric-api.{site}"), "/metric/v1"),
-                    key,
-                    json::newrelic,
-                )?;
-                add(
-                    "newrelic events",
-                    Takes::Events,
-                    500,
-                    at(
-                        url,
-                        &format!("https://insights-collector.{events}"),
-                        &format!("/v1/accounts/{account}/events"),
-                    ),
-                    key,
-                    json::newrelic,
-                )?;
-                add(
-                    "newrelic traces",
-                    Takes::Spans,
-                    1000,
-                    at(url, &format!("https://trace-api.{site}"), "/trace/v1"),
-                    key,
-                    json::newrelic,
-                )?;
-            }
-            Export::Webhook { url_file } => {
-                add("webhook", Takes::Events, 1, secret(url_file)?, None, json::webhook)?
-            }
-            Export::Cloudwatch { region, credentials_file, alarm_topic, url } => {
-                let endpoint = Endpoint::new(
-                    &at(url, &format!("https://monitoring.{region}.amazonaws.com"), "/"),
-                    config,
-                    true,
-                )
-                .map_err(|rule| format!("cloudwatch: {rule}"))?;
-                let account = cloudwatch::Account {
-                    region: region.clone(),
-                    credentials: credentials_file.clone(),
-                    host: endpoint.host(),
-                    tags: config.tags.clone(),
-                };
-                let (same, topic) = (account.clone(), alarm_topic.clone());
-                lanes.push(Lane::new(
-                    "cloudwatch metrics",
-                    (Takes::Points, 1000),
-                    endpoint.clone(),
-                    Box::new(move |items| same.metrics(items)),
-                )?);
-                lanes.push(Lane::new(
-                    "cloudwatch alarm",
-                    (Takes::Once, 1),
-                    endpoint,
-                    Box::new(move |_| account.alarm(topic.as_deref())),
-                )?);
-            }
-        }
+        Lane::new(name, takes, endpoint, Box::new(encode))
     }
-    Ok(lanes)
+}
+
+pub(crate) fn lanes(config: &Config) -> Result<Vec<Arc<Lane>>, String> {
+    Ok(config.export.iter().map(|export| lanes_to(export, config)).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+fn lanes_to(export: &Export, config: &Config) -> Result<Vec<Arc<Lane>>, String> {
+    use Takes::*;
+    let at = |url: &Option<String>, own: &str, path: &str| {
+        format!("{}{path}", url.as_deref().unwrap_or(own).trim_end_matches('/'))
+    };
+    Ok(match export {
+        Export::Otlp { url, token_file } => {
+            let key = token_file.clone().map(|path| ("authorization", "Bearer ", path));
+            let to = Vendor { config, key, body: json::otlp };
+            vec![
+                to.lane("otlp metrics", (Points, 1000), at(&None, url, "/v1/metrics"))?,
+                to.lane("otlp logs", (Events, 500), at(&None, url, "/v1/logs"))?,
+                to.lane("otlp traces", (Spans, 1000), at(&None, url, "/v1/traces"))?,
+            ]
+        }
+        Export::Datadog { key_file, url } => {
+            let to = |body| Vendor { config, key: Some(("dd-api-key", "", key_file.clone())), body };
+            let at = |path| at(url, "https://api.datadoghq.com", path);
+            vec![
+                to(json::datadog).lane("datadog metrics", (Points, 500), at("/api/v2/series"))?,
+                to(json::datadog).lane("datadog events", (Events, 1), at("/api/v1/events"))?,
+                to(json::datadog_checks).lane("datadog checks", (Health, 100), at("/api/v1/check_run"))?,
+            ]
+        }
+        Export::Newrelic { key_file, account, url } => {
+            let to = Vendor { config, key: Some(("api-key", "", key_file.clone())), body: json::newrelic };
+            let is_eu = secret(key_file)?.starts_with("eu");
+            let [site, other] =
+                if is_eu { ["eu.newrelic.com", "eu01.nr-data.net"] } else { ["newrelic.com"; 2] };
+            let at = |host, site, path: &str| at(url, &format!("https://{host}.{site}"), path);
+            let events = at("insights-collector", other, &format!("/v1/accounts/{account}/events"));
+            vec![
+                to.lane("newrelic metrics", (Points, 1000), at("metric-api", site, "/metric/v1"))?,
+                to.lane("newrelic events", (Events, 500), events)?,
+                to.lane("newrelic traces", (Spans, 1000), at("trace-api", site, "/trace/v1"))?,
+            ]
+        }
+        Export::Webhook { url_file } => {
+            let to = Vendor { config, key: None, body: json::webhook };
+            vec![to.lane("webhook", (Events, 1), secret(url_file)?)?]
+        }
+        Export::Cloudwatch { region, credentials_file, alarm_topic, url } => {
+            let url = at(url, &format!("https://monitoring.{region}.amazonaws.com"), "/");
+            let endpoint = Endpoint::new(&url, config, true).map_err(|rule| format!("cloudwatch: {rule}"))?;
+            let account = cloudwatch::Account {
+                region: region.clone(),
+                credentials: credentials_file.clone(),
+                host: endpoint.host(),
+                tags: config.tags.clone(),
+            };
+            let (same, topic) = (account.clone(), alarm_topic.clone());
+            let lane = |name, takes, encode| Lane::new(name, takes, endpoint.clone(), encode);
+            vec![
+                lane("cloudwatch metrics", (Points, 1000), Box::new(move |items| same.metrics(items)))?,
+                lane("cloudwatch alarm", (Once, 1), Box::new(move |_| account.alarm(topic.as_deref())))?,
+            ]
+        }
+    })
 }

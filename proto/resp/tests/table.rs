@@ -266,8 +266,9 @@ fn getkeys_answers_the_keys_or_why_there_are_none() {
 fn help_lists_the_subcommands() {
     assert_eq!(
         wire(&help_reply(spec_of("memory"))),
-        "*5 +MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are: +USAGE \
-         +    Estimates the memory a key takes. +HELP +    Lists the subcommands. "
+        "*7 +MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are: +USAGE \
+         +    Estimates the memory a key takes. +STATS +    Says what the tenant's keys take. \
+         +HELP +    Lists the subcommands. "
     );
 }
 

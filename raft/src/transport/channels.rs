@@ -124,7 +124,7 @@ impl Channels {
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let mut opening = Opening((!self.lock().contains_key(addr)).then_some((self, addr)));
+        let mut opening = self.opening(addr);
         let line = self.channel(addr)?;
         let answer = async { call(line).await.map(tonic::Response::into_inner) };
         let answer = self.answer(addr, limit, answer).await;
@@ -162,10 +162,12 @@ impl Channels {
         T: Send,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send + 'static,
     {
+        let mut opening = self.opening(addr);
         let line = self.channel(addr)?;
         let began = Instant::now();
         let mut answer = Box::pin(call(line.clone()));
         let answered = tokio::time::timeout(limit, &mut answer).await;
+        opening.0.take();
         let answered = answered.map(|answered| answered.map(tonic::Response::into_inner));
         if answered.is_err() {
             let (channels, addr) = (self.clone(), addr.to_owned());
@@ -202,6 +204,10 @@ impl Channels {
                 Err(CallError::TimedOut { addr: addr.to_owned(), limit })
             }
         }
+    }
+
+    fn opening<'c>(&'c self, addr: &'c str) -> Opening<'c> {
+        Opening((!self.lock().contains_key(addr)).then_some((self, addr)))
     }
 
     fn channel(&self, addr: &str) -> Result<Line, CallError> {

@@ -82,74 +82,13 @@ fn is_of_type(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Whether a pattern of the form `^...$` matches: characters, classes, and how often they come.
 fn matches(pattern: &str, text: &str) -> bool {
-    let inner =
-        pattern.strip_prefix('^').and_then(|rest| rest.strip_suffix('$')).expect("an anchored pattern");
-    let chars: Vec<char> = text.chars().collect();
-    matches_from(inner, &chars)
-}
-
-fn matches_from(pattern: &str, text: &[char]) -> bool {
-    let Some(first) = pattern.chars().next() else { return text.is_empty() };
-    let (class, rest) = match first {
-        '[' => pattern[1..].split_once(']').expect("a class ends"),
-        _ => pattern.split_at(first.len_utf8()),
-    };
-    let fits = |c: char| {
-        let (class, negated) = class.strip_prefix('^').map_or((class, false), |class| (class, true));
-        is_in(class, c) != negated
-    };
-    let (range, rest) = match rest.chars().next() {
-        Some('?') => (0..=1, &rest[1..]),
-        Some('+') => (1..=usize::MAX, &rest[1..]),
-        Some('{') => {
-            let (range, rest) = rest[1..].split_once('}').expect("a count ends");
-            let (from, to) = range.split_once(',').expect("a count has two numbers");
-            (from.parse().unwrap()..=to.parse().unwrap(), rest)
-        }
-        _ => (1..=1, rest),
-    };
-    let most = text.iter().take_while(|c| fits(**c)).count();
-    (0..=most).rev().filter(|count| range.contains(count)).any(|count| matches_from(rest, &text[count..]))
-}
-
-fn is_in(class: &str, c: char) -> bool {
-    let class: Vec<char> = class.chars().collect();
-    let mut at = 0;
-    while at < class.len() {
-        if at + 2 < class.len() && class[at + 1] == '-' {
-            if (class[at]..=class[at + 2]).contains(&c) {
-                return true;
-            }
-            at += 3;
-        } else if class[at] == c {
-            return true;
-        } else {
-            at += 1;
-        }
-    }
-    false
+    regex::Regex::new(pattern).unwrap().is_match(text)
 }
 
 /// A file as JSON.
 fn json(text: &str) -> Value {
     toml::from_str(text).unwrap()
-}
-
-#[test]
-fn patterns_are_matched() {
-    for (pattern, text, expected) in [
-        ("^[a-c]{1,2}$", "ab", true),
-        ("^[a-c]{1,2}$", "abc", false),
-        ("^[^ ]+:[0-9]{1,5}$", "[::1]:6379", true),
-        ("^[^ ]+:[0-9]{1,5}$", "::1:", false),
-        ("^[0-9]+ ?[kK]?b?$", "12 kb", true),
-        ("^[0-9]+ ?[kK]?b?$", "12  kb", false),
-        ("^[a-z.-]+$", "a-b.c", true),
-    ] {
-        assert_eq!(matches(pattern, text), expected, "{pattern} {text}");
-    }
 }
 
 #[test]

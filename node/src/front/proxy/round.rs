@@ -86,6 +86,10 @@ impl Connection {
                 places.push(segment.count);
                 calls.push(Call { spec, args });
                 segment.count += 1;
+                // A traced command goes alone, so that those behind it stay out of its trace.
+                if self.trace.is_some() {
+                    self.finish_segment(&mut segment, &mut since_us).await?;
+                }
                 continue;
             }
             self.finish_segment(&mut segment, &mut since_us).await?;
@@ -134,7 +138,7 @@ impl Connection {
             let came = if own {
                 here(serving, upstream, (identity, protocol), partition, &calls, now_us).await
             } else {
-                within(trace.filter(|_| places[0] == 0), there(upstream, &calls)).await
+                within(trace, there(upstream, &calls)).await
             };
             places.into_iter().zip(calls.into_iter().zip(came))
         });
