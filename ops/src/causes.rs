@@ -133,7 +133,7 @@ pub(crate) fn probable(
             && lately(history, "hits_beyond_lru") < 0.0
             && now.at - model.changed_at_ms as f64 / 1e3 < 20.0 * RECENT
     });
-    let outage = fresh.iter().filter(|(cause, _)| *cause <= NodeDown).min().cloned();
+    let outage = fresh.iter().filter(|(cause, _)| *cause <= NodeDown || *cause == Rollout).min().cloned();
     let (cause, otherwise) = match parts(series).0 {
         "auth_failures" => (None, AuthFailures),
         "quota_refusals" => (None, Quota),

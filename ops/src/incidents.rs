@@ -30,7 +30,7 @@ fn is_harmful(kind: &str, value: f64, usual: f64) -> Option<bool> {
         "hit_ratio" => value < usual - 0.1,
         "tenant_reads" => usual >= 10.0 && rose(3.0, 200.0),
         "hottest_key_share" => rose(1.5, 0.15),
-        "latency_us" => rose(4.0, 100.0),
+        "latency_us" => rose(5.0, 40.0),
         "answer_ms" => rose(4.0, 30.0),
         "connections" => rose(2.0, 100.0),
         "tenant_evictions" => rose(4.0, 20.0),

@@ -54,7 +54,9 @@ pub(crate) fn between(before: &Snapshot, now: &Snapshot) -> Signals {
     put("nodes_up", Some(up.len() as f64));
     for node in &up {
         let seconds = now.metrics.get(&node.id).and_then(|node| node.sum("predis_answer_seconds"));
-        put(&format!("answer_ms/{}", node.name), Some(1e3 * seconds.unwrap_or(LIMIT.as_secs_f64())));
+        // Without a majority the dead are still called up.
+        let seconds = seconds.or(now.has_lease().then_some(LIMIT.as_secs_f64()));
+        put(&format!("answer_ms/{}", node.name), seconds.map(|seconds| 1e3 * seconds));
     }
     // Sums over some of the nodes would look like a fall.
     if up.iter().all(|node| now.metrics.contains_key(&node.id) && before.metrics.contains_key(&node.id)) {

@@ -89,7 +89,7 @@ impl Data {
         Entry::new(record, if record.is_apart() { self.apart_of(record) } else { None })
     }
 
-    #[inline]
+    #[inline(never)]
     fn apart_of(&self, record: Record<'_>) -> Option<&Apart> {
         match record.resident() {
             Some(resident) => self.tiered.as_ref()?.brought.get(&resident.address),

@@ -60,7 +60,14 @@ impl<'a> Entry<'a> {
         Ok(self.away().map_or_else(|| self.value().len(), |resident| resident.value_bytes))
     }
 
+    /// Its value, if that lies in its record.
+    #[inline]
+    pub(crate) fn inline(&self) -> Option<&'a [u8]> {
+        (!self.record.is_apart()).then(|| self.record.payload())
+    }
+
     /// Where its string lies, if that is on the device.
+    #[inline]
     pub(crate) fn resident(&self) -> Option<Resident> {
         self.record.resident()
     }

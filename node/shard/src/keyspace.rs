@@ -227,7 +227,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn settle(&mut self, cx: &Context<'_>, partition: usize, signposts: &Signposts) {
         if let Some(tiered) = &mut self.data.tiered {
-            tiered.brought.clear();
+            tiered.end_step();
         }
         if self.evictor.has_news() {
             cx.pool.publish(partition, &mut self.evictor);

@@ -21,21 +21,19 @@ impl Keyspaces {
         self.position(tenant).ok().map(|at| &*self.0[at].1)
     }
 
+    #[inline]
     pub(crate) fn get_mut(&mut self, tenant: TenantId) -> Option<&mut Keyspace> {
+        if self.0.first()?.0 == tenant {
+            return Some(&mut self.0[0].1);
+        }
         self.position(tenant).ok().map(|at| &mut *self.0[at].1)
     }
 
-    /// The tenant's, made on first use.
-    #[inline]
-    pub(crate) fn get_or_insert_with(
-        &mut self,
-        tenant: TenantId,
-        make: impl FnOnce() -> Keyspace,
-    ) -> &mut Keyspace {
-        let at = self.position(tenant).unwrap_or_else(|at| {
-            self.0.insert(at, (tenant, Box::new(make())));
-            at
-        });
+    /// Adds that of a tenant who has none.
+    #[cold]
+    pub(crate) fn insert(&mut self, tenant: TenantId, keyspace: Box<Keyspace>) -> &mut Keyspace {
+        let (Ok(at) | Err(at)) = self.position(tenant);
+        self.0.insert(at, (tenant, keyspace));
         &mut self.0[at].1
     }
 

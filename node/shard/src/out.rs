@@ -48,9 +48,17 @@ pub struct Out<'o> {
 
 impl Out<'_> {
     /// Adds the string of an entry, or that there is none.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn put(&mut self, entry: Option<Entry<'_>>) {
         let Some(entry) = entry else { return Reply::Null.encode(self.protocol, self.bytes) };
+        match entry.inline() {
+            Some(value) => encode_bulk(value, self.bytes),
+            None => self.put_apart(entry),
+        }
+    }
+
+    #[inline(never)]
+    fn put_apart(&mut self, entry: Entry<'_>) {
         if let Some(resident) = entry.away() {
             return self.leave_gap(resident);
         }
@@ -67,7 +75,6 @@ impl Out<'_> {
         bytes <= INLINE_BYTES || bytes < LONG_BYTES && self.bytes.len() < MUCH_BYTES
     }
 
-    #[inline(never)]
     fn leave_gap(&mut self, resident: Resident) {
         encode_bulk_head(resident.value_bytes, self.bytes);
         let at = self.bytes.len();

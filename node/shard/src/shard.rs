@@ -153,6 +153,12 @@ impl Shard {
         self.at(cx, now_ms, (effects, false), work)
     }
 
+    #[cold]
+    fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
+        let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
+        Box::new(Keyspace::new(self.hasher, (self.cost, self.declares), cx.pool.kind(), tiered))
+    }
+
     /// Runs `work` at a time; if the data is `frozen`, it must stay as it is.
     #[inline]
     pub(crate) fn at<R>(
@@ -163,11 +169,13 @@ impl Shard {
         work: impl FnOnce(&mut Store<'_>) -> R,
     ) -> R {
         let cx = Context { now_ms, ..*cx };
-        let (hasher, cost) = (self.hasher, (self.cost, self.declares));
-        let keyspace = self.tenants.get_or_insert_with(cx.tenant, || {
-            let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
-            Keyspace::new(hasher, cost, cx.pool.kind(), tiered)
-        });
+        let keyspace = match self.tenants.get_mut(cx.tenant) {
+            Some(keyspace) => keyspace,
+            None => {
+                let new = self.new_keyspace(&cx);
+                self.tenants.insert(cx.tenant, new)
+            }
+        };
         let mut store = Store { cx, keyspace, effects, frozen };
         let result = work(&mut store);
         store.keyspace.settle(&cx, usize::from(self.partition.0), &self.signposts);

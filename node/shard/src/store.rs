@@ -84,8 +84,9 @@ impl Store<'_> {
     ) -> R {
         match self.keyspace.seek(key.hash, key.bytes) {
             Some((at, entry)) if !entry.is_expired(self.cx.now_ms) => {
-                let (made, rank) = (make(Some((at, entry))), entry.rank());
-                if entry.resident().is_some() {
+                let (rank, is_resident) = (entry.rank(), entry.resident().is_some());
+                let made = make(Some((at, entry)));
+                if is_resident {
                     self.keyspace.counters.device_hits += 1;
                 }
                 self.keyspace.counters.count_read(true);

@@ -33,6 +33,12 @@ impl Tiered {
         Tiered::new(self.tier.clone(), self.space.tenant, self.space.partition)
     }
 
+    /// Drops what was brought.
+    #[inline(never)]
+    pub(crate) fn end_step(&mut self) {
+        self.brought.clear();
+    }
+
     /// Notes a string on the host: the rest of this round and one more will come by it.
     pub(crate) fn unsettle(&mut self) {
         self.rounds = 2;
