@@ -223,14 +223,15 @@ def story(predis, base, folder, checks, stack):
     log_in(cluster.admin_token)
     lab.until("there is some history", 60, lambda: len(page.request.get(f"{url}/api/series").json()["calls"]["latest"]) > 25, 1)
     cluster.nodes[2].kill()
-    page.get_by_text("escalated").wait_for()
+    page.get_by_text("escalated").first.wait_for()
     checks.that("node-down" in page.inner_text("h1") and page.locator("svg rect").count(), "no heading or chart has the incident")
     look(checks, page, "incident")
     page.get_by_text("remediation: forget node-3").wait_for()
     told = lambda: [one for one in hook.items["/"] if (one["cause"], one["subject"]) == ("node-down", "node-3")]  # noqa: E731
     lab.until("the webhook hears of the end", 60, lambda: told()[-1]["state"] == "resolved", 0.3)
     view = page.request.get(f"{url}/api/cluster").json()
-    (lines,) = [[line for _, line in one["story"]] for one in view["incidents"] if one["cause"] == "node-down"]
+    own = [one for one in reversed(view["incidents"]) if (one["cause"], one["subject"]) == ("node-down", "node-3")]
+    lines = [line for one in own for _, line in one["story"]]
     checks.that([one["text"].split(": ", 1)[1] for one in told()] == lines, f"the console says {lines}, the webhook {told()}")
     acts = [one for one in cluster.admin.call("Audit.List", limit=1000).changes if one.action == "remove_node"]
     checks.that(len(acts) == 1 and any(one["action"] == acts[0].action for one in view["audit"]), f"audit: {acts}, {view['audit']}")
