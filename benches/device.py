@@ -55,7 +55,7 @@ def measure(predis: str, device: str, size: int) -> tuple:
         lone = bench("--ratio", "1:0", "--connections", "1")
         if device != "host" and f"device_keys:{VALUES[size] + 1}\n" not in call("INFO device"):
             sys.exit("the device does not hold every value")
-        return lone["latency_us"]["p50"], gets["ops_per_second"], bench("--ratio", "0:1", "--pipeline", "16")["ops_per_second"]
+        return lone["latency_us"]["all"]["p50"], gets["requests_per_second"], bench("--ratio", "0:1", "--pipeline", "16")["requests_per_second"]
 
 
 def main() -> None:
