@@ -68,7 +68,8 @@ pub(crate) fn between(before: &Snapshot, now: &Snapshot) -> Signals {
 
 fn of_calls(before: &Snapshot, now: &Snapshot, mut put: impl FnMut(&str, Option<f64>)) {
     let (seconds, by) = (now.at - before.at, |name, label| risen(before, now, name, label));
-    let calls = all(&by("command_duration_seconds_count", ""));
+    let timed = all(&by("command_duration_seconds_count", ""));
+    let calls = (timed - all(&by("forwarded_commands_total", ""))).max(0.0);
     let (errors, refusals) = (by("errors_total", "code"), by("refusals_total", "reason"));
     for (name, count) in [
         ("calls", calls),
@@ -86,7 +87,7 @@ fn of_calls(before: &Snapshot, now: &Snapshot, mut put: impl FnMut(&str, Option<
     ] {
         put(name, Some(count / seconds));
     }
-    put("latency_us", share(1e6 * all(&by("command_duration_seconds_sum", "")), calls));
+    put("latency_us", share(1e6 * all(&by("command_duration_seconds_sum", "")), timed));
     let hottest = now.insights.keys.first().filter(|_| calls / seconds >= 500.0);
     put("hottest_key_share", hottest.map(|key| (key.calls_per_second * seconds / calls).min(1.0)));
     let copies = now.sum("predis_replica_memory_used_bytes").unwrap_or(0.0);

@@ -142,6 +142,7 @@ pub struct Stats {
     connections: AtomicU64,
     refused: AtomicU64,
     cut_off: AtomicU64,
+    forwarded: AtomicU64,
     rates: Mutex<Rates>,
 }
 
@@ -152,6 +153,7 @@ impl Default for Stats {
             connections: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             cut_off: AtomicU64::new(0),
+            forwarded: AtomicU64::new(0),
             rates: Mutex::default(),
         }
     }
@@ -173,6 +175,10 @@ impl Stats {
 
     pub(super) fn count_cut_off(&self) {
         self.cut_off.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_forwarded(&self, commands: u64) {
+        self.forwarded.fetch_add(commands, Relaxed);
     }
 
     fn sum(&self, counter: impl Fn(&Stripe) -> &AtomicU64) -> u64 {
@@ -232,6 +238,11 @@ impl Stats {
         self.cut_off.load(Relaxed)
     }
 
+    /// Commands that the proxy endpoint has sent on.
+    pub fn forwarded(&self) -> u64 {
+        self.forwarded.load(Relaxed)
+    }
+
     /// Bytes that clients sent.
     pub fn net_in_bytes(&self) -> u64 {
         self.sum(|stripe| &stripe.net_in)
@@ -277,6 +288,7 @@ impl Stats {
         self.connections.store(0, Relaxed);
         self.refused.store(0, Relaxed);
         self.cut_off.store(0, Relaxed);
+        self.forwarded.store(0, Relaxed);
         *self.rates.lock().unwrap_or_else(PoisonError::into_inner) = Rates::default();
     }
 }

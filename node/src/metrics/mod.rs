@@ -316,6 +316,11 @@ fn clients(page: &mut Page, running: &Running) {
         &[(&[][..], stats.clients_cut_off())],
     );
     page.counter(
+        "predis_forwarded_commands_total",
+        "Commands that the proxy endpoint has sent on, and that their owner counts too.",
+        &[(&[][..], stats.forwarded())],
+    );
+    page.counter(
         "predis_network_bytes_total",
         "Bytes to and from clients.",
         &[

@@ -163,6 +163,8 @@ impl Connection {
                 self.front.collect(self.session.tenant(), (call.spec, &call.args), &replied.bytes, nanos);
             }
         });
+        let forwarded = came.iter().filter(|(_, came)| matches!(came, Came::There(_))).count();
+        self.front.stats.count_forwarded(forwarded as u64);
         for (Call { spec, .. }, came) in came {
             if !matches!(came, Came::Refused(_)) {
                 self.session.note_command(spec.id);
