@@ -76,8 +76,9 @@ impl Share {
 
     /// In words, if it is worse than the other by more than is allowed.
     fn worse(self, other: Share, allowed: f64, what: &str) -> Option<String> {
-        let is_worse =
-            self.ratio() - other.ratio() - allowed > 3.0 * (self.variance() + other.variance()).sqrt();
+        // One bad call of one is beyond three standard errors, and still chance.
+        let is_worse = self.0 > 1.0
+            && self.ratio() - other.ratio() - allowed > 3.0 * (self.variance() + other.variance()).sqrt();
         is_worse
             .then(|| format!("{:.1}% of {what}, against {:.1}%", 100.0 * self.ratio(), 100.0 * other.ratio()))
     }
