@@ -9,8 +9,11 @@ use super::{
 };
 use crate::failure::Failure;
 use clap::Args;
+use indicatif::HumanBytes;
+use predis_client::Metrics;
 use predis_proto::admin::{Node, StatusReply, StatusRequest};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// What to show.
 #[derive(Debug, Args)]
@@ -27,34 +30,46 @@ pub(super) struct StatusArgs {
 pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, Failure> {
     let request = StatusRequest { stale: args.stale, copying: args.partitions };
     let reply = session.ask_status(request).await?;
-    let mut answer = Answer::new(text(&reply, args.partitions), json(&reply));
-    // The status does not wait for a node that is slow, or too old to say.
-    let metrics = tokio::time::timeout(
-        std::time::Duration::from_millis(300),
-        predis_client::Metrics::of_cluster(session.channel.clone()),
-    );
-    let nodes = if args.stale { None } else { metrics.await.ok().and_then(Result::ok) };
-    if let Some(nodes) =
-        nodes.filter(|nodes| nodes.len() == reply.nodes.iter().filter(|node| node.status == "up").count())
-    {
-        let sum = |name| nodes.values().filter_map(|node| node.sum(name)).sum::<f64>() as u64;
-        let [keys, bytes, copies] =
-            ["predis_keys", "predis_memory_used_bytes", "predis_replica_memory_used_bytes"].map(sum);
-        let line = format!(
-            "\nkeys        {keys} in {}, and {} of copies\nleader ",
-            indicatif::HumanBytes(bytes),
-            indicatif::HumanBytes(copies)
-        );
-        answer.text = answer.text.replacen("\nleader ", &line, 1);
-        answer.json["memory"] = json!({"keys": keys, "used_bytes": bytes, "copies_bytes": copies});
+    let memory = if args.stale { None } else { memory(session, &reply).await };
+    let mut answer = Answer::new(text(&reply, memory, args.partitions), json(&reply));
+    if let Some(Memory { keys, used_bytes, copies_bytes }) = memory {
+        answer.json["memory"] = json!({"keys": keys, "used_bytes": used_bytes, "copies_bytes": copies_bytes});
     }
     Ok(answer)
 }
 
-fn text(reply: &StatusReply, partitions: bool) -> String {
+/// What the nodes that are up hold together.
+#[derive(Clone, Copy)]
+struct Memory {
+    keys: u64,
+    used_bytes: u64,
+    copies_bytes: u64,
+}
+
+/// `None` unless all answer: the status does not wait for a node that is slow, or too old to say.
+async fn memory(session: &Session, reply: &StatusReply) -> Option<Memory> {
+    let asked = Metrics::of_cluster(session.channel.clone());
+    let nodes = tokio::time::timeout(Duration::from_millis(300), asked).await.ok()?.ok()?;
+    let up = reply.nodes.iter().filter(|node| node.status == "up").count();
+    let sum = |name| nodes.values().filter_map(|node| node.sum(name)).sum::<f64>() as u64;
+    (nodes.len() == up).then(|| Memory {
+        keys: sum("predis_keys"),
+        used_bytes: sum("predis_memory_used_bytes"),
+        copies_bytes: sum("predis_replica_memory_used_bytes"),
+    })
+}
+
+fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String {
+    let keys = memory.map_or_else(String::new, |Memory { keys, used_bytes, copies_bytes }| {
+        format!(
+            "keys        {keys} in {}, and {} of copies\n",
+            HumanBytes(used_bytes),
+            HumanBytes(copies_bytes)
+        )
+    });
     let mut out = format!(
         "cluster     {}\nslots       {} of 16384 served\npartitions  {} of {} served, {} copies, {} lost so far{}\n\
-         leader      {} (term {}, applied {}, as of node {})\nmetadata    version {}\n",
+         {keys}leader      {} (term {}, applied {}, as of node {})\nmetadata    version {}\n",
         reply.cluster,
         reply.slots_served,
         reply.partitions_served,
