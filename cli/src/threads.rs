@@ -5,6 +5,7 @@
 //! leases, the leader's messages and all other clients would stand still as long. So another worker is woken now and then,
 //! and there always is another one. Does not know what runs on them.
 
+use crate::failure::Failure;
 use anyhow::Context;
 use std::{
     convert::Infallible,
@@ -44,10 +45,15 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     Ok(runtime)
 }
 
-/// Runs a command's few calls on this thread.
-pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, crate::failure::Failure> {
+/// A runtime on this thread alone.
+pub(crate) fn local_runtime() -> Result<tokio::runtime::Runtime, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(runtime.map_err(crate::failure::Failure::failed)?.block_on(work))
+    runtime.context("cannot start").map_err(Failure::failed)
+}
+
+/// Runs a command's few calls on this thread.
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
+    Ok(local_runtime()?.block_on(work))
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ mod workload;
 pub(crate) use args::DemoArgs;
 
 use crate::{failure::Failure, logging, output, stop::Signals};
-use anyhow::{Context, anyhow};
+use anyhow::anyhow;
 use cluster::{Cluster, NODES, Settings};
 use headless::{Headless, Kill};
 use journal::{Capture, Journal, Weight};
@@ -77,8 +77,7 @@ pub(crate) fn run(args: &DemoArgs) -> Result<(), Failure> {
 impl Demo {
     /// Without a live view. A run that the machine disturbed is not what its seed promises: it begins anew.
     fn headless(&self) -> Result<Report, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.context("cannot start").map_err(Failure::failed)?;
+        let runtime = crate::threads::local_runtime()?;
         let mut attempt = 1;
         loop {
             let report = self.attempt(&runtime)?;
@@ -92,8 +91,7 @@ impl Demo {
 
     /// With a live view.
     fn live(&self) -> Result<Report, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.context("cannot start").map_err(Failure::failed)?;
+        let runtime = crate::threads::local_runtime()?;
         let seconds = self.args.seconds as f64;
         // Before there are nodes: a signal that killed the process would leave their directory behind.
         let signals = runtime.block_on(async { Signals::install() }).map_err(Failure::failed)?;
