@@ -5,18 +5,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const DAY_S: u64 = 86_400;
 
 /// The time now, in milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> u64 {
+pub(super) fn now_ms() -> u64 {
     let passed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     millis(passed)
 }
 
 /// A duration in milliseconds.
-pub(crate) fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The time so long from now, in milliseconds since the Unix epoch.
-pub(crate) fn from_now_ms(after: Duration) -> u64 {
+pub(super) fn from_now_ms(after: Duration) -> u64 {
     now_ms().saturating_add(millis(after))
 }
 

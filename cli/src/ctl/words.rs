@@ -4,17 +4,17 @@ use predis_policy::PolicyKind;
 use std::convert::Infallible;
 
 /// A word of the API: `Read-Write` is `read_write`.
-pub(crate) fn word(text: &str) -> Result<String, Infallible> {
+pub(super) fn word(text: &str) -> Result<String, Infallible> {
     Ok(text.to_ascii_lowercase().replace('-', "_"))
 }
 
 /// A setting of the cluster: `require_auth` is `require-auth`.
-pub(crate) fn setting(text: &str) -> Result<String, Infallible> {
+pub(super) fn setting(text: &str) -> Result<String, Infallible> {
     Ok(text.to_ascii_lowercase().replace('_', "-"))
 }
 
 /// A policy: `allkeys-lru` is `lru`. One that only the node may know stays as it is.
-pub(crate) fn policy(text: &str) -> Result<String, Infallible> {
+pub(super) fn policy(text: &str) -> Result<String, Infallible> {
     let known = text.parse::<PolicyKind>();
     Ok(known.map_or_else(|_| text.to_owned(), |kind| kind.name().to_owned()))
 }
