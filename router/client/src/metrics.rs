@@ -48,21 +48,16 @@ impl Metrics {
             .max_decoding_message_size(MAX_BYTES)
             .metrics(MetricsRequest {})
             .await?;
-        Ok(reply
-            .into_inner()
-            .nodes
-            .iter()
-            .map(|node| {
-                (
-                    node.node_id,
-                    Metrics::parse(&format!(
-                        "{}predis_answer_seconds {}",
-                        node.page,
-                        node.took_us as f64 / 1e6
-                    )),
-                )
-            })
-            .collect())
+        let nodes = reply.into_inner().nodes.into_iter().map(|node| {
+            let mut metrics = Metrics::parse(&node.page);
+            metrics.0.push(Sample {
+                name: "predis_answer_seconds".to_owned(),
+                labels: BTreeMap::new(),
+                value: node.took_us as f64 / 1e6,
+            });
+            (node.node_id, metrics)
+        });
+        Ok(nodes.collect())
     }
 
     /// Of a page.
