@@ -1,6 +1,6 @@
 //! Where a series goes: a robust trend, the mean shape of a day or a week, and an interval from the errors of earlier forecasts.
 
-use crate::quantile;
+use crate::{quantile, usual_step};
 use serde::Serialize;
 
 const WEEK: f64 = 7.0 * 86_400.0;
@@ -80,8 +80,7 @@ fn within(values: &[f64], season: usize, count: usize) -> Option<f64> {
 
 /// Of seconds and values, ascending; `None` while they are too few. A gap is taken to have kept the last value.
 pub fn of(points: &[(f64, f64)], limit: Option<f64>) -> Option<Forecast> {
-    let step = quantile(points.windows(2).map(|pair| pair[1].0 - pair[0].0).collect(), 0.5)
-        .filter(|step| *step > 0.0 && points.len() >= 24)?;
+    let step = usual_step(points).filter(|step| *step > 0.0 && points.len() >= 24)?;
     let (first, last) = (points.first()?.0, points.last()?.0);
     let length = (((last - first) / step) as usize).min(2 * points.len());
     let value = |back: usize| {

@@ -47,6 +47,11 @@ fn quantile(mut values: Vec<f64>, share: f64) -> Option<f64> {
     values.get(((values.len() as f64 * share) as usize).min(values.len().checked_sub(1)?)).copied()
 }
 
+/// The median time from one point to the next.
+fn usual_step(points: &[(f64, f64)]) -> Option<f64> {
+    quantile(points.windows(2).map(|pair| pair[1].0 - pair[0].0).collect(), 0.5)
+}
+
 /// Three digits for people.
 fn short(value: f64) -> String {
     let (scale, unit) = [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")]

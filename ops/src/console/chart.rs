@@ -1,6 +1,6 @@
 //! Series as paths in a box of 100 by 100, with the incidents that were found in them. A gap in the data stays one.
 
-use crate::{quantile, signals::parts, watch::State};
+use crate::{signals::parts, usual_step, watch::State};
 use serde_json::{Value, json};
 
 /// Of all series of these kinds.
@@ -20,10 +20,7 @@ pub(super) fn of(state: &State, title: &str, kinds: &[&str], by_hour: bool) -> V
         (all().map(|point| point.0).fold(to - 1.0, f64::min), all().map(|point| point.1).fold(0.0, f64::max));
     let x = |at: f64| (100.0 * (at - from) / (to - from)).max(0.0);
     let lines = series.iter().map(|(name, points)| {
-        let (step, mut last) = (
-            quantile(points.windows(2).map(|pair| pair[1].0 - pair[0].0).collect(), 0.5).unwrap_or(0.0),
-            0.0,
-        );
+        let (step, mut last) = (usual_step(points).unwrap_or(0.0), 0.0);
         let path = points.iter().map(|(at, value)| {
             let place = format!("{:.1} {:.1}", x(*at), 98.0 - 96.0 * value / top.max(1e-9));
             if at - std::mem::replace(&mut last, *at) > 3.0 * step {
