@@ -8,7 +8,7 @@ pub enum Error {
     /// What was asked for cannot be.
     #[error("{0}")]
     Refused(String),
-    /// It was tried, and did not succeed.
+    /// A step failed.
     #[error("{0}")]
     Failed(String),
 }

@@ -42,9 +42,13 @@ impl Docker<'_> {
         Ok(Docker { folder, filter, is_plugin: Tool::new(folder, "docker", "compose version").run().is_ok() })
     }
 
+    fn docker(&self, line: &str) -> Result<String, Error> {
+        Tool::new(self.folder, "docker", line).run()
+    }
+
     fn compose(&self, line: &str) -> Result<String, Error> {
         match self.is_plugin {
-            true => Tool::new(self.folder, "docker", &format!("compose {line}")).run(),
+            true => self.docker(&format!("compose {line}")),
             false => Tool::new(self.folder, "docker-compose", line).run(),
         }
     }
@@ -53,8 +57,7 @@ impl Docker<'_> {
 impl Platform for Docker<'_> {
     fn start(&self, spec: &Spec, group: &str) -> Result<(), Error> {
         let release = spec.green.as_ref().filter(|_| group == "green").unwrap_or(&spec.blue);
-        let docker =
-            |verb: &str| Tool::new(self.folder, "docker", &format!("{verb} {}", release.image)).run();
+        let docker = |verb: &str| self.docker(&format!("{verb} {}", release.image));
         // A name without a registry or an owner is a local build: it is not looked for in public.
         let there = docker("image inspect").or_else(|error| {
             if release.image.to_string().contains('/') { docker("pull") } else { Err(error) }
@@ -88,10 +91,10 @@ impl Platform for Docker<'_> {
             .iter()
             .try_for_each(|node| self.compose(&format!("exec -T {node} predis reload 1")).map(drop))?;
         self.compose("up --detach --no-recreate --remove-orphans blue-1")?;
-        let (image, docker) =
-            (&spec.blue.image, |line: String| Tool::new(self.folder, "docker", &line).run());
-        let running = docker(format!("inspect --format {{{{.Image}}}} {}", self.compose("ps -q blue-1")?))?;
-        if running != docker(format!("image inspect --format {{{{.Id}}}} {image}"))? {
+        let image = &spec.blue.image;
+        let running =
+            self.docker(&format!("inspect --format {{{{.Image}}}} {}", self.compose("ps -q blue-1")?))?;
+        if running != self.docker(&format!("image inspect --format {{{{.Id}}}} {image}"))? {
             return Err(Error::Failed(format!(
                 "the nodes run an earlier build of {image}: give the new one a tag of its own, and name that by --image"
             )));
@@ -131,10 +134,9 @@ impl Platform for Docker<'_> {
 
     fn remove(&self) -> Result<(), Error> {
         self.compose("down --volumes --remove-orphans --timeout 1")?;
-        // Those of services that the file no longer has.
-        let docker = |line: String| Tool::new(self.folder, "docker", &line).run();
-        docker(format!("volume ls --quiet {}", self.filter))?
+        // Compose leaves the volumes that its file does not name.
+        self.docker(&format!("volume ls --quiet {}", self.filter))?
             .lines()
-            .try_for_each(|volume| docker(format!("volume rm {volume}")).map(drop))
+            .try_for_each(|volume| self.docker(&format!("volume rm {volume}")).map(drop))
     }
 }

@@ -25,7 +25,7 @@ type Counts = BTreeMap<(TenantId, Vec<u8>), (f64, u64)>;
 #[derive(Default)]
 struct Window {
     counts: Counts,
-    /// What was counted is of the time since then.
+    /// The start of the time that the counts cover.
     since_us: u64,
 }
 
