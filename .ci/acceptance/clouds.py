@@ -7,7 +7,7 @@ usage: clouds.py PREDIS_BINARY [PART ...]
   example, stack     the modules' example and `predis deploy` create and remove on moto
   regions, scaling   the machines' scripts start real nodes; docker, curl, aws, dnf and systemctl are stubs
   chart, pods        see clouds_kubernetes.py
-  envoy              the gateway's example before three nodes
+  envoy, mesh        the examples of a gateway and of sidecars, before three nodes
 
 A part whose tools are not on the PATH says so and is skipped. TOFU_PLUGINS names a filesystem mirror of the providers.
 Needs root, ip and unshare: all runs in a network of its own with no way out, so that no tool can reach a real cloud.
@@ -20,18 +20,17 @@ import json
 import os
 import pathlib
 import re
-import shlex
 import shutil
 import signal
 import subprocess
 import sys
-import textwrap
 from unittest import mock
 
 import clouds_kubernetes
 import hostile_net
 import lab
-from clouds_lab import DEPLOY, ENTER, NAME, REPOSITORY, Containers, attempt, ctl, deploy, fill, is_filled, run, serving, stub
+from clouds_lab import (DEPLOY, NAME, REPOSITORY, Containers, Machine, attempt, boot, certify, ctl, deploy, fill, is_filled,
+                        run, scale_out, serving, sidecar, stub)
 
 ISOLATED = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 IMAGE = "210987654321.dkr.ecr.eu-west-1.example/team/predis:1"
@@ -248,67 +247,6 @@ def stack(predis, base, folder, checks):
     checks.that(0 < len(defaults) == len(dict(defaults)), f"no default depends on size or GPU: {defaults}")
 
 
-class Machine:
-    """Runs a cloud's script in a folder, with a stub for all that would reach beyond it."""
-
-    def __init__(self, containers, name, ending):
-        self.name, self.folder, self.ending = name, containers.folder, ending
-        self.root, self.address = containers.make(name)
-        self.host, enter = f"{name}.ec2.internal", f'{shlex.join(ENTER)} "$NODE_HOME"'
-        stub(self.root, "dnf", "")
-        stub(self.root, "systemctl", "")
-        stub(self.root, "docker", f"""case $1 in
-            container) test -e env;;
-            login) cat >/dev/null;;
-            run) cat "${{@: -2:1}}" >env; {enter} predis server </dev/null &>node.log & echo $! >pid;;
-            exec) exec {enter} "${{@:4}}";;
-            stop) kill "$(cat pid)";;
-            esac""")
-        # As in a VPC with a domain of its own.
-        stub(self.root, "curl", f"""case ${{@: -1}} in
-            */instance-id) echo {name};;
-            */local-hostname) echo {name}.corp.example;;
-            */availability-zone) echo zone-{name};;
-            */target-lifecycle-state) echo Terminated;;
-            esac""")
-        stub(self.root, "aws", f"""echo "$*" >>calls; cd "{self.folder}"; case $2 in
-            put-parameter) ln -s {name} founder;;
-            get-parameter) readlink founder;;
-            describe-instances) cat instances.json;;
-            describe-auto-scaling-groups) cat desired || echo 3;;
-            get-secret-value) cat acme-corp/secret.json;;
-            esac""")
-
-    def start(self, script):
-        """Starts a script; its process."""
-        (self.root / "script").write_text(re.sub("/usr/local/sbin|/etc/systemd/system", str(self.root), script))
-        env = {**os.environ, "PATH": f"{self.root}/bin:{os.environ['PATH']}", "NODE_HOME": str(self.root)}
-        with open(self.root / "script.log", "ab") as log:
-            child = subprocess.Popen(["bash", "script"], cwd=self.root, env=env, stdout=log, stderr=log,
-                                     stdin=subprocess.DEVNULL, start_new_session=True)
-        self.ending.callback(kill_group, child)
-        return child
-
-    def read(self, name):
-        """One of its files."""
-        return (self.root / name).read_text()
-
-
-def kill_group(child):
-    """Ends a script and the node that it has started."""
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(child.pid, signal.SIGKILL)
-
-
-def boot(machines, script):
-    """Runs `script(machine)` on all at once, to a good end."""
-    for machine, child in [(machine, machine.start(script(machine))) for machine in machines]:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            child.wait(90)
-        if child.returncode != 0:
-            raise lab.Failed(f"the script of {machine.name}: {child.returncode}, {machine.read('script.log')[-800:]}")
-
-
 def regions(predis, _, folder, checks):
     with contextlib.ExitStack() as ending:
         containers = Containers(predis, folder)
@@ -329,17 +267,6 @@ def regions(predis, _, folder, checks):
 
         checks.that(lab.until("primaries at home, a copy abroad, voters in three", 90, placed, 1), "all is placed")
         checks.that(fill(folder, addresses[0]) and is_filled(folder, addresses[3]), "keys set abroad are read at home")
-
-
-def scale_out(containers, group, count, ending):
-    """Adds instances to a list, and runs the stack's user data on them."""
-    group += [Machine(containers, f"i-{len(group) + number}", ending) for number in range(count)]
-    containers.name([(one.address, f"{one.host} nodes") for one in group])
-    # One that is pending may have no name yet.
-    listed = [{"InstanceId": one.name, "PrivateDnsName": one.host} for one in group] + [{"PrivateDnsName": ""}]
-    (containers.folder / "instances.json").write_text(json.dumps({"Reservations": [{"Instances": listed}]}))
-    template = (containers.folder / "acme-corp/cloudformation.yaml").read_text()
-    boot(group[-count:], lambda _: textwrap.dedent(re.search(r"Fn::Base64: \|\n(.*?\n)  \w", template, re.DOTALL)[1]))
 
 
 def scaling(predis, _, folder, checks):
@@ -378,11 +305,44 @@ def envoy(predis, _, folder, checks):
         checks.that(all(ctl(predis, folder, "127.0.0.1", "cluster", "status") for _ in range(6)), "for the admin API too")
 
 
+def mesh(predis: str, _: int, folder: pathlib.Path, checks: lab.Checks) -> None:
+    """The tokens are always right, so that the sidecars alone decide."""
+    calls = {"proxy": lambda: fill(folder, "127.0.0.1"), "admin": lambda: ctl(predis, folder, "127.0.0.1", "cluster", "status")}
+
+    def check(identity: str, signer: str, wanted: list[str]) -> None:
+        reached = []
+        with sidecar(folder, identity, signer):
+            for name, call in calls.items():
+                with contextlib.suppress(OSError, lab.Failed):
+                    reached += [name] if call() else []
+        checks.that(reached == wanted, f"{identity}, signed by {signer}, reaches {reached} instead of {wanted}")
+
+    deploy(predis, folder, "--no-start", *aws_options())
+    certify(folder / "mesh")
+    certify(folder / "stranger")
+    with contextlib.ExitStack() as ending:
+        group: list[Machine] = []
+        scale_out(Containers(predis, folder), group, 3, ending)
+        with contextlib.ExitStack() as impostors:
+            for node in group:
+                impostors.enter_context(sidecar(folder, "other", node=node))
+            check("app", "mesh", [])
+        for node in group:
+            ending.enter_context(sidecar(folder, "predis", node=node))
+        for identity, wanted in {"app": ["proxy"], "operator": ["admin"], "other": []}.items():
+            check(identity, "mesh", wanted)
+            check(identity, "stranger", [])
+        with sidecar(folder, "app"):
+            os.kill(int(group[0].read("pid")), signal.SIGKILL)
+            lab.until("the mesh avoids a dead node", 20, lambda: all(is_filled(folder, "127.0.0.1") for _ in range(9)), 0.5)
+
+
 PARTS = {part.__name__: (part, needs) for part, *needs in [
     (checkov, "checkov", "helm"), (hadolint, "hadolint"), (modules, "tofu", "TOFU_PLUGINS", "shellcheck"),
     (example, "tofu", "TOFU_PLUGINS", "shellcheck", "moto_server", "aws"), (stack, "moto_server", "aws"),
     (regions, "tofu", "jq", "strip"), (scaling, "jq", "strip"), (clouds_kubernetes.chart, *clouds_kubernetes.TOOLS),
     (clouds_kubernetes.pods, *clouds_kubernetes.TOOLS, "strip"), (envoy, "envoy", "jq", "strip"),
+    (mesh, "envoy", "openssl", "jq", "strip"),
 ]}
 
 

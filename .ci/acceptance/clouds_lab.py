@@ -1,4 +1,4 @@
-"""What the parts of `clouds.py` share: tools, servers, and containers made of a chroot and a network namespace.
+"""What the parts of `clouds.py` share: tools, servers, machines, and containers made of a chroot and a network namespace.
 
 As a program, `clouds_lab.py ROOT WORD ...` runs a command in the container at ROOT.
 """
@@ -8,10 +8,16 @@ import itertools
 import json
 import os
 import pathlib
+import re
+import shlex
 import shutil
+import signal
 import ssl
 import subprocess
 import sys
+import tempfile
+import textwrap
+from collections.abc import Iterator
 
 import hostile_net
 import lab
@@ -109,6 +115,101 @@ class Containers:
             (root / "dev/stdin").symlink_to("/proc/self/fd/0")
         (root / "network").write_text(place.name)
         return root, place.host
+
+
+class Machine:
+    """Runs a cloud's script in a folder, with a stub for all that would reach beyond it."""
+
+    def __init__(self, containers, name, ending):
+        self.name, self.folder, self.ending = name, containers.folder, ending
+        self.root, self.address = containers.make(name)
+        self.host, enter = f"{name}.ec2.internal", f'{shlex.join(ENTER)} "$NODE_HOME"'
+        stub(self.root, "dnf", "")
+        stub(self.root, "systemctl", "")
+        stub(self.root, "docker", f"""case $1 in
+            container) test -e env;;
+            login) cat >/dev/null;;
+            run) cat "${{@: -2:1}}" >env; {enter} predis server </dev/null &>node.log & echo $! >pid;;
+            exec) exec {enter} "${{@:4}}";;
+            stop) kill "$(cat pid)";;
+            esac""")
+        # As in a VPC with a domain of its own.
+        stub(self.root, "curl", f"""case ${{@: -1}} in
+            */instance-id) echo {name};;
+            */local-hostname) echo {name}.corp.example;;
+            */availability-zone) echo zone-{name};;
+            */target-lifecycle-state) echo Terminated;;
+            esac""")
+        stub(self.root, "aws", f"""echo "$*" >>calls; cd "{self.folder}"; case $2 in
+            put-parameter) ln -s {name} founder;;
+            get-parameter) readlink founder;;
+            describe-instances) cat instances.json;;
+            describe-auto-scaling-groups) cat desired || echo 3;;
+            get-secret-value) cat acme-corp/secret.json;;
+            esac""")
+
+    def start(self, script):
+        """Starts a script; its process."""
+        (self.root / "script").write_text(re.sub("/usr/local/sbin|/etc/systemd/system", str(self.root), script))
+        env = {**os.environ, "PATH": f"{self.root}/bin:{os.environ['PATH']}", "NODE_HOME": str(self.root)}
+        with open(self.root / "script.log", "ab") as log:
+            child = subprocess.Popen(["bash", "script"], cwd=self.root, env=env, stdout=log, stderr=log,
+                                     stdin=subprocess.DEVNULL, start_new_session=True)
+        self.ending.callback(kill_group, child)
+        return child
+
+    def read(self, name):
+        """One of its files."""
+        return (self.root / name).read_text()
+
+
+def kill_group(child):
+    """Ends a script and the node that it has started."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(child.pid, signal.SIGKILL)
+
+
+def boot(machines, script):
+    """Runs `script(machine)` on all at once, to a good end."""
+    for machine, child in [(machine, machine.start(script(machine))) for machine in machines]:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            child.wait(90)
+        if child.returncode != 0:
+            raise lab.Failed(f"the script of {machine.name}: {child.returncode}, {machine.read('script.log')[-800:]}")
+
+
+def scale_out(containers, group, count, ending):
+    """Adds instances to a list, and runs the stack's user data on them."""
+    group += [Machine(containers, f"i-{len(group) + number}", ending) for number in range(count)]
+    containers.name([(one.address, f"{one.host} nodes") for one in group])
+    # One that is pending may have no name yet.
+    listed = [{"InstanceId": one.name, "PrivateDnsName": one.host} for one in group] + [{"PrivateDnsName": ""}]
+    (containers.folder / "instances.json").write_text(json.dumps({"Reservations": [{"Instances": listed}]}))
+    template = (containers.folder / "acme-corp/cloudformation.yaml").read_text()
+    boot(group[-count:], lambda _: textwrap.dedent(re.search(r"Fn::Base64: \|\n(.*?\n)  \w", template, re.DOTALL)[1]))
+
+
+def certify(stem: pathlib.Path, *more: object) -> None:
+    """Makes a key and a certificate, by default an authority's."""
+    run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={stem.name}",
+        "-keyout", f"{stem}.key", "-out", f"{stem}.crt", *more)
+
+
+@contextlib.contextmanager
+def sidecar(folder: pathlib.Path, identity: str, signer: str = "mesh", node: Machine | None = None) -> Iterator[None]:
+    """Runs Envoy with this identity, beside a node or else beside this script."""
+    home = pathlib.Path(tempfile.mkdtemp(prefix=identity, dir=folder))
+    shutil.copy(folder / "mesh.crt", home / "ca.crt")
+    certify(home / "tls", "-CA", folder / f"{signer}.crt", "-CAkey", folder / f"{signer}.key",
+            "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=URI:spiffe://example.org/{identity}")
+    config = (DEPLOY / f"gateways/mesh-{'node' if node else 'client'}.yaml").read_text()
+    (home / "envoy.yaml").write_text(config.replace("/mesh/", f"{home}/").replace("/certs/", f"{folder}/acme-corp/certs/"))
+    within = ["ip", "netns", "exec", node.read("network")] if node else []
+    with serving(home, *within, "envoy", "-c", home / "envoy.yaml", "--concurrency", 1, "--disable-hot-restart") as process:
+        process.await_log("starting workers")
+        if not node:
+            lab.until("the sidecar listens", 10, lambda: lab.Resp(7379)).close()
+        yield
 
 
 def enter(root, words):
