@@ -2,7 +2,7 @@
 
 usage: console.py PREDIS [PART ...] [--base-port 31101]
 
-pages       `predis up` under load: every view, wide and narrow, light and dark, by keyboard, fresh, hostile keys, a restart
+pages       `predis up` under load: every view, wide and narrow, light and dark, by keyboard, fresh, hostile keys, a kill, a restart
 changes     a model and a rollout on the page
 story       a secured cluster: login; a node is killed, and console, webhook and audit agree; all are killed
 insight     SLOWLOG, LATENCY, MONITOR, MEMORY STATS, hot and big keys; no tenant sees another's, and nobody a token
@@ -28,7 +28,7 @@ import threading
 import lab
 import redis
 from exporters import FarSide, Ops, begin, run, start, webhook
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import Page, sync_playwright
 from secured import Secured, words
 
 MONITORING = pathlib.Path(__file__).resolve().parents[2] / "ops/monitoring"
@@ -117,13 +117,38 @@ def roi(checks, page, url):
     checks.that(len(re.findall(rb"/Type /Page\b", printed)) == 1, "in print it is not one page")
 
 
+def rules(folder: pathlib.Path, hook: FarSide) -> str:
+    """Settings that alert the webhook and forget a dead node."""
+    (folder / "hook").write_text(f"{hook.url}/", encoding="ascii")
+    return f"""export = [{{ to = "webhook", url_file = "{folder}/hook" }}]
+        rule = [{{ when = "node-down", action = "forget", after_s = 15, escalate_after_s = 2, dry_run = false }}]"""
+
+
+def agree(checks: lab.Checks, page: Page, url: str, hook: FarSide, node: str) -> dict:
+    """The open page and the webhook tell the same of a killed node; the console's view."""
+    page.get_by_text("escalated").first.wait_for()
+    checks.that("node-down" in page.inner_text("h1") and page.locator("svg rect").count(), "no heading or chart has the incident")
+    look(checks, page, f"incident-{node}")
+    page.get_by_text(f"remediation: forget {node}").wait_for()
+    told = lambda: [one for one in hook.items["/"] if (one["cause"], one["subject"]) == ("node-down", node)]  # noqa: E731
+    lab.until("the webhook hears of the end", 60, lambda: told()[-1]["state"] == "resolved", 0.3)
+    view = page.request.get(f"{url}/api/cluster").json()
+    own = [one for one in reversed(view["incidents"]) if (one["cause"], one["subject"]) == ("node-down", node)]
+    lines = [line for one in own for _, line in one["story"]]
+    checks.that([one["text"].split(": ", 1)[1] for one in told()] == lines, f"the console says {lines}, the webhook {told()}")
+    print(f"  incidents: {[one['cause'] for one in view['incidents']]}; {lines}")
+    return view
+
+
 def pages(predis, base, folder, checks, stack):
     """The console inside `predis up`."""
     if not (page := browse(stack, checks)):
         return
+    hook, config = FarSide(webhook), folder / "ops.toml"
+    config.write_text(rules(folder, hook), encoding="utf-8")
 
     def up(log):
-        args = ["up", "--base-port", base, "--data-dir", folder / "data", "--memory", "8mb"]
+        args = ["up", "--base-port", base, "--data-dir", folder / "data", "--memory", "8mb", "--ops-config", config]
         process = begin(stack, lab.Process(predis, args, folder / log))
         process.await_log("the console", 90)
         return process, re.search(r"(http://\S+) +the console", process.tail(1000))[1]
@@ -148,6 +173,14 @@ def pages(predis, base, folder, checks, stack):
     counted = sums["calls"] / (sums["hits"] + 2 * sums["misses"])
     checks.that(abs(counted - 1) < 0.1, f"a call through the proxy is counted {counted:.2f} times")
     roi(checks, page, url)
+    page.goto(url)
+    # The nodes of `up` share its process, so a fourth joins to be killed.
+    fourth = begin(stack, lab.Server(predis, 4, base, folder, ["--join", f"127.0.0.1:{base + 200}"], ["--memory", "8mb"]))
+    lab.until("four nodes serve", 60, lambda: sum(one["primaries"] > 50 for one in lab.status(predis, base + 200)["nodes"]) == 4, 1)
+    page.get_by_text("node-4").first.wait_for()
+    fourth.kill()
+    audit = agree(checks, page, url, hook, "node-4")["audit"]
+    checks.that([one["action"] for one in audit].count("remove_node") == 1, f"audit: {audit}")
     before = series()["calls"]["latest"]
     checks.that(process.terminate()[0] == 0, "up does not stop well")
     page.locator("#stale").wait_for()
@@ -195,11 +228,8 @@ def story(predis, base, folder, checks, stack):
     tenant, hook, url = "shop" * 16, FarSide(webhook), f"http://127.0.0.1:{base + 9}"
     cluster, flags = secured(predis, base, folder, stack, tenant)
     shop, operator = cluster.user("shop", "admin", tenant), cluster.user("watcher", "operator")
-    (folder / "hook").write_text(f"{hook.url}/", encoding="ascii")
-    config = f"""export = [{{ to = "webhook", url_file = "{folder}/hook" }}]
-        rule = [{{ when = "node-down", action = "forget", after_s = 15, escalate_after_s = 2, dry_run = false }}]"""
     load(stack, lambda: cluster.raw(cluster.nodes[0].proxy, ("shop", shop)), "front-page")
-    ops = begin(stack, Ops(predis, base + 9, folder, cluster.nodes[2], config, flags))
+    ops = begin(stack, Ops(predis, base + 9, folder, cluster.nodes[2], rules(folder, hook), flags))
 
     def log_in(token):
         page.goto(url)
@@ -223,19 +253,9 @@ def story(predis, base, folder, checks, stack):
     log_in(cluster.admin_token)
     lab.until("there is some history", 60, lambda: len(page.request.get(f"{url}/api/series").json()["calls"]["latest"]) > 25, 1)
     cluster.nodes[2].kill()
-    page.get_by_text("escalated").first.wait_for()
-    checks.that("node-down" in page.inner_text("h1") and page.locator("svg rect").count(), "no heading or chart has the incident")
-    look(checks, page, "incident")
-    page.get_by_text("remediation: forget node-3").wait_for()
-    told = lambda: [one for one in hook.items["/"] if (one["cause"], one["subject"]) == ("node-down", "node-3")]  # noqa: E731
-    lab.until("the webhook hears of the end", 60, lambda: told()[-1]["state"] == "resolved", 0.3)
-    view = page.request.get(f"{url}/api/cluster").json()
-    own = [one for one in reversed(view["incidents"]) if (one["cause"], one["subject"]) == ("node-down", "node-3")]
-    lines = [line for one in own for _, line in one["story"]]
-    checks.that([one["text"].split(": ", 1)[1] for one in told()] == lines, f"the console says {lines}, the webhook {told()}")
+    view = agree(checks, page, url, hook, "node-3")
     acts = [one for one in cluster.admin.call("Audit.List", limit=1000).changes if one.action == "remove_node"]
     checks.that(len(acts) == 1 and any(one["action"] == acts[0].action for one in view["audit"]), f"audit: {acts}, {view['audit']}")
-    print(f"  incidents: {[one['cause'] for one in view['incidents']]}; {lines}")
     ops.terminate()
     ops.start()
     with contextlib.suppress(lab.Failed):
