@@ -30,6 +30,18 @@ pub(super) async fn insights(shared: &Shared, take_spans: bool) -> InsightsReply
     let encoded: Vec<u8> =
         join_all(replies).await.into_iter().flatten().flat_map(|reply| reply.encoded).collect();
     let mut all = InsightsReply::decode(&encoded[..]).unwrap_or_default();
+    // A key whose partition has moved was seen by several nodes.
+    all.keys.sort_by(|a, b| {
+        (&a.tenant, &a.key).cmp(&(&b.tenant, &b.key)).then(b.calls_per_second.total_cmp(&a.calls_per_second))
+    });
+    all.keys.dedup_by(|later, kept| {
+        let is_same = (&later.tenant, &later.key) == (&kept.tenant, &kept.key);
+        if is_same {
+            kept.calls_per_second += later.calls_per_second;
+            kept.bytes = kept.bytes.max(later.bytes);
+        }
+        is_same
+    });
     all.keys.sort_by(|a, b| b.calls_per_second.total_cmp(&a.calls_per_second));
     all
 }
