@@ -275,7 +275,7 @@ def strangers(checks, raw, proxy):
         reply = raw.call(*words.split())
         checks.that(reply == NO_CLUSTER, f"{words}: {reply!r}")
     info = raw.call("INFO").decode()
-    for line in ("redis_mode:standalone", "cluster_enabled:0", "redis_version:7.2.4"):
+    for line in ("redis_mode:standalone", "cluster_enabled:0", "redis_version:7.4.0"):
         checks.that(f"{line}\r\n" in info, f"INFO has no {line}")
     hello = raw.call("HELLO", "2")
     hello = dict(zip(hello[::2], hello[1::2], strict=True))

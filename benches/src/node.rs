@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use predis_node::{
     Lease,
-    shards::{Asked, Heard, Outgoing, Request, Shards, ShardsConfig},
+    shards::{Asked, Caller, Heard, Outgoing, Request, Shards, ShardsConfig},
     steady::SteadyTime,
     system::SystemClock,
 };
@@ -81,7 +81,7 @@ impl Node {
         value: &[u8],
         out: &mut BytesMut,
     ) {
-        let mut turn = self.shards.serving.turn(TENANT, protocol, SystemClock.mono_us());
+        let mut turn = self.shards.serving.turn(Caller::new(TENANT, protocol), SystemClock.mono_us());
         let mut long = Vec::new();
         let hashes: Vec<u64> = keys.clone().map(|(_, key)| turn.hash(key)).collect();
         if keys.len() > 1 {

@@ -12,13 +12,14 @@ use crate::{
     access::{self, Access, REQUIRE_AUTH},
     agent::{self, LeaseAgent},
     config::NodeConfig,
-    front::{Door, Front, Tracking, TrackingSink},
+    front::{Audience, Channels, Door, Front, Tracking},
     identity::{Founded, Identity},
     io::{Io, SharedListener},
     lease::Lease,
     links,
     node::{Running, Status},
     replication,
+    saving::{self, Saves},
     serving::{Parts, Serving},
     shards::{Shards, ShardsConfig},
     steady::SteadyTime,
@@ -144,7 +145,9 @@ impl Lives {
             return Err(OPEN.to_owned());
         }
         let identity = Replica { node: self.identity.node, incarnation };
-        let serving = self.serving(identity, &published)?;
+        let saves = Saves::open(self.io.disk.clone(), self.io.clock.wall_ms()).await;
+        let serving =
+            self.serving(identity, &published, saves.map_err(|error| format!("data directory: {error}"))?)?;
         agent::apply(&serving, &published);
         Ok(Some(serving))
     }
@@ -153,27 +156,7 @@ impl Lives {
     async fn live(&mut self, serving: Arc<Serving>) -> Result<bool, String> {
         let incarnation = serving.identity.incarnation;
         let front = Front::new(serving.clone());
-        let (moves, wanted) = mpsc::unbounded_channel();
-        let mut agents = JoinSet::new();
-        let lease = LeaseAgent {
-            serving: serving.clone(),
-            desk: self.desk.clone(),
-            config: self.config.profile.lease,
-            moves,
-            probe: self.io.probe.clone(),
-        };
-        agents.spawn(async move { agent::hold_lease(lease).await.to_string() });
-        agents.spawn(agent::follow(serving.clone()));
-        agents.spawn(agent::give_away(serving.clone(), wanted));
-        agents.spawn(replication::send(serving.clone()));
-        agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
-        agents.spawn(agent::expire(serving.clone()));
-        agents.spawn(agent::budget(serving.clone()));
-        agents.spawn(agent::learn(serving.clone()));
-        agents.spawn(agent::end_trials(serving.clone()));
-        if self.io.device.is_some() {
-            agents.spawn(agent::sweep(serving.clone()));
-        }
+        let mut agents = self.agents(&serving);
         let (over, life) = watch::channel(false);
         let mut accepting = JoinSet::new();
         accepting.spawn(front.clone().serve(Door::Resp, Box::new(self.resp.clone()), life.clone()));
@@ -205,6 +188,10 @@ impl Lives {
         // Clients get the replies that are under way, then they are disconnected.
         over.send_replace(true);
         while accepting.join_next().await.is_some() {}
+        if ended.is_none() || self.status.is_retiring() && matches!(ended, Some(Some(Ok(_)))) {
+            agents.shutdown().await;
+            self.status.stopped.store(Some(serving));
+        }
         match ended {
             None => Ok(true),
             Some(Some(Err(error))) => Err(format!("a task of the node failed: {error}")),
@@ -218,11 +205,44 @@ impl Lives {
         }
     }
 
-    fn serving(&self, identity: Replica, published: &Published) -> Result<Arc<Serving>, String> {
+    /// What runs in the background of a life; each ends with why the life is over.
+    fn agents(&self, serving: &Arc<Serving>) -> JoinSet<String> {
+        let (moves, wanted) = mpsc::unbounded_channel();
+        let mut agents = JoinSet::new();
+        let lease = LeaseAgent {
+            serving: serving.clone(),
+            desk: self.desk.clone(),
+            config: self.config.profile.lease,
+            moves,
+            probe: self.io.probe.clone(),
+        };
+        agents.spawn(async move { agent::hold_lease(lease).await.to_string() });
+        agents.spawn(agent::follow(serving.clone()));
+        agents.spawn(agent::give_away(serving.clone(), wanted));
+        agents.spawn(replication::send(serving.clone()));
+        agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
+        agents.spawn(crate::relay::relay(serving.clone()));
+        agents.spawn(saving::keep(serving.clone()));
+        agents.spawn(agent::expire(serving.clone()));
+        agents.spawn(agent::budget(serving.clone()));
+        agents.spawn(agent::learn(serving.clone()));
+        agents.spawn(agent::end_trials(serving.clone()));
+        if self.io.device.is_some() {
+            agents.spawn(agent::sweep(serving.clone()));
+        }
+        agents
+    }
+
+    fn serving(
+        &self,
+        identity: Replica,
+        published: &Published,
+        saves: Saves,
+    ) -> Result<Arc<Serving>, String> {
         let cluster = published.state.cluster().ok_or("the cluster is not known")?;
         let clock = self.io.clock.clone();
         let lease = Arc::new(Lease::new(clock.clone()));
-        let tracking = Tracking::new(cluster.partitions);
+        let (tracking, channels) = (Tracking::new(cluster.partitions), Arc::<Channels>::default());
         let config = ShardsConfig {
             identity,
             partitions: cluster.partitions,
@@ -233,7 +253,7 @@ impl Lives {
             hand_over: self.config.profile.hand_over,
             stream: self.config.profile.stream,
             device: self.io.device.clone(),
-            sink: Some(Box::new(TrackingSink(tracking.clone()))),
+            sink: Some(Box::new(Audience(tracking.clone(), channels.clone()))),
         };
         let shards = Arc::new(Shards::new(config, clock.clone(), lease.clone(), self.rng()));
         let topology = topology::of(published).ok_or("the cluster is not known")?;
@@ -247,6 +267,8 @@ impl Lives {
             shards,
             rings: self.io.rings.clone(),
             tracking,
+            channels,
+            saves,
             connector: self.io.connector.clone(),
             meta: self.meta.clone(),
             access: self.access.clone(),

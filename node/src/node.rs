@@ -46,6 +46,8 @@ pub struct Status {
     tls: Option<Arc<Tls>>,
     tunables: Arc<Tunables>,
     running: ArcSwapOption<Running>,
+    /// The life that a stop has ended, whose keys are still to be saved.
+    pub(crate) stopped: ArcSwapOption<Serving>,
     doing: Mutex<&'static str>,
     retiring: AtomicBool,
 }
@@ -59,6 +61,7 @@ impl Status {
             tls,
             tunables: Arc::new(tunables),
             running: ArcSwapOption::empty(),
+            stopped: ArcSwapOption::empty(),
             doing: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
@@ -238,7 +241,7 @@ impl Node {
         }
     }
 
-    /// Stops serving, then stops Raft. Clients get the replies under way and are disconnected.
+    /// Stops serving, then Raft, then saves the keys that nobody else may have. Clients get the replies under way and are disconnected.
     pub async fn shutdown(mut self) {
         self.stop.send_replace(true);
         // What does not end in time is cut off.
@@ -247,5 +250,10 @@ impl Node {
         self.lives.shutdown().await;
         self.meta.shutdown().await;
         self.tasks.shutdown().await;
+        if let Some(serving) = self.status.stopped.swap(None)
+            && let Err(error) = crate::saving::at_stop(&serving).await
+        {
+            tracing::error!(%error, "keys cannot be saved");
+        }
     }
 }

@@ -4,7 +4,13 @@
 //! the shard's own.
 
 use crate::{
-    access::Access, agent::Library, front::Tracking, lease::Lease, shards::Shards, steady::SteadyTime,
+    access::Access,
+    agent::Library,
+    front::{Channels, Tracking},
+    lease::Lease,
+    saving::Saves,
+    shards::Shards,
+    steady::SteadyTime,
     tunables::Tunables,
 };
 use arc_swap::ArcSwap;
@@ -45,6 +51,10 @@ pub struct Serving {
     pub rings: Arc<Rings>,
     /// Who keeps copies of which keys.
     pub tracking: Arc<Tracking>,
+    /// Who listens to what.
+    pub channels: Arc<Channels>,
+    /// Its keys on its disk.
+    pub saves: Saves,
     /// How it reaches the other members.
     pub connector: Arc<dyn Connector>,
     /// The agreed metadata.
@@ -86,6 +96,10 @@ pub struct Parts {
     pub rings: Arc<Rings>,
     /// See [`Serving::tracking`]; the shards have it as their sink.
     pub tracking: Arc<Tracking>,
+    /// See [`Serving::channels`]; the same.
+    pub channels: Arc<Channels>,
+    /// See [`Serving::saves`].
+    pub saves: Saves,
     /// See [`Serving::connector`].
     pub connector: Arc<dyn Connector>,
     /// See [`Serving::meta`].
@@ -119,6 +133,8 @@ impl Serving {
             shards: parts.shards,
             rings: parts.rings,
             tracking: parts.tracking,
+            channels: parts.channels,
+            saves: parts.saves,
             connector: parts.connector,
             meta: parts.meta,
             access: parts.access,

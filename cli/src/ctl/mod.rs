@@ -19,6 +19,7 @@ pub(crate) mod evidence;
 mod experiments;
 mod follow;
 mod hotkeys;
+mod import;
 mod majority;
 mod metrics;
 mod models;
@@ -88,6 +89,7 @@ enum CtlCommand {
     Audit(audit::AuditArgs),
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    Import(import::ImportArgs),
     Watch(events::WatchArgs),
     #[command(subcommand)]
     Context(context::ContextCommand),
@@ -124,6 +126,7 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
         CtlCommand::Hotkeys(args) => hotkeys::run(session, args).await?,
         CtlCommand::Audit(args) => audit::run(session, args).await?,
         CtlCommand::Backup(command) => return backup::run(session, command).await,
+        CtlCommand::Import(args) => import::run(session, args).await?,
         CtlCommand::Topology(args) => {
             topology::run(session, args).await?;
             return Ok(None);

@@ -7,6 +7,7 @@
 use predis_policy::Pool;
 use predis_resp::{CommandId, Flag, parse_integer};
 
+use crate::collection::Order;
 use crate::context::Context;
 use crate::cost::{Cost, of_field};
 use crate::effect::Journal;
@@ -61,7 +62,7 @@ impl Shard {
         effects: &mut dyn Journal,
     ) -> u64 {
         let grows = request.command.id == CommandId::Append || Kind::written_by(request.command).is_some();
-        if !grows || request.args.len() < 2 {
+        if !grows || request.args.len() <= request.command.keys.first {
             return cost;
         }
         let existing = self.with(cx, effects, |store| {
@@ -83,11 +84,21 @@ fn largest_entry(request: &Request<'_>) -> u64 {
         CommandId::Set | CommandId::Setnx | CommandId::Getset | CommandId::Append => {
             cost(args.get(1), size(2))
         }
-        CommandId::Setex | CommandId::Psetex => cost(args.get(1), size(3)),
+        CommandId::Setbit => {
+            let bit = args.get(2).and_then(|text| u32::try_from(parse_integer(text)?).ok());
+            cost(args.get(1), bit.unwrap_or(0) as usize / 8)
+        }
+        CommandId::Setex | CommandId::Psetex | CommandId::Restore => cost(args.get(1), size(3)),
         CommandId::Setrange => {
             let offset = args.get(2).and_then(|text| parse_integer(text));
             let offset = offset.and_then(|offset| usize::try_from(offset).ok()).unwrap_or(0);
-            cost(args.get(1), offset.saturating_add(size(3)))
+            // Beyond the limit the command itself says what is wrong.
+            cost(
+                args.get(1),
+                Some(offset.saturating_add(size(3)))
+                    .filter(|len| *len <= predis_types::limits::MAX_BULK_BYTES)
+                    .unwrap_or(0),
+            )
         }
         CommandId::Mset | CommandId::Msetnx => {
             let pairs = args.get(1..).unwrap_or_default().chunks_exact(2);
@@ -95,7 +106,8 @@ fn largest_entry(request: &Request<'_>) -> u64 {
         }
         _ if request.command.flags.contains(Flag::Denyoom) && Kind::written_by(request.command).is_some() => {
             // As if each argument were a field of a table.
-            cost(args.get(1), 0) + args.iter().skip(2).map(|arg| of_field(0, arg.len())).sum::<u64>()
+            cost(args.get(1), 0)
+                + args.iter().skip(2).map(|arg| of_field(Order::Arrival, 0, arg.len())).sum::<u64>()
         }
         _ => 0,
     }

@@ -1,5 +1,6 @@
 //! What an entry costs against a budget. Knows no policy and no budget.
 
+use crate::collection::{Order, Table};
 use crate::entry::Entry;
 use crate::record;
 
@@ -56,9 +57,21 @@ pub(crate) fn of_record(size_bytes: usize) -> u64 {
     memory(size_bytes, 0)
 }
 
-/// What a field takes in the table of a collection: as a key does, but that it is not evicted by itself.
-pub(crate) fn of_field(name_bytes: usize, value_bytes: usize) -> u64 {
-    Cost::Memory.of(name_bytes, value_bytes, false) - EVICTION_BYTES
+/// What a field takes in the table of a collection. In an index as a key does, but that it is not evicted by itself.
+pub(crate) fn of_field(order: Order, name_bytes: usize, value_bytes: usize) -> u64 {
+    let in_index = || Cost::Memory.of(name_bytes, value_bytes, false) - EVICTION_BYTES;
+    // With two lengths, a share of its leaf, and what the allocator rounds that up by.
+    let in_tree = |value_bytes: usize| (name_bytes + value_bytes + 4) as u64 * 9 / 8;
+    match order {
+        Order::Arrival => in_index(),
+        Order::Name => in_tree(value_bytes),
+        Order::Score => in_index() + in_tree(8),
+    }
+}
+
+/// What the table of a collection takes besides its fields.
+pub(crate) fn of_table(order: Order) -> u64 {
+    if order == Order::Name { APART_BYTES } else { TABLE_BYTES }
 }
 
 impl Cost {
@@ -88,7 +101,7 @@ impl Cost {
         match self {
             Cost::Memory => {
                 self.of(entry.key().len(), entry.value_memory_bytes(), entry.has_expiry_room())
-                    + entry.table().map_or(0, |table| TABLE_BYTES + table.cost())
+                    + entry.table().map_or(0, Table::cost)
             }
             Cost::Value => entry.value().len() as u64,
             Cost::Object => 1,

@@ -14,7 +14,7 @@ pub(crate) enum CommandError {
     Arity(#[from] WrongArity),
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
-    #[error("ERR a collection may have {MAX_FIELDS} elements and take 128 MiB at most")]
+    #[error("ERR a collection may have {MAX_FIELDS} elements and take 512 MiB at most")]
     CollectionTooLarge,
     #[error("ERR the reply would have more than 512 MiB")]
     ReplyTooLong,
@@ -23,6 +23,9 @@ pub(crate) enum CommandError {
     /// The whole line, of an error that one type alone has.
     #[error("{0}")]
     Other(&'static str),
+    /// The same, with something of the request in it.
+    #[error("{0}")]
+    Worded(String),
     #[error("ERR syntax error")]
     Syntax,
     #[error("ERR value is not an integer or out of range")]
@@ -57,8 +60,6 @@ pub(crate) enum CommandError {
     SameObject,
     #[error("ERR DB index is out of range")]
     DatabaseOutOfRange,
-    #[error("ERR Copying to another database is not allowed in cluster mode")]
-    OtherDatabase,
     #[error(
         "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching \
          between policies at runtime LRU and LFU data will take some time to adjust."

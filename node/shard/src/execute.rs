@@ -5,7 +5,10 @@
 
 use predis_resp::{CommandId, Reply, encode_array_len, encode_ok};
 
-use crate::commands::{Answer, counter, expire, generic, lcs, object, range, rename, string_get, string_set};
+use crate::commands::{
+    Answer, bit_field, bits, counter, expire, generic, hyperloglog, lcs, object, range, rename, string_get,
+    string_set,
+};
 use crate::entry::Entry;
 use crate::error::CommandError;
 use crate::out::Out;
@@ -62,6 +65,19 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::Touch => generic::touch,
         CommandId::Rename => rename::rename,
         CommandId::Renamenx => rename::renamenx,
+        CommandId::Setbit => bits::setbit,
+        CommandId::Getbit => bits::getbit,
+        CommandId::Bitcount => bits::bitcount,
+        CommandId::Bitpos => bits::bitpos,
+        CommandId::Bitop => bits::bitop,
+        CommandId::Bitfield | CommandId::BitfieldRo => bit_field::bitfield,
+        CommandId::Pfadd => hyperloglog::pfadd,
+        CommandId::Pfcount => hyperloglog::pfcount,
+        CommandId::Pfmerge => hyperloglog::pfmerge,
+        CommandId::Sort | CommandId::SortRo => types::sort,
+        CommandId::Dump => types::dump,
+        CommandId::Restore => types::restore,
+        CommandId::Move => rename::move_key,
         CommandId::Copy => rename::copy,
         CommandId::ObjectEncoding => object::encoding,
         CommandId::ObjectRefcount => object::refcount,
@@ -143,7 +159,7 @@ pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, mut out: Out<
         _ => run(store, request),
     };
     match answer {
-        Ok(Answer::Reply(reply)) => out.say(command.shape(reply, out.protocol)),
+        Ok(Answer::Reply(reply)) => out.say(command.shape(args.len(), reply, out.protocol)),
         Ok(Answer::Done) => encode_ok(out.bytes),
         Err(error) => out.say(error.into()),
     }

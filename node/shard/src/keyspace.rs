@@ -9,6 +9,8 @@
 //! [`Keyspace::settle`] alone. Does not know commands or replies, and judges no expiry by itself.
 
 mod apply;
+mod databases;
+mod due_fields;
 mod sweep;
 
 pub use sweep::Met;
@@ -42,6 +44,9 @@ pub(crate) struct Keyspace {
     expiring: Expiring,
     /// Since a key was first watched.
     watched: Option<Box<Watched>>,
+    /// Since a field was first given an expiry.
+    due_fields: Option<Box<due_fields::DueFields>>,
+    databases: databases::Databases,
     pub(crate) counters: Counters,
 }
 
@@ -62,6 +67,8 @@ impl Keyspace {
             standing: None,
             expiring: Expiring::default(),
             watched: None,
+            due_fields: None,
+            databases: Default::default(),
             counters: Counters::default(),
         }
     }
@@ -180,8 +187,8 @@ impl Keyspace {
                 self.counters.count_delete(DeleteReason::Evicted);
                 let (key, cost) = (Bytes::copy_from_slice(self.data.entry(at).key()), self.data.cost_of(at));
                 let hash = self.data.hasher.hash(&key);
-                self.watched.iter_mut().for_each(|watched| watched.changed(hash));
                 self.forget(hash, at);
+                self.changed(cx, hash, &key);
                 Eviction::Victim((key, cost))
             }
             Eviction::Again => Eviction::Again,
@@ -195,7 +202,7 @@ impl Keyspace {
             watched.flushed(|hash| self.data.has_hash(hash));
         }
         self.evictor.clear(cx.pool);
-        (self.used, self.expiring) = (0, Expiring::default());
+        (self.used, self.expiring, self.due_fields, self.databases) = Default::default();
         let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declares));
         empty.tiered = self.tiered().map(Tiered::anew);
         Discarded::new(std::mem::replace(&mut self.data, empty))
@@ -273,9 +280,10 @@ impl Keyspace {
         self.expiring.none_before_ms()
     }
 
-    /// When the first key expires, at the earliest.
+    /// When the first key or field expires, at the earliest.
     pub(crate) fn first_expiry_ms(&self) -> Option<u64> {
-        self.data.arena.first_expiry_ms().filter(|_| self.expiring.keys() > 0)
+        let of_keys = self.data.arena.first_expiry_ms().filter(|_| self.expiring.keys() > 0);
+        of_keys.into_iter().chain(self.due_fields.as_ref().and_then(|due| due.first_ms())).min()
     }
 
     /// Up to `limit` keys whose time has come.

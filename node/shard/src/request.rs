@@ -38,6 +38,12 @@ impl<'a> Request<'a> {
         Key { bytes: self.args[self.command.keys.first], hash: self.hash }
     }
 
+    /// All its keys.
+    pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let args = self.args;
+        self.command.keys_of(args).map(move |index| args[index])
+    }
+
     /// The argument at `index`, as a value.
     #[inline]
     pub(crate) fn value(&self, index: usize) -> Arg<'a> {

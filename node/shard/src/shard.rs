@@ -8,9 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use predis_policy::{Eviction, Pool};
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
-use predis_types::{PartitionId, Slot, TenantId};
+use predis_types::{PartitionId, TenantId};
 
-use crate::commands::scan::ScanOptions;
 use crate::context::Context;
 use crate::cost::Cost;
 use crate::data::{Discarded, Tiered};
@@ -28,7 +27,6 @@ use crate::stats::{Counters, Stats};
 use crate::store::Store;
 use crate::tier::Tier;
 use crate::time::PartitionTime;
-use crate::walk::{self, ScanPage};
 
 /// What came of asking for a victim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,7 +182,7 @@ impl Shard {
     }
 
     /// A request of these arguments, each in memory of somebody else.
-    pub(crate) fn request<'a>(&self, command: &'static CommandSpec, args: &'a [&'a [u8]]) -> Request<'a> {
+    pub fn request<'a>(&self, command: &'static CommandSpec, args: &'a [&'a [u8]]) -> Request<'a> {
         let hash = args.get(command.keys.first).map_or(0, |key| self.hasher.hash(key));
         Request { command, args, owned: &[], hash }
     }
@@ -201,7 +199,12 @@ impl Shard {
     ) -> Reply {
         let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
         let request = self.request(command, &args);
-        self.with(cx, effects, |store| execute::reply(store, &request))
+        self.reply(cx, &request, effects)
+    }
+
+    /// The same of a request.
+    pub fn reply(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> Reply {
+        self.with(cx, effects, |store| execute::reply(store, request))
     }
 
     /// The same, with the reply written to `out`.
@@ -261,6 +264,7 @@ impl Shard {
     /// Removes up to `limit` of the tenant's keys whose time has come; how many it removed.
     pub fn expire(&mut self, cx: &Context<'_>, limit: usize, effects: &mut dyn Journal) -> usize {
         self.with(cx, effects, |store| {
+            crate::types::field_expiry::remove_due(store, limit);
             let due = store.keyspace.due(store.cx.now_ms, limit);
             let removed = due.len();
             for key in due {
@@ -289,7 +293,7 @@ impl Shard {
         self.tenants.get(tenant)?.first_expiry_ms()
     }
 
-    /// DBSIZE of one partition: its keys, expired ones that nobody has met yet included.
+    /// The keys of all databases, expired ones that nobody has met yet included.
     pub fn len(&self, tenant: TenantId) -> usize {
         self.tenants.get(tenant).map_or(0, |keyspace| keyspace.len())
     }
@@ -326,7 +330,7 @@ impl Shard {
         }
     }
 
-    /// FLUSHALL and FLUSHDB of one partition. The entries are handed out, so that freeing them need not be waited
+    /// FLUSHALL of one partition. The entries are handed out, so that freeing them need not be waited
     /// for under the lock.
     pub fn flush(&mut self, cx: &Context<'_>, effects: &mut dyn Journal) -> Discarded {
         self.with(cx, effects, |store| {
@@ -345,41 +349,9 @@ impl Shard {
         discarded
     }
 
-    /// One step of SCAN: looks at `options.count` keys from a position on.
-    pub fn scan(
-        &mut self,
-        cx: &Context<'_>,
-        from: HashPosition,
-        options: &ScanOptions,
-        effects: &mut dyn Journal,
-    ) -> ScanPage {
-        self.with(cx, effects, |store| walk::scan(store, from, options))
-    }
-
-    /// KEYS of one partition, in hash order. Takes time in proportion to all its keys.
-    pub fn keys(&mut self, cx: &Context<'_>, pattern: &[u8], effects: &mut dyn Journal) -> Vec<Bytes> {
-        self.with(cx, effects, |store| walk::keys(store, pattern))
-    }
-
-    /// RANDOMKEY of one partition, chosen by `cx.rng`; `None` when no key lives.
-    pub fn random_key(&mut self, cx: &Context<'_>, effects: &mut dyn Journal) -> Option<Bytes> {
-        self.with(cx, effects, walk::random_key)
-    }
-
-    /// CLUSTER COUNTKEYSINSLOT. Takes time in proportion to all the partition's keys.
-    pub fn count_keys_in_slot(&self, tenant: TenantId, slot: Slot) -> usize {
-        self.tenants.get(tenant).map_or(0, |keyspace| walk::count_keys_in_slot(keyspace, slot))
-    }
-
-    /// CLUSTER GETKEYSINSLOT: up to `limit` keys, in hash order. Takes time as [`Shard::count_keys_in_slot`].
-    pub fn keys_in_slot(
-        &mut self,
-        cx: &Context<'_>,
-        slot: Slot,
-        limit: usize,
-        effects: &mut dyn Journal,
-    ) -> Vec<Bytes> {
-        self.with(cx, effects, |store| walk::keys_in_slot(store, slot, limit))
+    /// Whether the tenant has a key, or had until its time came.
+    pub fn has(&self, tenant: TenantId, key: &[u8]) -> bool {
+        self.tenants.get(tenant).is_some_and(|keyspace| keyspace.find(keyspace.hash(key), key).is_some())
     }
 
     /// Puts the tenant under the policy and budget of `cx.pool`, and takes its entries off `old_pool`. Under another policy

@@ -30,6 +30,11 @@ impl Store<'_> {
         self.cx.now_ms
     }
 
+    /// The same by the wall clock.
+    pub(crate) fn wall_ms(&self) -> u64 {
+        self.cx.now_ms.saturating_add_signed(self.cx.wall_ahead_ms)
+    }
+
     /// The key of these bytes.
     pub(crate) fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
         Key { bytes, hash: self.keyspace.hash(bytes) }

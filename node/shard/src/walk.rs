@@ -1,16 +1,15 @@
-//! What is asked of all keys at once: SCAN, KEYS, RANDOMKEY, and the keys of a slot.
+//! What is asked of all keys of a database at once: SCAN, KEYS, RANDOMKEY, FLUSHDB, and the keys of a slot.
 //!
 //! Composed by the node across partitions. Keys whose time has come are removed as they are met.
 
 use bytes::Bytes;
-use predis_types::{Slot, key_slot};
+use predis_types::{Database, Slot, TenantId, key_slot};
 
 use crate::arena::Place;
 use crate::commands::scan::{ScanOptions, key_matches};
-use crate::entry::Entry;
 use crate::hashing::HashPosition;
-use crate::keyspace::Keyspace;
 use crate::store::Store;
+use crate::{Context, Discarded, Journal, Shard};
 
 /// How many keys a walk over all of them takes at a time.
 const STRIDE: usize = 1024;
@@ -24,64 +23,129 @@ pub struct ScanPage {
     pub next: Option<HashPosition>,
 }
 
-fn key_of(entry: Entry<'_>) -> Bytes {
-    Bytes::copy_from_slice(entry.key())
+/// The key at a place as its users name it, if it is of this database, is accepted, and lives.
+fn key_at(
+    store: &mut Store<'_>,
+    database: Database,
+    at: Place,
+    accept: impl Fn(&[u8]) -> bool,
+) -> Option<Bytes> {
+    let (found, key) = Database::split(store.entry(at).key());
+    (found == database && accept(key)).then(|| Bytes::copy_from_slice(key)).filter(|_| store.alive(at))
 }
 
-/// One step of a SCAN from a position on.
-pub(crate) fn scan(store: &mut Store<'_>, from: HashPosition, options: &ScanOptions) -> ScanPage {
-    let page = store.keyspace.page(from, options.count);
-    let mut keys = Vec::new();
-    for at in page.handles.into_iter().map(Place::from_bits) {
-        if store.alive(at) && options.accept(&store.entry(at)) {
-            keys.push(key_of(store.entry(at)));
-        }
-    }
-    ScanPage { keys, next: page.next }
-}
-
-/// Every key that lives and that `accept` lets through, in hash order, up to `limit`.
-fn collect(store: &mut Store<'_>, limit: usize, accept: impl Fn(&Entry<'_>) -> bool) -> Vec<Bytes> {
-    let mut keys = Vec::new();
-    let mut from = Some(HashPosition::START);
-    while let Some(position) = from {
+/// Up to `limit` such keys, in hash order from a position on.
+fn collect(
+    store: &mut Store<'_>,
+    database: Database,
+    from: HashPosition,
+    limit: usize,
+    accept: impl Fn(&[u8]) -> bool,
+) -> Vec<Bytes> {
+    let (mut keys, mut from) = (Vec::new(), Some(from));
+    while let Some(position) = from.filter(|_| keys.len() < limit && store.keyspace.len_of(database) > 0) {
         let page = store.keyspace.page(position, STRIDE);
-        for at in page.handles.into_iter().map(Place::from_bits) {
-            if keys.len() >= limit {
-                return keys;
-            }
-            if accept(&store.entry(at)) && store.alive(at) {
-                keys.push(key_of(store.entry(at)));
-            }
-        }
+        let found =
+            page.handles.into_iter().filter_map(|at| key_at(store, database, Place::from_bits(at), &accept));
+        keys.extend(found.take(limit - keys.len()));
         from = page.next;
     }
     keys
 }
 
-/// Every key that matches.
-pub(crate) fn keys(store: &mut Store<'_>, pattern: &[u8]) -> Vec<Bytes> {
-    collect(store, usize::MAX, |entry| key_matches(pattern, entry.key()))
-}
+impl Shard {
+    /// DBSIZE of one partition: expired keys that nobody has met yet are included.
+    pub fn len_of(&self, tenant: TenantId, database: Database) -> usize {
+        self.tenants.get(tenant).map_or(0, |keyspace| keyspace.len_of(database))
+    }
 
-/// Up to `limit` keys of a slot.
-pub(crate) fn keys_in_slot(store: &mut Store<'_>, slot: Slot, limit: usize) -> Vec<Bytes> {
-    collect(store, limit, |entry| key_slot(entry.key()) == slot)
-}
+    /// One step of SCAN: looks at `options.count` keys from a position on.
+    pub fn scan(
+        &mut self,
+        cx: &Context<'_>,
+        database: Database,
+        from: HashPosition,
+        options: &ScanOptions,
+        effects: &mut dyn Journal,
+    ) -> ScanPage {
+        self.with(cx, effects, |store| {
+            let page = store.keyspace.page(from, options.count);
+            let keys = page.handles.into_iter().map(Place::from_bits).filter_map(|at| {
+                let is_wanted = store.alive(at) && options.accept(&store.entry(at));
+                is_wanted.then(|| key_at(store, database, at, |_| true))?
+            });
+            ScanPage { keys: keys.collect(), next: page.next }
+        })
+    }
 
-/// How many keys are in a slot, expired ones that nobody has met yet included.
-pub(crate) fn count_keys_in_slot(keyspace: &Keyspace, slot: Slot) -> usize {
-    keyspace.places().filter(|at| key_slot(keyspace.entry(*at).key()) == slot).count()
-}
+    /// KEYS of one partition, in hash order. Takes time in proportion to all its keys.
+    pub fn keys(
+        &mut self,
+        cx: &Context<'_>,
+        database: Database,
+        pattern: &[u8],
+        effects: &mut dyn Journal,
+    ) -> Vec<Bytes> {
+        self.with(cx, effects, |store| {
+            collect(store, database, HashPosition::START, usize::MAX, |key| key_matches(pattern, key))
+        })
+    }
 
-/// A key chosen by chance.
-pub(crate) fn random_key(store: &mut Store<'_>) -> Option<Bytes> {
-    let mut word = store.cx.rng;
-    loop {
-        word = predis_types::mix64(word);
-        let at = store.keyspace.random(word)?;
-        if store.alive(at) {
-            return Some(key_of(store.entry(at)));
+    /// FLUSHDB of one partition: as [`Shard::flush`] where no other database has keys, else key by key.
+    pub fn flush_database(
+        &mut self,
+        cx: &Context<'_>,
+        database: Database,
+        effects: &mut dyn Journal,
+    ) -> Option<Discarded> {
+        if self.len_of(cx.tenant, database) == self.len(cx.tenant) {
+            return Some(self.flush(cx, effects));
         }
+        for key in self.keys(cx, database, b"*", effects) {
+            self.with(cx, effects, |store| store.delete(store.key(&database.stored(&key))));
+        }
+        None
+    }
+
+    /// RANDOMKEY of one partition, chosen by `cx.rng`; `None` when no key lives.
+    pub fn random_key(
+        &mut self,
+        cx: &Context<'_>,
+        database: Database,
+        effects: &mut dyn Journal,
+    ) -> Option<Bytes> {
+        self.with(cx, effects, |store| {
+            let mut word = cx.rng;
+            for _ in 0..STRIDE {
+                word = predis_types::mix64(word);
+                if let Some(key) = key_at(store, database, store.keyspace.random(word)?, |_| true) {
+                    return Some(key);
+                }
+            }
+            // Nearly all keys are of other databases.
+            let starts = [HashPosition::of_hash(word), HashPosition::START];
+            starts.into_iter().find_map(|from| collect(store, database, from, 1, |_| true).pop())
+        })
+    }
+
+    /// CLUSTER COUNTKEYSINSLOT. Takes time in proportion to all the partition's keys.
+    pub fn count_keys_in_slot(&self, tenant: TenantId, database: Database, slot: Slot) -> usize {
+        let Some(keyspace) = self.tenants.get(tenant) else { return 0 };
+        let keys = keyspace.places().map(|at| Database::split(keyspace.entry(at).key()));
+        keys.filter(|(found, key)| *found == database && key_slot(key) == slot).count()
+    }
+
+    /// CLUSTER GETKEYSINSLOT: up to `limit` keys, in hash order. Takes time as [`Shard::count_keys_in_slot`].
+    pub fn keys_in_slot(
+        &mut self,
+        cx: &Context<'_>,
+        database: Database,
+        slot: Slot,
+        limit: usize,
+        effects: &mut dyn Journal,
+    ) -> Vec<Bytes> {
+        self.with(cx, effects, |store| {
+            collect(store, database, HashPosition::START, limit, |key| key_slot(key) == slot)
+        })
     }
 }

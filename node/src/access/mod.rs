@@ -8,6 +8,7 @@
 
 mod directory;
 mod identity;
+pub(crate) mod lockout;
 mod refusals;
 mod tenant;
 #[cfg(test)]

@@ -51,7 +51,9 @@ impl Gate {
         Gate {
             id: tenant.id,
             name: tenant.name.clone(),
-            colocated: partitions.filter(|_| together).map(|count| colocated_partition(tenant.id, count)),
+            colocated: partitions
+                .filter(|count| together || count.get() == 1)
+                .map(|count| colocated_partition(tenant.id, count)),
             max_connections: AtomicU64::new(UNLIMITED),
             connections: AtomicU64::new(0),
             max_ops_per_second: AtomicU64::new(UNLIMITED),

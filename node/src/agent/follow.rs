@@ -69,6 +69,7 @@ fn apply_since(serving: &Serving, published: &Published, before: Option<&Publish
         let models = serving.library.of_tenant(&published.state, tenant.id);
         serving.shards.memory.set_models(tenant.id, models);
     }
+    serving.channels.follow(&published.state);
     serving.library.keep(&published.state);
     for tenant in serving.shards.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {

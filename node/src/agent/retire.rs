@@ -28,6 +28,12 @@ const GIVE_AWAY: Duration = Duration::from_secs(2);
 pub async fn retire(serving: &Serving) {
     serving.stopping.store(true, Ordering::Relaxed);
     let _ = tokio::time::timeout(GIVE_AWAY + 8 * serving.round_trip, give_away_all(serving)).await;
+    // Taken down, it would have its last copies begin empty at a node that may be about to stop too.
+    if serving.shards.copies.has_last_copies()
+        && crate::saving::ensure_allowed(&serving.meta.published().state).is_ok()
+    {
+        return;
+    }
     take_down(serving).await;
     let leads = serving.meta.leadership().is_me;
     if leads && is_missed(serving) {

@@ -54,7 +54,8 @@ pub(super) struct Connection {
     pub(super) came_us: Option<u64>,
     /// Whether the client takes no replies any more: what it sent before is carried out all the same, as it would be had it
     /// been read a moment earlier.
-    deaf: bool,
+    pub(super) deaf: bool,
+    pub(super) replies: super::manners::Replies,
     pub(super) begun: Begun,
     pub(super) countdown: Countdown,
     stream: BoxedStream,
@@ -84,6 +85,7 @@ impl Connection {
             trace: None,
             came_us: None,
             deaf: false,
+            replies: Default::default(),
             begun: Begun::default(),
             countdown: Countdown::new(entered.session.id),
             stream,
@@ -98,6 +100,7 @@ impl Connection {
     pub(super) async fn run(mut self) {
         let end = self.converse().await;
         self.front.serving.tracking.leave(&self.session);
+        self.front.serving.channels.leave(&self.session);
         if let End::Said = end {
             linger(self.stream).await;
         }
@@ -257,10 +260,13 @@ impl Connection {
     /// before it are written. What the client sends meanwhile is read, as its leaving shows behind that; a client that
     /// has sent a piece of it is taken to be there.
     pub(super) async fn while_there<T>(&mut self, answer: impl Future<Output = T>) -> io::Result<T> {
+        let mut answer = pin!(answer);
+        if let Poll::Ready(answer) = poll_fn(|cx| Poll::Ready(answer.as_mut().poll(cx))).await {
+            return Ok(answer);
+        }
         self.flush().await?;
         self.session.note_waiting();
         let before = self.input.len();
-        let mut answer = pin!(answer);
         let (session, stream, input) = (&self.session, &mut self.stream, &mut self.input);
         let answer: io::Result<T> = poll_fn(|cx| {
             if let Poll::Ready(answer) = answer.as_mut().poll(cx) {

@@ -21,6 +21,8 @@ use predis_types::{Slot, key_slot};
 pub(super) enum Plan {
     /// A shard carries it out.
     Keys(&'static CommandSpec, Slot),
+    /// A shard does, in a turn of its own: it may wait, or run a script, which may have no keys.
+    Alone(&'static CommandSpec, Option<Slot>),
     /// The node does.
     Node(&'static CommandSpec),
     /// Several nodes do; only for those that know nothing of them.
@@ -58,7 +60,18 @@ pub(super) fn plan<A: AsRef<[u8]>>(door: Door, identity: Option<&Identity>, args
         Err(error) => return Plan::Refused { spec: None, error: error.into() },
     };
     match slot_of(identity, spec, args) {
+        Ok(slot)
+            if spec.runs_script()
+                || spec.flags.contains(Flag::Blocking)
+                    && spec.timeout_of(args).is_ok_and(|time| time.is_some()) =>
+        {
+            Plan::Alone(spec, slot)
+        }
         Ok(Some(slot)) if Shard::executes(spec.id) => Plan::Keys(spec, slot),
+        // Its arguments are wrong, and any shard says why.
+        Ok(None) if Shard::executes(spec.id) => Plan::Alone(spec, None),
+        // Every node has every channel.
+        Err(Error::CrossSlot(_)) if spec.flags.contains(Flag::Pubsub) => Plan::Node(spec),
         Ok(_) if is_transactional(spec.id) => Plan::Transaction(spec),
         Ok(None) | Err(Error::CrossSlot(_)) if door == Door::Proxy && is_gathered(spec.id) => {
             Plan::Gathered(spec)

@@ -5,7 +5,6 @@
 use super::transaction::{QUEUED_ARGS, WATCHED_KEYS};
 use crate::access::{OverQuota, WrongPass};
 use crate::shards::{NO_ROOM, Refused};
-use predis_raft::ProposeError;
 use predis_resp::{LookupError, Reply, UNACKNOWLEDGED, WrongArity};
 use predis_router::{CrossSlot, Endpoint, Route, Topology};
 use predis_types::{NodeId, PartitionId, Slot, limits::MAX_BULK_BYTES};
@@ -90,12 +89,8 @@ pub(super) enum Error {
     NoPassword,
     #[error(transparent)]
     WrongPass(#[from] WrongPass),
-    #[error("ERR DB index is out of range")]
-    NoSuchDatabase,
     #[error("ERR This instance has cluster support disabled")]
     NoClusterHere,
-    #[error("ERR SELECT is not allowed in cluster mode")]
-    Select,
     #[error("ERR {0} cannot contain spaces, newlines or special characters.")]
     BadLabel(&'static str),
     #[error("ERR Unrecognized option '{0}'")]
@@ -118,8 +113,17 @@ pub(super) enum Error {
     UnknownParameter(String),
     #[error("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")]
     BadParameter { name: &'static str, reason: String },
-    #[error("ERR CONFIG SET failed - {0}")]
-    NotAgreed(#[from] ProposeError),
+    /// The whole line.
+    #[error("{0}")]
+    Line(String),
+    #[error(
+        "BUSY Redis is busy running a script on this partition. You can only call SCRIPT KILL or FUNCTION KILL."
+    )]
+    Busy,
+    #[error(
+        "ERR Can't execute '{0}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+    )]
+    OnlyListens(&'static str),
     #[error("MASTERDOWN The copy here is older than max-staleness-ms allows, and there is no primary")]
     TooOld,
     #[error("NOREPLICAS Not enough good replicas to write.")]
@@ -147,6 +151,7 @@ pub(super) fn refusal(refused: Refused, slot: Slot, partition: PartitionId, topo
         },
         Refused::Withheld => Error::Withheld,
         Refused::NoReplicas => Error::NoReplicas,
+        Refused::Busy => Error::Busy,
         Refused::NoRoom => Error::NoRoom,
         Refused::TooOld => Error::TooOld,
         Refused::TryAgain | Refused::Held => Error::TryAgain,

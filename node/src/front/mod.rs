@@ -10,7 +10,10 @@
 //! stores; reads metadata as the published topology and proposes changes through [`Serving::propose`]. Time and
 //! randomness come from [`Serving`], so that it runs in the simulator as it is.
 
+mod alone;
+mod audience;
 mod buffers;
+mod channels;
 mod clients;
 mod collector;
 mod commands;
@@ -20,11 +23,15 @@ mod error;
 mod glob;
 mod histogram;
 mod insight;
+mod manners;
+mod notes;
+mod notifications;
 pub(crate) mod process;
 mod proxy;
 mod rates;
 mod refusing;
 mod round;
+mod scripts;
 mod session;
 pub mod stats;
 pub(crate) mod tiers;
@@ -34,9 +41,11 @@ mod transaction;
 #[cfg(test)]
 mod tests;
 
+pub use audience::Audience;
+pub use channels::Channels;
 pub use refusing::refuse_all;
 pub use session::Door;
-pub use tracking::{Tracking, TrackingSink};
+pub use tracking::Tracking;
 
 use crate::{
     access::{OverQuota, Reason, Refusal},
@@ -87,6 +96,10 @@ pub struct Front {
     clients: Arc<Clients>,
     proxy: Proxy,
     stats: Stats,
+    scripts: scripts::Scripts,
+    pauses: manners::Pauses,
+    /// What was set of the parameters that have no effect.
+    inert: std::sync::Mutex<std::collections::BTreeMap<&'static str, i64>>,
     pub(crate) collector: Collector,
     /// Keys of look-ups, by [`LOOKUP_SOURCES`].
     looked_up: [AtomicU64; 3],
@@ -105,6 +118,9 @@ impl Front {
             serving,
             clients: Arc::default(),
             stats: Stats::default(),
+            scripts: Default::default(),
+            pauses: Default::default(),
+            inert: Default::default(),
             collector: Collector::default(),
             looked_up: Default::default(),
             insight: Default::default(),
@@ -259,6 +275,7 @@ impl Front {
             let now_us = self.serving.clock.mono_us();
             self.stats.sample(now_us);
             self.collector.expire(now_us);
+            self.change_pauses(|_| {});
             let clients = self.clients.all();
             self.look_who_is_there(&clients, &mut version);
             let timeout_us = self.serving.tunables.timeout_s().saturating_mul(1_000_000);
@@ -267,6 +284,7 @@ impl Front {
                 (timeout_us > 0
                     && client.idle_us(now_us) > timeout_us
                     && client.ring.load().is_none()
+                    && !client.is_subscriber.load(Relaxed)
                     && !client.is_monitor.load(Relaxed))
                     || client.stalled_for_us(now_us) > STALL_US
             };

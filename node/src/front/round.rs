@@ -9,23 +9,22 @@
 //! time. Only then is it asked whether the answers so far may be given. Time is read once a turn; its commands share it
 //! evenly.
 
+mod other;
 mod said;
 
-use super::buffers;
-use super::commands::{self, Request};
 use super::connection::Connection;
 use super::dispatch::{Plan, plan};
 use super::error::{Error, refusal};
 use super::session::Door;
 use crate::access::Identity;
-use crate::shards::{Asked, Call, Refused, Replied, Rests, Turn};
+use crate::shards::{Asked, Refused, Replied, Rests, Turn};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
 use predis_shard::{Lines, Long, Shard};
 use predis_types::{PartitionId, Slot};
 use said::Said;
 use smallvec::SmallVec;
-use std::io;
+use std::{io, ops::Range};
 use tokio::task::yield_now;
 
 /// So many commands before a command is carried out its record is looked for and fetched, and as many before that what the
@@ -71,22 +70,19 @@ impl<'b> Requests<'b> {
         self.ends.len()
     }
 
-    fn get(&self, index: usize) -> &[&'b [u8]] {
+    pub(super) fn get(&self, index: usize) -> &[&'b [u8]] {
         let begin = if index == 0 { 0 } else { self.ends[index - 1] };
         &self.args[begin..self.ends[index]]
     }
 
-    /// All of them, with memory of their own.
-    pub(super) fn to_owned(&self) -> Vec<Vec<Bytes>> {
-        if !self.owned.is_empty() {
-            return vec![self.owned.to_vec()];
+    /// The arguments of one, with memory of their own.
+    pub(super) fn to_owned(&self, index: usize) -> Vec<Bytes> {
+        if self.owned.is_empty() {
+            self.get(index).iter().copied().map(Bytes::copy_from_slice).collect()
+        } else {
+            self.owned.to_vec()
         }
-        (0..self.len()).map(|index| owned(self.get(index))).collect()
     }
-}
-
-fn owned(args: &[&[u8]]) -> Vec<Bytes> {
-    args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect()
 }
 
 /// A command on keys, ready to be carried out.
@@ -113,7 +109,11 @@ enum Stop {
 
 /// The plan, unless the tenant has used up its quota of commands.
 pub(super) fn admit(planned: Plan, identity: Option<&Identity>, now_us: u64) -> Plan {
-    let (Plan::Keys(spec, _) | Plan::Node(spec) | Plan::Gathered(spec) | Plan::Transaction(spec)) = &planned
+    let (Plan::Keys(spec, _)
+    | Plan::Alone(spec, _)
+    | Plan::Node(spec)
+    | Plan::Gathered(spec)
+    | Plan::Transaction(spec)) = &planned
     else {
         return planned;
     };
@@ -134,30 +134,27 @@ pub(super) fn over_quota(
 }
 
 impl Connection {
-    /// Executes requests in order and adds their replies to the output; stops behind one that ends the
-    /// connection.
-    pub(super) async fn execute(&mut self, requests: &Requests<'_>) -> io::Result<()> {
-        if self.output.capacity() == 0 {
-            self.output = buffers::take();
-        }
-        if self.session.door == Door::Proxy {
-            return self.execute_through(requests.to_owned()).await;
-        }
+    /// Executes some requests until the connection is closing or particular; which is next.
+    pub(super) async fn execute_round(
+        &mut self,
+        requests: &Requests<'_>,
+        some: Range<usize>,
+    ) -> io::Result<usize> {
         let mut since_us = self.came_us.take().unwrap_or_else(|| self.now_us());
-        let (mut next, mut said) = (0, Few::with_capacity(requests.len()));
+        let (mut next, mut said) = (some.start, Few::with_capacity(some.len()));
         let (mut held, mut now_us) = (None, since_us);
         loop {
             while self.begun.is_open()
-                && next < requests.len()
-                && self.enqueue(requests.get(next), &mut since_us).await?
+                && next < some.end
+                && Box::pin(self.enqueue(requests.get(next), &mut since_us)).await?
             {
                 next += 1;
             }
-            let (stop, rests) = self.turn(requests, &mut next, &mut said, now_us);
+            let (stop, rests) = self.turn((requests, some.end), &mut next, &mut said, now_us);
             let (withheld, until_us) = self.withheld(rests).await;
             self.settle((requests, next), &mut said, &withheld, (&mut since_us, until_us));
             match stop {
-                Stop::End => return Ok(()),
+                Stop::End => return Ok(next),
                 Stop::Full => {
                     self.relieve().await?;
                     yield_now().await;
@@ -166,32 +163,23 @@ impl Connection {
                     let (request, begun_us) = *held.get_or_insert((next, since_us));
                     let begun_us = if request == next { begun_us } else { since_us };
                     held = Some((next, begun_us));
-                    if !self.front.serving.shards.serving.let_go(partition, begun_us).await {
+                    if let Err(refused) = self.front.serving.shards.serving.let_go(partition, begun_us).await
+                    {
                         let spec = lookup(requests.get(next)).ok();
                         self.session.end_exception();
-                        self.refuse(spec, Error::TryAgain).await?;
+                        self.refuse(
+                            spec,
+                            if refused == Refused::Busy { Error::Busy } else { Error::TryAgain },
+                        )
+                        .await?;
                         next += 1;
                     }
                 }
                 Stop::Other(planned) => {
-                    if !planned.keeps_exception() {
-                        self.session.end_exception();
-                    }
-                    match planned {
-                        Plan::Node(spec) => {
-                            let call = Call { spec, args: owned(requests.get(next)) };
-                            self.execute_here(&call, &mut since_us).await?;
-                        }
-                        Plan::Transaction(spec) => {
-                            self.transact(spec, owned(requests.get(next)), &mut since_us).await?;
-                        }
-                        Plan::Refused { spec, error } => self.refuse(spec, error).await?,
-                        Plan::Http => return Err(self.end_http()),
-                        Plan::Keys(..) | Plan::Gathered(_) => {}
-                    }
+                    Box::pin(self.execute_other(planned, requests.to_owned(next), &mut since_us)).await?;
                     next += 1;
-                    if self.session.is_closing() {
-                        return Ok(());
+                    if next == some.end || self.session.is_closing() || self.is_particular() {
+                        return Ok(next);
                     }
                 }
             }
@@ -202,7 +190,7 @@ impl Connection {
     /// Carries out requests on keys until something else comes; what their replies rest on.
     fn turn(
         &mut self,
-        requests: &Requests<'_>,
+        (requests, end): (&Requests<'_>, usize),
         next: &mut usize,
         said: &mut Few<Said>,
         now_us: u64,
@@ -212,9 +200,8 @@ impl Connection {
         let partitions = shards.partitions.count();
         let identity = self.session.identity();
         let home = identity.as_ref().and_then(|identity| identity.gate.colocated);
-        let tenant = identity.as_ref().map_or_else(Default::default, |identity| identity.tenant);
         let is_readonly = self.session.is_readonly();
-        let mut turn = shards.serving.turn(tenant, self.session.protocol(), now_us);
+        let mut turn = shards.serving.turn(self.session.caller_as(identity.as_deref()), now_us);
         let look = |turn: &Turn<'_>, args: &[&[u8]]| {
             let planned = plan(Door::Resp, identity.as_deref(), args);
             let Plan::Keys(spec, slot) = planned else { return Err(planned) };
@@ -223,11 +210,11 @@ impl Connection {
             Ok(Planned { spec, slot, partition, hash })
         };
         let first = *next;
-        let (mut planned, mut other) = (Few::with_capacity(requests.len() - first), None);
+        let (mut planned, mut other) = (Few::with_capacity(end - first), None);
         // One alone has nothing to do in between.
-        let ahead = if requests.len() - first > 1 { AHEAD } else { 0 };
+        let ahead = if end - first > 1 { AHEAD } else { 0 };
         for step in 0.. {
-            if other.is_none() && first + step < requests.len() {
+            if other.is_none() && first + step < end {
                 match look(&turn, requests.get(first + step)) {
                     Ok(one) => planned.push(one),
                     Err(plan) => other = Some(plan),
@@ -287,37 +274,6 @@ impl Connection {
             self.say_refusal(Some(spec), error);
         }
         Some(done.is_ok())
-    }
-
-    pub(super) async fn execute_here(&mut self, call: &Call, since_us: &mut u64) -> io::Result<()> {
-        self.session.note_command(call.spec.id);
-        if call.spec.id == CommandId::Reset {
-            self.end_transaction();
-            self.session.is_monitor.store(false, std::sync::atomic::Ordering::Relaxed);
-        }
-        let (front, session) = (self.front.clone(), self.session.clone());
-        let request = Request { front: &front, session: &session, spec: call.spec, args: &call.args };
-        let answer = commands::run(&request);
-        let answer =
-            if call.spec.id == CommandId::Wait { self.while_there(answer).await? } else { answer.await };
-        let reply = answer.unwrap_or_else(|error| {
-            self.front.audit(&self.session, &error);
-            Reply::from(error)
-        });
-        let nanos = elapsed_ns(since_us, self.now_us());
-        self.count(call.spec.id, 1, nanos);
-        let (is_trace, took_us) = (
-            call.spec.id == CommandId::PredisTrace,
-            if call.spec.id == CommandId::Wait { 0 } else { nanos / 1000 },
-        );
-        self.observe(usize::from(!is_trace), took_us, |_| {
-            Some((call.spec, &call.args[..], &[][..])).filter(|_| !is_trace)
-        });
-        self.trace = is_trace
-            .then(|| commands::insight::trace_parent(&call.args).ok())
-            .flatten()
-            .filter(|parent| parent.is_sampled);
-        self.say(call.spec, &reply).await
     }
 
     /// Adds the reply of a command that was executed.

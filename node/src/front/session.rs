@@ -4,6 +4,7 @@
 //! Shared between the connection's own task, which writes it, and CLIENT LIST and KILL, which read it from
 //! other connections. Knows nothing of sockets.
 
+mod activity;
 mod calls;
 mod choices;
 mod door;
@@ -14,18 +15,18 @@ mod written;
 pub(super) use calls::Call;
 pub use door::Door;
 
-use super::proxy::{Caller, Upstream};
+use super::proxy::{Presented, Upstream};
 use super::tracking::Mode;
 use crate::access::{Identity, OverQuota, Seat};
 use arc_swap::{ArcSwapOption, Guard};
 use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use predis_device::Ring;
-use predis_resp::{CommandId, Protocol};
-use predis_types::{Epoch, PartitionId, Secret, Sequence, TenantId};
+use predis_resp::{Protocol, Reply};
+use predis_types::{Database, Epoch, PartitionId, Secret, Sequence, TenantId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use written::Written;
 
@@ -74,13 +75,19 @@ pub(super) struct Session {
     /// Who it is; nobody before it has authenticated.
     identity: ArcSwapOption<Identity>,
     /// What it presents to other nodes, when it came in by the proxy.
-    caller: Mutex<Caller>,
+    presented: Mutex<Presented>,
     /// Its place among its tenant's connections. Held while the identity changes.
     seat: Mutex<Option<Seat>>,
     /// Since when it is nobody, while it is.
     nameless_us: AtomicU64,
     labels: Mutex<Labels>,
     resp3: AtomicBool,
+    database: AtomicU8,
+    /// What it listens to, and whether that is anything.
+    pub(super) subscriptions: Mutex<super::channels::Subscriptions>,
+    pub(super) is_subscriber: AtomicBool,
+    /// Ends its waiting with a reply, while it is blocked.
+    unblock: Mutex<Option<tokio::sync::oneshot::Sender<Reply>>>,
     readonly: AtomicBool,
     no_evict: AtomicBool,
     /// How it tracks; read for each command only while it does.
@@ -93,6 +100,8 @@ pub(super) struct Session {
     /// What it is to be told besides replies, encoded.
     pushes: Mutex<BytesMut>,
     pushed: AtomicBool,
+    /// Whether there ever was any.
+    was_pushed: AtomicBool,
     active_us: AtomicU64,
     /// Since when not a byte has moved of a request that has begun to come, or of replies that are to be taken; 0 while
     /// nothing is half done.
@@ -128,11 +137,16 @@ impl Session {
             is_local: AtomicBool::new(false),
             ring: ArcSwapOption::empty(),
             identity: ArcSwapOption::empty(),
-            caller: Mutex::default(),
+            presented: Mutex::default(),
             seat: Mutex::default(),
             nameless_us: AtomicU64::new(now_us),
             labels: Mutex::default(),
             resp3: AtomicBool::new(false),
+            database: AtomicU8::new(0),
+            subscriptions: Mutex::default(),
+            is_subscriber: AtomicBool::new(false),
+            unblock: Mutex::default(),
+            was_pushed: AtomicBool::new(false),
             readonly: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),
             tracking: ArcSwapOption::empty(),
@@ -206,27 +220,27 @@ impl Session {
 
     /// The token that it authenticated with; kept only where it has to be presented to other nodes.
     pub(super) fn token(&self) -> Option<Secret> {
-        self.caller().token.clone()
+        self.presented().token.clone()
     }
 
     /// Keeps the token, or forgets the one before, and with it the way to other nodes.
     pub(super) fn set_token(&self, token: Option<Secret>) {
         if self.door == Door::Proxy {
-            *self.caller() = Caller { token, upstream: None };
+            *self.presented() = Presented { token, upstream: None };
         }
     }
 
     /// Its way to other nodes, once it has one.
     pub(super) fn upstream(&self) -> Option<Arc<Upstream>> {
-        self.caller().upstream.clone()
+        self.presented().upstream.clone()
     }
 
     pub(super) fn set_upstream(&self, upstream: Option<Arc<Upstream>>) {
-        self.caller().upstream = upstream;
+        self.presented().upstream = upstream;
     }
 
-    fn caller(&self) -> MutexGuard<'_, Caller> {
-        self.caller.lock().unwrap_or_else(PoisonError::into_inner)
+    fn presented(&self) -> MutexGuard<'_, Presented> {
+        self.presented.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes over what has become of the identity that it was `before`; without effect when it is another by now.
@@ -280,6 +294,7 @@ impl Session {
     /// When the anonymous one's tenant has no connection to spare; then it is nobody.
     pub(super) fn reset(&self, anonymous: Option<Arc<Identity>>, now_us: u64) -> Result<(), OverQuota> {
         self.set_protocol(Protocol::Resp2);
+        self.select(Database::FIRST);
         self.set_readonly(false);
         self.set_no_evict(false);
         self.labels().name = Bytes::new();
@@ -293,64 +308,12 @@ impl Session {
         };
         assumed.inspect_err(|_| self.forget(now_us))
     }
-
-    /// Counts a command that it sent.
-    pub(super) fn note_command(&self, id: CommandId) {
-        self.note_commands(id, 1);
-    }
-
-    /// Counts commands that it sent, of which this was the last.
-    pub(super) fn note_commands(&self, last: CommandId, count: u64) {
-        self.last_command.store(last as u64, Relaxed);
-        self.commands.fetch_add(count, Relaxed);
-    }
-
-    /// Counts bytes received at a moment of the monotonic clock.
-    pub(super) fn note_read(&self, bytes: usize, now_us: u64) {
-        self.net_in.fetch_add(bytes as u64, Relaxed);
-        self.active_us.store(now_us, Relaxed);
-    }
-
-    /// The client waits for an answer, and is not idle however long that takes: until it next sends something, or is answered.
-    pub(super) fn note_waiting(&self) {
-        self.active_us.store(u64::MAX, Relaxed);
-    }
-
-    /// Counts bytes sent.
-    pub(super) fn note_written(&self, bytes: usize) {
-        self.net_out.fetch_add(bytes as u64, Relaxed);
-    }
-
-    /// The client is waited for in the middle of something, from this moment of the monotonic clock on.
-    pub(super) fn stall(&self, now_us: u64) {
-        self.stalled_us.store(now_us.max(1), Relaxed);
-    }
-
-    /// Whether it is waited for in the middle of something.
-    pub(super) fn is_stalled(&self) -> bool {
-        self.stalled_us.load(Relaxed) > 0
-    }
-
-    /// A byte has moved, or all of them.
-    pub(super) fn go_on(&self) {
-        self.stalled_us.store(0, Relaxed);
-    }
-
-    /// For how long it has been waited for in the middle of something, in microseconds.
-    pub(super) fn stalled_for_us(&self, now_us: u64) -> u64 {
-        let since = Some(self.stalled_us.load(Relaxed)).filter(|since| *since > 0);
-        since.map_or(0, |since| now_us.saturating_sub(since))
-    }
-
-    /// For how long it has sent nothing, in microseconds.
-    pub(super) fn idle_us(&self, now_us: u64) -> u64 {
-        now_us.saturating_sub(self.active_us.load(Relaxed))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use predis_resp::CommandId;
 
     fn session() -> Session {
         Session::new(7, Door::Resp, ([127, 0, 0, 1], 50_000).into(), ([127, 0, 0, 1], 6379).into(), 1_000_000)

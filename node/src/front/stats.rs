@@ -20,8 +20,10 @@ use std::sync::{Mutex, PoisonError};
 const STRIPES: usize = 8;
 
 /// The codes that errors are counted under; whatever begins otherwise is counted under the last.
-const CODES: [&str; 17] = [
+const CODES: [&str; 22] = [
     "AMBIGUOUS",
+    "BUSY",
+    "BUSYGROUP",
     "CLUSTERDOWN",
     "CROSSSLOT",
     "ERR",
@@ -29,12 +31,15 @@ const CODES: [&str; 17] = [
     "MASTERDOWN",
     "MOVED",
     "NOAUTH",
+    "NOGROUP",
     "NOPERM",
     "NOPROTO",
     "NOREPLICAS",
+    "NOSCRIPT",
     "OOM",
     "READONLY",
     "TRYAGAIN",
+    "UNBLOCKED",
     "WRONGPASS",
     "WRONGTYPE",
     "OTHER",

@@ -10,12 +10,11 @@
 //! it makes stale. Knows nothing of sockets.
 
 use super::session::Session;
-use crate::shards::Sink;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use predis_resp::Reply;
+use predis_resp::{Protocol, Reply};
 use predis_shard::{Effect, Effects};
-use predis_types::{Epoch, PartitionCount, PartitionId, TenantId};
+use predis_types::{Database, PartitionCount, PartitionId, TenantId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,6 +42,34 @@ struct Client {
     /// Whose keys it reads; it tracks no more once it is of another tenant.
     tenant: TenantId,
     mode: Mode,
+    /// The connection that is told in its place.
+    target: Option<std::sync::Weak<Session>>,
+}
+
+impl Client {
+    /// Tells it that these stored keys have changed; `None`: whatever it keeps is old.
+    fn tell(&self, id: u64, keys: Option<Vec<Bytes>>) {
+        let named = |key: &Bytes| Reply::Bulk(key.slice_ref(Database::split(key).1));
+        let keys = keys.map_or(Reply::Null, |keys| Reply::Array(keys.iter().map(named).collect()));
+        let push = |words: &[&'static str], last: Reply| {
+            Reply::Push(words.iter().copied().map(Reply::text).chain([last]).collect())
+        };
+        let Some(target) = &self.target else { return self.session.push(id, &push(&["invalidate"], keys)) };
+        match target.upgrade().filter(|target| target.identity().is_some() && target.tenant() == self.tenant)
+        {
+            Some(target) if target.protocol() == Protocol::Resp3 => target.send(&push(&["invalidate"], keys)),
+            Some(target) if target.only_listens() => {
+                target.send(&push(&["message", "__redis__:invalidate"], keys))
+            }
+            None if self.session.protocol() == Protocol::Resp3 => {
+                self.session.push(
+                    id,
+                    &push(&["tracking-redir-broken"], Reply::Integer(self.mode.redirect.unwrap_or(0) as i64)),
+                );
+            }
+            _ => {}
+        }
+    }
 }
 
 /// What every tracking client of one life of a node is told.
@@ -68,6 +95,10 @@ pub(super) struct Mode {
     pub(super) opt_in: bool,
     /// Reads right behind CLIENT CACHING NO do not count.
     pub(super) opt_out: bool,
+    /// It is not told of its own writes.
+    pub(super) no_loop: bool,
+    /// The id of the connection that is told in its place.
+    pub(super) redirect: Option<u64>,
 }
 
 impl Tracking {
@@ -86,9 +117,14 @@ impl Tracking {
     }
 
     /// Has a client track in this manner from now on.
-    pub(super) fn enter(&self, session: &Arc<Session>, mode: Mode) {
+    pub(super) fn enter(&self, session: &Arc<Session>, mode: Mode, target: Option<Arc<Session>>) {
         let id = session.tracking_id().unwrap_or_else(|| self.last_id.fetch_add(1, Relaxed) + 1);
-        let client = Client { session: session.clone(), tenant: session.tenant(), mode: mode.clone() };
+        let client = Client {
+            session: session.clone(),
+            tenant: session.tenant(),
+            mode: mode.clone(),
+            target: target.as_ref().map(Arc::downgrade),
+        };
         self.change(|clients| clients.insert(id, client));
         session.set_tracking(mode, id);
     }
@@ -120,28 +156,31 @@ impl Tracking {
     }
 
     /// Tells each client of the keys that concern it.
-    fn tell(&self, told: BTreeMap<u64, Vec<Bytes>>) {
+    pub(super) fn tell(&self, told: BTreeMap<u64, Vec<Bytes>>) {
         let clients = self.clients.load();
         for (id, keys) in told {
             if let Some(client) = clients.get(&id) {
-                client.session.push(id, &invalidation(keys));
+                client.tell(id, Some(keys));
             }
         }
     }
 
     /// Tells those who hear of everything that begins as they said.
-    fn broadcast(&self, tenant: TenantId, effects: &Effects) {
-        for (id, client) in self.clients.load().iter().filter(|(_, client)| client.tenant == tenant) {
+    fn broadcast(&self, tenant: TenantId, effects: &Effects, untold: Option<u64>) {
+        for (id, client) in
+            self.clients.load().iter().filter(|(id, client)| client.tenant == tenant && Some(**id) != untold)
+        {
             let Some(prefixes) = &client.mode.broadcast else { continue };
             if effects.as_slice().contains(&Effect::Flush) {
-                client.session.push(*id, &everything());
+                client.tell(*id, None);
                 continue;
             }
-            let begins = |key: &&Bytes| prefixes.iter().any(|prefix| key.starts_with(prefix));
+            let begins =
+                |key: &&Bytes| prefixes.iter().any(|prefix| Database::split(key).1.starts_with(prefix));
             let keys: Vec<Bytes> =
                 effects.as_slice().iter().filter_map(Effect::key).filter(begins).cloned().collect();
             if !keys.is_empty() {
-                client.session.push(*id, &invalidation(keys));
+                client.tell(*id, Some(keys));
             }
         }
     }
@@ -192,26 +231,19 @@ impl Readers {
     }
 }
 
-/// `invalidate`, and the keys.
-fn invalidation(keys: Vec<Bytes>) -> Reply {
-    Reply::Push(vec![Reply::text("invalidate"), Reply::Array(keys.into_iter().map(Reply::Bulk).collect())])
-}
-
-/// `invalidate`, and nothing: whatever is kept is old.
-fn everything() -> Reply {
-    Reply::Push(vec![Reply::text("invalidate"), Reply::Null])
-}
-
-/// The table as the shards know it.
-pub struct TrackingSink(pub Arc<Tracking>);
-
-impl Sink for TrackingSink {
-    fn effects(&self, partition: PartitionId, _: Epoch, tenant: TenantId, effects: &Effects) {
-        let tracking = &self.0;
-        if tracking.client_count() == 0 {
+/// What shards say, under a partition's lock.
+impl Tracking {
+    pub(super) fn changed(
+        &self,
+        partition: PartitionId,
+        tenant: TenantId,
+        effects: &Effects,
+        writer: Option<u64>,
+    ) {
+        if self.client_count() == 0 {
             return;
         }
-        let Some(mut readers) = tracking.readers(partition) else { return };
+        let Some(mut readers) = self.readers(partition) else { return };
         let mut told: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
         let mut note = |key: &Bytes, ids: Vec<u64>| {
             ids.into_iter().for_each(|id| told.entry(id).or_default().push(key.clone()));
@@ -222,30 +254,28 @@ impl Sink for TrackingSink {
                 None => readers.take_all(tenant).into_iter().for_each(|((_, key), ids)| note(&key, ids)),
             }
         }
-        tracking.tell(told);
-        tracking.broadcast(tenant, effects);
+        let untold =
+            writer.filter(|id| self.clients.load().get(id).is_some_and(|client| client.mode.no_loop));
+        told.retain(|id, _| Some(*id) != untold);
+        self.tell(told);
+        self.broadcast(tenant, effects, untold);
     }
 
-    fn listens(&self) -> bool {
-        self.0.client_count() > 0
-    }
-
-    fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], client: u64) {
-        if let Some(mut readers) = self.0.readers(partition) {
-            self.0.note(&mut readers, tenant, key, client);
+    pub(super) fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], client: u64) {
+        if let Some(mut readers) = self.readers(partition) {
+            self.note(&mut readers, tenant, key, client);
         }
     }
 
-    fn gone(&self, partition: PartitionId) {
-        let Some(mut readers) = self.0.readers(partition) else { return };
+    pub(super) fn gone(&self, partition: PartitionId) {
+        let Some(mut readers) = self.readers(partition) else { return };
         let mut told: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
         for ((_, key), ids) in std::mem::take(&mut *readers).keys {
             ids.into_iter().for_each(|id| told.entry(id).or_default().push(key.clone()));
         }
-        self.0.tell(told);
-        for (id, client) in self.0.clients.load().iter().filter(|(_, client)| client.mode.broadcast.is_some())
-        {
-            client.session.push(*id, &everything());
+        self.tell(told);
+        for (id, client) in self.clients.load().iter().filter(|(_, client)| client.mode.broadcast.is_some()) {
+            client.tell(*id, None);
         }
     }
 }

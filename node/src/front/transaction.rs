@@ -5,21 +5,21 @@
 //! WATCH -> a version of the keys      MULTI -> commands, each checked at once -> EXEC -> Serving::transact
 //!                                             at the proxy endpoint: PARTITION WATCH, PARTITION EXEC, to whoever has the keys
 //! ```
-//! A node remembers nothing of who watches what: the versions are here. Commands that need no partition have their replies made
-//! beforehand.
+//! A node remembers nothing of who watches what: the versions are here. Commands that need no partition are carried out
+//! right after the others: who gets a transaction's message finds what it wrote.
 
 mod carried_out;
 mod partition;
 
-use super::commands::{self, Request};
+use super::commands::pubsub::subscription;
 use super::connection::Connection;
 use super::dispatch::{Plan, plan};
 use super::error::Error;
 use super::round::{elapsed_ns, over_quota};
 use super::session::Door;
-use crate::shards::{Call, Version};
+use crate::shards::{Call, Version, Work};
 use bytes::Bytes;
-use predis_resp::{CommandId, CommandSpec, Reply, Role};
+use predis_resp::{CommandId, CommandSpec, Flag, Reply, Role};
 use predis_router::CrossSlot;
 use predis_shard::Shard;
 use predis_types::{
@@ -42,7 +42,7 @@ const ARG_BYTES: usize = 64;
 /// What a connection has begun.
 #[derive(Default)]
 pub(super) struct Begun {
-    /// By key.
+    /// By key, as it is stored.
     watched: BTreeMap<Bytes, Watched>,
     /// The commands since MULTI.
     queue: Option<Queue>,
@@ -58,9 +58,9 @@ struct Watched {
 
 /// Where keys are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+pub(super) struct Place {
     slot: Slot,
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
 }
 
 #[derive(Default)]
@@ -74,50 +74,36 @@ struct Queue {
 
 struct Queued {
     call: Call,
-    /// Where its keys are; `None`: it has none, and this node carries it out.
+    /// Where its keys are; `None`: it has none.
     place: Option<Place>,
 }
 
-/// A transaction that is to be carried out.
-struct Whole {
-    place: Place,
-    watched: Vec<(Bytes, Version)>,
-    /// The commands on keys.
-    calls: Vec<Call>,
-    /// The replies of the others, each before that of the command at this index.
-    said: Vec<(usize, Reply)>,
+/// A transaction that is to be carried out, or one command that is carried out as one.
+pub(super) struct Whole {
+    pub(super) place: Place,
+    pub(super) watched: Vec<(Bytes, Version)>,
+    /// The commands of the step.
+    pub(super) calls: Vec<Call>,
+    /// Those of this node, each answered before the one of the step that has this index.
+    pub(super) others: Vec<(usize, Call)>,
 }
 
-/// Whether a command without keys may be in a transaction: one that is about the connection, or only looks. What it does is
-/// done even when a watched key has changed.
-fn may_be_queued(id: CommandId) -> bool {
+/// Whether a command of this node may be in a transaction: not one on keys, nor one that changes how the others are answered.
+fn may_be_queued(spec: &CommandSpec) -> bool {
     use CommandId::*;
-    !matches!(
-        id,
-        Auth | ClientCaching
-            | ClientKill
-            | ClientTracking
-            | ConfigResetstat
-            | ConfigSet
-            | Dbsize
-            | Flushall
-            | Flushdb
-            | Hello
-            | Keys
-            | PartitionExec
-            | PartitionFlush
-            | PartitionKeys
-            | PartitionLen
-            | PartitionRandomkey
-            | PartitionScan
-            | PartitionWatch
-            | Randomkey
-            | Scan
-            | Wait
-    )
+    !(matches!(spec.id, Auth | ClientCaching | ClientKill | ClientReply | ClientTracking | Hello | Wait)
+        || spec.flags.contains(Flag::NoMulti)
+        || spec.name.starts_with("partition")
+        || Work::is_on_all_keys(spec.id)
+        || subscription(spec.id).is_some())
 }
 
 impl Begun {
+    /// Whether one of the commands that are kept may write.
+    pub(super) fn writes(&self) -> bool {
+        self.queue.iter().flat_map(|queue| &queue.calls).any(|queued| queued.call.spec.may_write())
+    }
+
     /// Whether commands are kept until EXEC.
     pub(super) fn is_open(&self) -> bool {
         self.queue.is_some()
@@ -132,10 +118,31 @@ impl Connection {
     }
 
     /// Where the keys of a slot are.
-    fn place(&self, slot: Slot) -> Place {
+    pub(super) fn place(&self, slot: Slot) -> Place {
         let partitions = self.front.serving.shards.partitions.count();
         let partition = self.session.home().unwrap_or_else(|| partitions.partition_of(slot));
         Place { slot, partition }
+    }
+
+    /// Where something is carried out that has no keys: with the tenant's, if they are together, or else here.
+    pub(super) fn any_place(&self) -> Place {
+        let (topology, me) = (self.front.serving.topology.load(), Some(self.front.serving.node()));
+        let own = || {
+            topology.partitions.iter().find(|id| topology.owner(*id).is_some_and(|owner| owner.primary == me))
+        };
+        let partition = self.session.home().or_else(own).unwrap_or_default();
+        Place {
+            slot: Slot::new(topology.partitions.slots_of(partition).start).expect("a partition has slots"),
+            partition,
+        }
+    }
+
+    /// Whether a command without keys is one of a transaction's step on its partition.
+    fn is_of_step(&self, spec: &CommandSpec) -> bool {
+        spec.runs_script()
+            || Shard::executes(spec.id)
+            || spec.id == CommandId::Select
+            || Work::is_on_all_keys(spec.id) && self.session.home().is_some()
     }
 
     /// Carries out a command about transactions, while none is open.
@@ -165,7 +172,7 @@ impl Connection {
     }
 
     /// Counts and says what came of a command.
-    async fn finish(
+    pub(super) async fn finish(
         &mut self,
         spec: &'static CommandSpec,
         done: Result<Reply, Error>,
@@ -185,7 +192,10 @@ impl Connection {
     /// `WATCH key [key ...]`
     async fn watch(&mut self, args: &[Bytes]) -> Result<Reply, Error> {
         let (tenant, place) = (self.session.tenant(), self.place(predis_types::key_slot(&args[1])));
-        let keys = args[1..].to_vec();
+        let keys: Vec<Bytes> = args[1..]
+            .iter()
+            .map(|key| Bytes::copy_from_slice(&self.session.database().stored(key)))
+            .collect();
         if self.begun.watched.len() + keys.len() > WATCHED_KEYS {
             return Err(Error::TooManyWatched);
         }
@@ -232,7 +242,11 @@ impl Connection {
                 CommandId::Unwatch => (spec, None),
                 _ => return self.spoil(Some(spec), Error::NotQueued).await,
             },
-            Plan::Node(spec) if may_be_queued(spec.id) => (spec, None),
+            Plan::Node(spec) if may_be_queued(spec) => (spec, None),
+            Plan::Node(spec) | Plan::Gathered(spec) if spec.keys.first == 0 && self.is_of_step(spec) => {
+                (spec, None)
+            }
+            Plan::Alone(spec, None) => (spec, None),
             Plan::Node(spec) => return self.spoil(Some(spec), Error::NotQueued).await,
             Plan::Gathered(spec) => {
                 let error = if spec.keys.first > 0 { CrossSlot.into() } else { Error::NotQueued };
@@ -242,7 +256,7 @@ impl Connection {
             Plan::Keys(spec, _) if Shard::takes_long(spec.id) => {
                 return self.spoil(Some(spec), Error::NotQueued).await;
             }
-            Plan::Keys(spec, slot) => {
+            Plan::Keys(spec, slot) | Plan::Alone(spec, Some(slot)) => {
                 let place = self.place(slot);
                 if self.session.door == Door::Resp
                     && let Some(error) = self.elsewhere(place)
@@ -258,6 +272,15 @@ impl Connection {
         {
             return self.spoil(Some(call), error).await;
         }
+        self.keep(call, args, place).await
+    }
+
+    async fn keep(
+        &mut self,
+        call: &'static CommandSpec,
+        args: &[&[u8]],
+        place: Option<Place>,
+    ) -> io::Result<bool> {
         let Some(queue) = &mut self.begun.queue else { return Ok(false) };
         queue.args += args.len() + 1;
         queue.size_bytes += args.iter().map(|arg| arg.len() + ARG_BYTES).sum::<usize>();
@@ -319,48 +342,24 @@ impl Connection {
         if !places.all(is_together) {
             return self.refuse(Some(spec), CrossSlot.into()).await;
         }
-        let (mut on_keys, mut said) = (Vec::new(), Vec::new());
-        for Queued { call, place } in calls {
-            match place {
-                Some(_) => on_keys.push(call),
-                None => said.push((on_keys.len(), self.say_beforehand(&call).await)),
-            }
-        }
-        let Some(place) = place else {
-            let replies = said.into_iter().map(|(_, reply)| reply).collect();
-            return self.finish(spec, Ok(Reply::Array(replies)), since_us).await;
-        };
         let watched = watched.into_iter().map(|(key, watched)| (key, watched.version)).collect();
-        let whole = Whole { place, watched, calls: on_keys, said };
-        match self.session.door {
-            Door::Resp => self.exec_here(spec, whole, since_us).await,
-            Door::Proxy => {
-                let done = self.exec_there(&whole).await.map(|reply| with_said(reply, whole.said));
-                self.finish(spec, done, since_us).await
+        let mut whole = Whole {
+            place: place.unwrap_or_else(|| self.any_place()),
+            watched,
+            calls: Vec::new(),
+            others: Vec::new(),
+        };
+        for Queued { call, .. } in calls {
+            if call.spec.id == CommandId::ScriptLoad {
+                // The step may run it; what is wrong with it is said in its turn.
+                let _ = self.front.load_script(tenant, &call.args[2]);
+            }
+            if self.is_of_step(call.spec) {
+                whole.calls.push(call)
+            } else {
+                whole.others.push((whole.calls.len(), call))
             }
         }
+        self.carry_out_whole(spec, whole, since_us).await
     }
-
-    /// The reply of a command that needs no partition.
-    async fn say_beforehand(&mut self, call: &Call) -> Reply {
-        self.count(call.spec.id, 1, 0);
-        if call.spec.id == CommandId::Unwatch {
-            return Reply::ok();
-        }
-        let (front, session) = (self.front.clone(), self.session.clone());
-        let request = Request { front: &front, session: &session, spec: call.spec, args: &call.args };
-        commands::run(&request).await.unwrap_or_else(Reply::from)
-    }
-}
-
-/// The replies of a transaction's commands on keys with the others in between, each before the one at its index.
-fn with_said(reply: Reply, said: Vec<(usize, Reply)>) -> Reply {
-    let Reply::Array(replies) = reply else { return reply };
-    let (mut all, mut said) = (Vec::with_capacity(replies.len() + said.len()), said.into_iter().peekable());
-    for (index, reply) in replies.into_iter().enumerate() {
-        all.extend(std::iter::from_fn(|| said.next_if(|(at, _)| *at == index)).map(|(_, reply)| reply));
-        all.push(reply);
-    }
-    all.extend(said.map(|(_, reply)| reply));
-    Reply::Array(all)
 }

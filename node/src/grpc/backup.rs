@@ -193,7 +193,16 @@ impl backup_server::Backup for Backup {
         }
         let level = serving.meta.published().state.level();
         let entries = keys.into_iter().map(|key| entry(key, level)).collect::<Result<_, _>>()?;
-        match serving.shards.serving.ask(TenantId(tenant), id, Work::Put(entries)).await {
+        match serving
+            .shards
+            .serving
+            .ask(
+                crate::shards::Caller::new(TenantId(tenant), predis_resp::Protocol::Resp2),
+                id,
+                Work::Put(entries),
+            )
+            .await
+        {
             Ok(Answer::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
             other => Err(self.unwritten(partition, &gate.name, other.err())),
         }

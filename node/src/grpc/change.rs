@@ -6,7 +6,8 @@
 //! ```
 //! What a change wants is for the service that asks for it.
 
-use super::{Shared, codes, guard::Permit, lockout};
+use super::{Shared, codes, guard::Permit};
+use crate::access::lockout;
 use predis_meta::{Action, ClusterState, MetaCommand, Outcome};
 use predis_raft::{ProposeError, Published};
 use predis_types::Replica;
@@ -71,7 +72,8 @@ impl Admin {
             // Tried on a copy first: what the metadata would refuse need not be written to the log.
             let mut copy = ClusterState::clone(&read.state);
             copy.apply(read.index + 1, &command).map_err(|rejected| codes::refused(&rejected))?;
-            lockout::check(&read.state, &copy, at_ms, self.shared.access.insists())?;
+            lockout::check(&read.state, &copy, at_ms, self.shared.access.insists())
+                .map_err(Status::failed_precondition)?;
             match self.shared.meta.propose(&command, self.shared.limit).await {
                 Ok(agreed) => {
                     self.shared.access.update(&self.shared.meta.published());

@@ -13,7 +13,6 @@ mod copying;
 mod events;
 mod gather;
 mod guard;
-mod lockout;
 mod majority;
 mod members_only;
 mod membership;

@@ -4,8 +4,8 @@ use super::Shared;
 use crate::{replication, serving::Serving};
 use futures_util::{Stream, StreamExt, stream};
 use predis_proto::replica::{
-    CopiesReply, CopiesRequest, ReplicateReply, ReplicateRequest, SurveyReply, SurveyRequest,
-    replica_server::Replica,
+    CopiesReply, CopiesRequest, RelayReply, RelayRequest, ReplicateReply, ReplicateRequest, SavedReply,
+    SavedRequest, SurveyReply, SurveyRequest, replica_server::Replica,
 };
 use std::{pin::Pin, sync::Arc};
 use tokio::sync::watch;
@@ -25,6 +25,15 @@ impl Replication {
         running
             .map(|running| running.serving.clone())
             .ok_or_else(|| Status::unavailable("this node does not serve"))
+    }
+
+    fn running_in(&self, cluster: &str) -> Result<Arc<crate::node::Running>, Status> {
+        let running = self
+            .shared
+            .status
+            .running()
+            .filter(|running| running.serving.topology.load().cluster.to_string() == cluster);
+        running.ok_or_else(|| Status::unavailable("this node does not serve in that cluster"))
     }
 
     async fn receive(
@@ -75,6 +84,21 @@ impl Replica for Replication {
     async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
         self.shared.meta.admit(&request)?;
         replication::survey(&*self.serving()?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
+        self.shared.meta.admit(&request)?;
+        let (running, mut answers) = (self.running_in(&request.get_ref().cluster)?, Vec::new());
+        for note in request.into_inner().notes {
+            answers.push(running.front.hear(&note).await);
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(Response::new(RelayReply { answers }))
+    }
+
+    async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {
+        self.shared.meta.admit(&request)?;
+        Ok(Response::new(crate::saving::report(&self.running_in(&request.get_ref().cluster)?.serving)))
     }
 
     async fn copies(&self, request: Request<CopiesRequest>) -> Result<Response<CopiesReply>, Status> {

@@ -25,7 +25,7 @@ pub(super) struct Setting {
 }
 
 /// All of them, by name.
-pub(super) const SETTINGS: [Setting; 9] = [
+pub(super) const SETTINGS: [Setting; 10] = [
     Setting {
         name: COPY_RATE,
         default: "none",
@@ -93,6 +93,13 @@ pub(super) const SETTINGS: [Setting; 9] = [
         rule: "0 to 500, and not less than before",
         summary: "The longest round trip that members judge by, in milliseconds, once they start again.",
         accepts: |value| matches!(value.parse(), Ok(0..=MOST_ROUND_TRIP_MS)),
+    },
+    Setting {
+        name: crate::saving::SAVE,
+        default: "stop",
+        rule: "no, stop or a number of seconds",
+        summary: "When nodes write keys to their disks: never, at a planned stop, or also so often.",
+        accepts: |value| matches!(value, "no" | "stop") || matches!(value.parse::<u32>(), Ok(1..)),
     },
 ];
 

@@ -301,6 +301,11 @@ fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
 
 fn clients(page: &mut Page, running: &Running) {
     let stats = running.front.stats();
+    page.counter(
+        "predis_notes_dropped_total",
+        "Published messages and other notes that may not have reached another node.",
+        &[(&[][..], running.serving.channels.relay.dropped())],
+    );
     page.gauge("predis_connected_clients", "Client connections.", &[(&[][..], running.front.client_count())]);
     page.counter(
         "predis_connections_total",

@@ -185,6 +185,20 @@ mod tests {
             Ok(Response::new(Box::pin(answers)))
         }
 
+        async fn relay(
+            &self,
+            _: tonic::Request<predis_proto::replica::RelayRequest>,
+        ) -> Result<tonic::Response<predis_proto::replica::RelayReply>, Status> {
+            Err(Status::unimplemented(""))
+        }
+
+        async fn saved(
+            &self,
+            _: tonic::Request<predis_proto::replica::SavedRequest>,
+        ) -> Result<tonic::Response<predis_proto::replica::SavedReply>, Status> {
+            Err(Status::unimplemented(""))
+        }
+
         async fn survey(&self, _: Request<SurveyRequest>) -> Result<Response<SurveyReply>, Status> {
             Err(Status::internal("not asked for"))
         }

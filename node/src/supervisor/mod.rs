@@ -13,6 +13,7 @@ mod damping;
 mod desk;
 mod members;
 mod plan;
+mod resume;
 mod rounds;
 mod steer;
 mod survey;
@@ -43,7 +44,7 @@ use tokio::sync::oneshot;
 const SILENCE: Duration = Duration::from_secs(4);
 
 /// When those who did not say what they have are asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 /// How long a plan is waited for before it is looked again who is alive.
 const PLAN: Duration = Duration::from_millis(100);
@@ -210,7 +211,8 @@ impl Supervisor {
 
     async fn begin_plan(&mut self, published: &Published) -> Planning {
         self.intentions.found =
-            survey::survey(&self.meta, published, SURVEY + 4 * self.profile.round_trip).await;
+            survey::survey(&self.meta, published, self.clock.wall_ms(), SURVEY + 4 * self.profile.round_trip)
+                .await;
         self.warn_of_spared();
         self.leave_out(published);
         let (mut intentions, state, index) =

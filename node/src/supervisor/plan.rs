@@ -13,6 +13,7 @@
 use super::{
     Move,
     damping::{Damping, left_out},
+    resume::Resumption,
     survey::Survey,
 };
 use crate::regions;
@@ -51,9 +52,7 @@ pub fn plan(state: &ClusterState, intentions: &mut Intentions) -> Plan {
     let wanted = wanted(state, cluster.copies, intentions);
     for ((id, partition), wanted) in (0..).map(PartitionId).zip(state.partitions()).zip(wanted) {
         let (epoch, version) = (partition.epoch, partition.version);
-        let Survey { advanced, spared, .. } = &intentions.found;
-        let (advanced, spared) = (advanced.get(&id).copied(), spared.contains(&id));
-        if let Some((kind, replicas)) = change(state, partition, &wanted, (advanced, spared)) {
+        if let Some((kind, replicas)) = change(state, partition, &wanted, (id, &intentions.found)) {
             plan.changes.push(PlacementChange { partition: id, epoch, version, replicas, kind });
         }
         if let (Some(primary), Some(&to)) = (partition.primary, wanted.home.first())
@@ -207,16 +206,29 @@ fn change(
     state: &ClusterState,
     partition: &PartitionState,
     wanted: &Wanted,
-    (advanced, spared): (Option<NodeId>, bool),
+    (id, found): (PartitionId, &Survey),
 ) -> Option<(PlacementKind, Vec<NodeId>)> {
     if let Some(primary) = partition.primary {
         let replicas = seats(partition, primary.node, wanted);
         return (replicas != partition.replicas).then_some((PlacementKind::Seats, replicas));
     }
     let holder = |node: NodeId| partition.in_sync.iter().find(|replica| replica.node == node);
-    let preferred = advanced.and_then(holder).or_else(|| wanted.home.iter().find_map(|node| holder(*node)));
+    let preferred = found
+        .advanced
+        .get(&id)
+        .copied()
+        .and_then(holder)
+        .or_else(|| wanted.home.iter().find_map(|node| holder(*node)));
     if let Some(&to) = preferred.or_else(|| partition.in_sync.first()) {
         return Some((PlacementKind::Promote { to }, seats(partition, to.node, wanted)));
+    }
+    let spared = found.spared.contains(&id);
+    match found.saved.get(&id) {
+        Some(Resumption::Wait) => return None,
+        Some(&Resumption::At(node, kind)) if !spared || matches!(kind, PlacementKind::Resume { .. }) => {
+            return Some((kind, seats(partition, node, wanted)));
+        }
+        _ => {}
     }
     if spared {
         // It may live on in a copy that nobody waited for: whether it goes on from that, or anew, somebody must decide.

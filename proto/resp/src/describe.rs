@@ -47,11 +47,14 @@ pub fn command_docs_reply(spec: &CommandSpec) -> Reply {
 /// words for why there are none.
 pub fn command_getkeys_reply(args: &[Bytes]) -> Reply {
     let Ok(spec) = lookup(args) else { return Reply::error("ERR Invalid command specified") };
-    if spec.keys.first == 0 {
+    if !spec.has_keys() {
         return Reply::error("ERR The command has no key arguments");
     }
     if spec.check_arity(args.len()).is_err() {
         return Reply::error("ERR Invalid number of arguments specified for command");
+    }
+    if spec.keys_of(args).len() == 0 && !spec.runs_script() {
+        return Reply::error("ERR Invalid arguments specified for command");
     }
     Reply::Array(spec.keys_of(args).map(|index| Reply::Bulk(args[index].clone())).collect())
 }

@@ -2,10 +2,9 @@
 //!
 //! Knows nothing of which protocol a connection chose.
 
-use crate::number::write_before;
+use crate::number::{double_text, write_before};
 use crate::{Protocol, Reply};
 use bytes::{BufMut, BytesMut};
-use std::fmt::Write;
 
 /// Room for a type byte, a length and two line ends.
 const FRAME_BYTES: usize = 32;
@@ -140,20 +139,6 @@ fn put_line(kind: u8, text: &str, out: &mut BytesMut) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// The shortest text that reads back as the same number; whole numbers have no fraction.
-fn double_text(value: f64) -> String {
-    if value.is_nan() {
-        return "nan".to_owned();
-    }
-    let mut text = String::with_capacity(24);
-    // Rust's Debug form switches to an exponent for very large and very small numbers; Display never does.
-    write!(text, "{value:?}").expect("writing to a String cannot fail");
-    if text.ends_with(".0") {
-        text.truncate(text.len() - 2);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -186,7 +171,7 @@ mod tests {
             ),
             (Reply::Double(1.5), "$3\r\n1.5\r\n", ",1.5\r\n"),
             (Reply::Double(3.0), "$1\r\n3\r\n", ",3\r\n"),
-            (Reply::Double(1e300), "$5\r\n1e300\r\n", ",1e300\r\n"),
+            (Reply::Double(1e300), "$6\r\n1e+300\r\n", ",1e+300\r\n"),
             (Reply::Double(f64::NEG_INFINITY), "$4\r\n-inf\r\n", ",-inf\r\n"),
             (Reply::Double(f64::NAN), "$3\r\nnan\r\n", ",nan\r\n"),
             (Reply::Boolean(true), ":1\r\n", "#t\r\n"),

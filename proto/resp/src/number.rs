@@ -1,4 +1,4 @@
-//! Integers as text, both ways, without the formatting machinery. Knows nothing of frames.
+//! Numbers as text, both ways. Knows nothing of frames.
 
 /// The longest text of an `i64`: a sign and 19 digits.
 const MAX_DIGITS: usize = 20;
@@ -20,6 +20,33 @@ pub fn parse_integer(text: &[u8]) -> Option<i64> {
         magnitude = magnitude * 10 + u64::from(digit.checked_sub(b'0').filter(|d| *d <= 9)?);
     }
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
+}
+
+/// Reads a decimal number or an infinity. `None` for NaN, and for what is too large or too small to be held.
+pub fn parse_double(text: &[u8]) -> Option<f64> {
+    let value: f64 = std::str::from_utf8(text).ok()?.parse().ok()?;
+    let mut digits = text.iter().take_while(|byte| !byte.eq_ignore_ascii_case(&b'e'));
+    let is_lost = (value == 0.0 || value.is_infinite()) && digits.any(|byte| (b'1'..=b'9').contains(byte));
+    (!value.is_nan() && !is_lost).then_some(value)
+}
+
+/// The shortest text that reads back as the same number, with an exponent where Redis writes one.
+pub fn double_text(value: f64) -> String {
+    if value.is_nan() {
+        return "nan".to_owned();
+    }
+    if value.fract() == 0.0 && (1.0..=(i64::MAX / 2) as f64).contains(&value.abs()) {
+        return (value as i64).to_string();
+    }
+    let scientific = format!("{value:e}");
+    let Some((digits, exponent)) = scientific.split_once('e') else { return scientific };
+    let exponent: i32 = exponent.parse().unwrap_or_default();
+    let last = exponent + 1 - digits.bytes().filter(u8::is_ascii_digit).count() as i32;
+    if (-6..8).contains(&last) || exponent.abs() < 4 {
+        value.to_string()
+    } else {
+        format!("{digits}e{exponent:+}")
+    }
 }
 
 /// Writes an integer's decimal text so that it ends before `end`; where it begins.

@@ -2,9 +2,7 @@
 //!
 //! Knows nothing of what a command does, nor of the other rows.
 
-use crate::{
-    Categories, Category, CommandId, Flag, Flags, Group, KeyFlag, Protocol, Reply, Retry, Role, WrongArity,
-};
+use crate::{Categories, Category, CommandId, Flag, Flags, Group, KeyFlag, Movable, Retry, Role, WrongArity};
 
 /// Where a command's keys are among its arguments, the command's name being argument 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,8 +54,8 @@ pub struct CommandSpec {
     pub key_ranges: [Option<KeyRange>; 2],
     /// By which categories access to it is granted, implied ones included.
     pub categories: Categories,
-    /// Whether its reply may be an array of pairs, which RESP2 has flat.
-    has_pairs: bool,
+    /// Where keys are that have no fixed place.
+    pub(crate) movable: Option<Movable>,
     /// Its chapter.
     pub group: Group,
     /// The Redis version that brought it.
@@ -94,27 +92,16 @@ impl CommandSpec {
         if fits { Ok(()) } else { Err(WrongArity { name: self.name }) }
     }
 
-    /// The indexes of the keys among `args`, ascending, all of them within `args`.
-    pub fn keys_of<A>(&self, args: &[A]) -> impl ExactSizeIterator<Item = usize> + Clone + use<A> {
-        let count = args.len();
-        let end = match usize::try_from(self.keys.last) {
-            Ok(last) => (last + 1).min(count),
-            Err(_) => (count + 1).saturating_sub(self.keys.last.unsigned_abs()),
-        };
-        let none = self.keys.first == 0;
-        let (first, end) = if none { (0, 0) } else { (self.keys.first, end) };
-        (first..end).step_by(self.keys.step.max(1))
+    /// Whether it runs a script or a function.
+    #[inline]
+    pub fn runs_script(&self) -> bool {
+        self.flags.contains(Flag::NoMandatoryKeys)
     }
 
-    /// Its reply in the shape that a protocol has for it.
-    pub fn shape(&self, reply: Reply, protocol: Protocol) -> Reply {
-        match reply {
-            Reply::Array(items) if self.has_pairs && protocol == Protocol::Resp2 => {
-                let flat = |item| if let Reply::Array(pair) = item { pair } else { vec![item] };
-                Reply::Array(items.into_iter().flat_map(flat).collect())
-            }
-            reply => reply,
-        }
+    /// Whether it may change keys, by itself or by a script.
+    #[inline]
+    pub fn may_write(&self) -> bool {
+        self.flags.contains(Flag::Write) || self.runs_script() && !self.flags.contains(Flag::Readonly)
     }
 
     /// Whether this call may be sent again when its answer was lost, options considered.
@@ -127,9 +114,12 @@ impl CommandSpec {
                     .any(|word| word.eq_ignore_ascii_case(arg.as_ref()))
             })
         };
-        use CommandId::{Expire, Expireat, Pexpire, Pexpireat, Set};
+        use CommandId::{Expire, Expireat, Pexpire, Pexpireat, Set, Zadd};
         match self.id {
             Set | Expire | Pexpire | Expireat | Pexpireat if conditional() => Retry::Ambiguous,
+            Zadd if args.iter().skip(2).take(6).any(|arg| arg.as_ref().eq_ignore_ascii_case(b"INCR")) => {
+                Retry::Ambiguous
+            }
             _ => self.retry,
         }
     }
@@ -143,7 +133,7 @@ impl CommandSpec {
             keys: KeySpec { first: 0, last: 0, step: 0 },
             key_ranges: [None, None],
             categories: Categories::NONE.with(Category::Slow),
-            has_pairs: false,
+            movable: None,
             group,
             since,
             complexity: "",
@@ -174,7 +164,9 @@ impl CommandSpec {
             at += 1;
         }
         if self.flags.contains(Flag::Readonly) {
-            self.categories = self.categories.with(Category::Read);
+            if !matches!(self.group, Group::Scripting) {
+                self.categories = self.categories.with(Category::Read);
+            }
             self.role = Role::ReadOnly;
         }
         if self.flags.contains(Flag::Write) {
@@ -231,8 +223,17 @@ impl CommandSpec {
         self
     }
 
-    pub(crate) const fn pairs(mut self) -> Self {
-        self.has_pairs = true;
+    /// Adds the keys from one argument to another, which is counted from the end.
+    pub(crate) const fn keys_between(mut self, first: usize, last: isize, flags: &'static [KeyFlag]) -> Self {
+        self = self.key(first, flags);
+        self.keys.last = last;
+        self.key_ranges[(self.keys.first != first) as usize] = Some(KeyRange { first, last, step: 1, flags });
+        self
+    }
+
+    pub(crate) const fn movable(mut self, movable: Movable) -> Self {
+        self.movable = Some(movable);
+        self.flags = self.flags.with(Flag::Movablekeys);
         self
     }
 

@@ -61,12 +61,19 @@ names! {
         Readonly = "readonly",
         Denyoom = "denyoom",
         Admin = "admin",
+        Pubsub = "pubsub",
         Noscript = "noscript",
+        Blocking = "blocking",
         Loading = "loading",
         Stale = "stale",
+        SkipMonitor = "skip_monitor",
         SkipSlowlog = "skip_slowlog",
         Fast = "fast",
         NoAuth = "no_auth",
+        NoMandatoryKeys = "no_mandatory_keys",
+        NoAsyncLoading = "no_async_loading",
+        NoMulti = "no_multi",
+        Movablekeys = "movablekeys",
         AllowBusy = "allow_busy",
     }
 }
@@ -87,13 +94,19 @@ names! {
         List = "list",
         Hash = "hash",
         String = "string",
+        Bitmap = "bitmap",
+        Hyperloglog = "hyperloglog",
+        Geo = "geo",
         Stream = "stream",
+        Pubsub = "pubsub",
         Admin = "admin",
         Fast = "fast",
         Slow = "slow",
+        Blocking = "blocking",
         Dangerous = "dangerous",
         Connection = "connection",
         Transaction = "transaction",
+        Scripting = "scripting",
     }
 }
 
@@ -113,6 +126,7 @@ names! {
         Update = "update",
         Insert = "insert",
         Delete = "delete",
+        NotKey = "not_key",
         VariableFlags = "variable_flags",
     }
 }
@@ -131,6 +145,11 @@ names! {
         Transactions = "transactions",
         Server = "server",
         Cluster = "cluster",
+        Bitmap = "bitmap",
+        Hyperloglog = "hyperloglog",
+        Geo = "geo",
+        Scripting = "scripting",
+        Pubsub = "pubsub",
     }
 }
 

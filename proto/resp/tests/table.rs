@@ -127,6 +127,12 @@ fn keys_are_found_where_they_are() {
         ("rename a b", &["a", "b"]),
         ("object encoding a", &["a"]),
         ("memory usage a samples 5", &["a"]),
+        ("blpop a b 0", &["a", "b"]),
+        ("bitop and a b c", &["a", "b", "c"]),
+        ("zunionstore a 2 b c weights 1 2", &["a", "b", "c"]),
+        ("eval script 3 a b", &[]),
+        ("xreadgroup group streams group streams a b > >", &["a", "b"]),
+        ("sort a by store store b", &["a", "b"]),
         ("scan 0", &[]),
         ("ping a", &[]),
         ("cluster keyslot a", &[]),
@@ -150,9 +156,19 @@ fn every_row_keeps_the_rules() {
             "{name}"
         );
         assert!(!(spec.flags.contains(Flag::Write) && spec.flags.contains(Flag::Readonly)), "{name}");
-        assert_eq!(spec.flags.contains(Flag::Write), spec.role == Role::ReadWrite, "{name}");
+        // These change no key, but what others see.
+        let affects_others =
+            ["publish", "spublish", "script|flush", "script|kill", "function|kill"].contains(&name);
+        assert_eq!(
+            spec.flags.contains(Flag::Write) || affects_others,
+            spec.role == Role::ReadWrite,
+            "{name}"
+        );
         assert!(!spec.flags.contains(Flag::Readonly) || spec.retry == Retry::Safe, "{name}");
         assert!(!spec.flags.contains(Flag::Admin) || spec.role >= Role::Operator, "{name}");
+        if spec.flags.contains(Flag::Pubsub) {
+            continue;
+        }
         if spec.keys.first > 0 {
             // WATCH looks at no key's value.
             let looks_or_writes = spec.flags.contains(Flag::Write) || spec.flags.contains(Flag::Readonly);
@@ -276,7 +292,7 @@ fn help_lists_the_subcommands() {
 fn pairs_are_flat_in_resp2_alone() {
     let flat = Reply::Array(vec![Reply::text("a"), Reply::text("1")]);
     let pairs = Reply::Array(vec![flat.clone()]);
-    assert_eq!(spec_of("hrandfield").shape(pairs.clone(), Protocol::Resp2), flat);
-    assert_eq!(spec_of("hrandfield").shape(pairs.clone(), Protocol::Resp3), pairs);
-    assert_eq!(spec_of("hscan").shape(pairs.clone(), Protocol::Resp2), pairs);
+    assert_eq!(spec_of("hrandfield").shape(4, pairs.clone(), Protocol::Resp2), flat);
+    assert_eq!(spec_of("hrandfield").shape(4, pairs.clone(), Protocol::Resp3), pairs);
+    assert_eq!(spec_of("hscan").shape(4, pairs.clone(), Protocol::Resp2), pairs);
 }

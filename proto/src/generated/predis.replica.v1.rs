@@ -268,6 +268,143 @@ pub struct Copying {
     #[prost(double, tag = "3")]
     pub share: f64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RelayRequest {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// In the order in which they were said.
+    #[prost(message, repeated, tag = "2")]
+    pub notes: ::prost::alloc::vec::Vec<Note>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RelayReply {
+    /// One for each note.
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<NoteAnswer>,
+}
+/// Something that a node tells or asks all others.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Note {
+    #[prost(uint32, tag = "1")]
+    pub tenant: u32,
+    #[prost(enumeration = "Topic", tag = "2")]
+    pub topic: i32,
+    /// Whether it is about sharded channels.
+    #[prost(bool, tag = "3")]
+    pub is_sharded: bool,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub args: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteAnswer {
+    #[prost(uint64, repeated, tag = "1")]
+    pub counts: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub texts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedRequest {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SavedReply {
+    #[prost(uint64, tag = "1")]
+    pub incarnation: u64,
+    /// Whether it is still reading: then it has said nothing yet.
+    #[prost(bool, tag = "2")]
+    pub is_loading: bool,
+    /// Whether its last life ended with a planned stop, so that it has whatever it was the last to hold.
+    #[prost(bool, tag = "3")]
+    pub has_stopped: bool,
+    /// Whether the whole cluster seems to be starting, so that members that are down are worth waiting for.
+    #[prost(bool, tag = "4")]
+    pub expects_others: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub copies: ::prost::alloc::vec::Vec<SavedCopy>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedCopy {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The epoch in which it was last known to be good, and its last change.
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "3")]
+    pub last: u64,
+    /// How often the partition had begun anew.
+    #[prost(uint64, tag = "4")]
+    pub lost: u64,
+    /// Whether there was no other copy that could have gone on.
+    #[prost(bool, tag = "5")]
+    pub was_alone: bool,
+    /// Whether it was written while the partition was served.
+    #[prost(bool, tag = "6")]
+    pub is_snapshot: bool,
+}
+/// What a note's arguments are, and what it is answered with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Topic {
+    Unspecified = 0,
+    /// A channel and a message; how many got it.
+    Publish = 1,
+    /// The same of a keyspace notification, which clients of the proxy endpoint alone get from other nodes.
+    Notify = 2,
+    /// Perhaps a pattern; the channels that have subscribers.
+    Channels = 3,
+    /// Channels; how many subscribers each has.
+    Subscribers = 4,
+    /// The patterns that have subscribers.
+    Patterns = 5,
+    /// The text of a script.
+    LoadScript = 6,
+    /// The name of a script; its text.
+    FindScript = 7,
+    FlushScripts = 8,
+    /// How many were killed, and how many have written.
+    KillScripts = 9,
+    /// An index of the metadata, in decimal; answered once that is applied.
+    CatchUp = 10,
+}
+impl Topic {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TOPIC_UNSPECIFIED",
+            Self::Publish => "TOPIC_PUBLISH",
+            Self::Notify => "TOPIC_NOTIFY",
+            Self::Channels => "TOPIC_CHANNELS",
+            Self::Subscribers => "TOPIC_SUBSCRIBERS",
+            Self::Patterns => "TOPIC_PATTERNS",
+            Self::LoadScript => "TOPIC_LOAD_SCRIPT",
+            Self::FindScript => "TOPIC_FIND_SCRIPT",
+            Self::FlushScripts => "TOPIC_FLUSH_SCRIPTS",
+            Self::KillScripts => "TOPIC_KILL_SCRIPTS",
+            Self::CatchUp => "TOPIC_CATCH_UP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TOPIC_UNSPECIFIED" => Some(Self::Unspecified),
+            "TOPIC_PUBLISH" => Some(Self::Publish),
+            "TOPIC_NOTIFY" => Some(Self::Notify),
+            "TOPIC_CHANNELS" => Some(Self::Channels),
+            "TOPIC_SUBSCRIBERS" => Some(Self::Subscribers),
+            "TOPIC_PATTERNS" => Some(Self::Patterns),
+            "TOPIC_LOAD_SCRIPT" => Some(Self::LoadScript),
+            "TOPIC_FIND_SCRIPT" => Some(Self::FindScript),
+            "TOPIC_FLUSH_SCRIPTS" => Some(Self::FlushScripts),
+            "TOPIC_KILL_SCRIPTS" => Some(Self::KillScripts),
+            "TOPIC_CATCH_UP" => Some(Self::CatchUp),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod replica_client {
     #![allow(
@@ -452,6 +589,50 @@ pub mod replica_client {
                 .insert(GrpcMethod::new("predis.replica.v1.Replica", "Copies"));
             self.inner.unary(req, path, codec).await
         }
+        /// Passes on what clients of another node said that concerns all nodes. Nothing is sent twice.
+        pub async fn relay(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RelayRequest>,
+        ) -> std::result::Result<tonic::Response<super::RelayReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.replica.v1.Replica/Relay",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.replica.v1.Replica", "Relay"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What a node has read from its disk.
+        pub async fn saved(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SavedRequest>,
+        ) -> std::result::Result<tonic::Response<super::SavedReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.replica.v1.Replica/Saved",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.replica.v1.Replica", "Saved"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -495,6 +676,16 @@ pub mod replica_server {
             &self,
             request: tonic::Request<super::CopiesRequest>,
         ) -> std::result::Result<tonic::Response<super::CopiesReply>, tonic::Status>;
+        /// Passes on what clients of another node said that concerns all nodes. Nothing is sent twice.
+        async fn relay(
+            &self,
+            request: tonic::Request<super::RelayRequest>,
+        ) -> std::result::Result<tonic::Response<super::RelayReply>, tonic::Status>;
+        /// What a node has read from its disk.
+        async fn saved(
+            &self,
+            request: tonic::Request<super::SavedRequest>,
+        ) -> std::result::Result<tonic::Response<super::SavedReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ReplicaServer<T> {
@@ -734,6 +925,92 @@ pub mod replica_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CopiesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.replica.v1.Replica/Relay" => {
+                    #[allow(non_camel_case_types)]
+                    struct RelaySvc<T: Replica>(pub Arc<T>);
+                    impl<T: Replica> tonic::server::UnaryService<super::RelayRequest>
+                    for RelaySvc<T> {
+                        type Response = super::RelayReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RelayRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replica>::relay(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RelaySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.replica.v1.Replica/Saved" => {
+                    #[allow(non_camel_case_types)]
+                    struct SavedSvc<T: Replica>(pub Arc<T>);
+                    impl<T: Replica> tonic::server::UnaryService<super::SavedRequest>
+                    for SavedSvc<T> {
+                        type Response = super::SavedReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SavedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replica>::saved(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SavedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

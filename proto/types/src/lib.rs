@@ -5,6 +5,7 @@
 
 mod clock;
 mod cursor;
+mod database;
 mod ids;
 pub mod limits;
 pub mod packed;
@@ -18,6 +19,7 @@ mod trace;
 
 pub use clock::{Clock, ManualClock};
 pub use cursor::ScanCursor;
+pub use database::Database;
 pub use ids::{ClusterId, Epoch, Incarnation, NodeId, Replica, Sequence, TenantId};
 pub use rng::{Rng, SplitMix64, mix64};
 pub use secret::{Secret, TokenDigest};

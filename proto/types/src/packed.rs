@@ -31,6 +31,7 @@ fn take_length(bytes: &mut &[u8]) -> Option<usize> {
 
 /// Adds a field at the end.
 pub fn put((name, value): Field<'_>, out: &mut Vec<u8>) {
+    out.reserve(name.len() + value.map_or(0, <[u8]>::len) + 10);
     put_length(name.len(), out);
     out.extend_from_slice(name);
     put_length(value.map_or(0, |value| value.len() + 1), out);

@@ -13,7 +13,7 @@ use std::{fmt, ops::Range};
 pub const SLOTS: u16 = 16384;
 
 // The sixteen-lane table costs 8 KiB and hashes short keys several times faster than one byte a step.
-const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+pub(crate) const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// A Redis hash slot, always below [`SLOTS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 mod cluster;
 mod config;
 mod in_sync;
+mod libraries;
 mod members;
 mod models;
 mod placement;
@@ -88,6 +89,9 @@ impl ClusterState {
             }
             Action::PromoteModel { id, reason } => models::promote(self, at_ms, id, reason),
             Action::RefuseModel { id, reason } => models::refuse(self, at_ms, id, reason),
+            Action::ChangeLibraries { tenant, version, texts } => {
+                libraries::change(self, *tenant, *version, texts)
+            }
             Action::RollBackModel { id, reason } => models::roll_back(self, at_ms, id, reason),
         }
     }

@@ -72,6 +72,9 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
         Action::PromoteModel { id, reason }
         | Action::RefuseModel { id, reason }
         | Action::RollBackModel { id, reason } => format!("model {}: {reason}", short(id)),
+        Action::ChangeLibraries { tenant, texts, .. } => {
+            format!("{} of the libraries of tenant {tenant}", texts.len())
+        }
     })
 }
 
@@ -96,7 +99,7 @@ fn placed(changes: &[PlacementChange]) -> String {
     for change in changes {
         match change.kind {
             PlacementKind::Promote { .. } => promoted += 1,
-            PlacementKind::Restart { .. } => restarted += 1,
+            PlacementKind::Restart { .. } | PlacementKind::Resume { .. } => restarted += 1,
             PlacementKind::HandOver { .. } => handed_over += 1,
             PlacementKind::Seats => {}
         }

@@ -32,6 +32,9 @@ impl ClusterState {
         self.check_users()?;
         self.check_roles()?;
         self.check_models()?;
+        rule(self.libraries.keys().all(|tenant| self.tenants.contains_key(tenant)), || {
+            "libraries of no tenant".to_owned()
+        })?;
         for (id, partition) in self.numbered() {
             self.check_partition(partition).map_err(|broken| format!("partition {id}: {broken}"))?;
         }

@@ -236,6 +236,15 @@ pub enum Action {
         /// Why, in up to 200 characters.
         reason: String,
     },
+    /// Loads, replaces and removes libraries of functions.
+    ChangeLibraries {
+        /// Whose.
+        tenant: TenantId,
+        /// [`crate::Libraries::version`], as the proposer saw it.
+        version: u64,
+        /// By name; none removes one.
+        texts: BTreeMap<String, Option<String>>,
+    },
 }
 
 /// What a setting must be for a change of it to be accepted.
@@ -299,6 +308,11 @@ pub enum PlacementKind {
         /// The new primary.
         to: Replica,
     },
+    /// The same from the copy that a node saved when it stopped, so that nothing is lost.
+    Resume {
+        /// The new primary.
+        to: Replica,
+    },
     /// The primary, which knows the partition to be empty and has stopped serving it, gives it away to a node that
     /// need not be in sync. Met in old logs only: partitions that may have keys change hands by a promotion.
     HandOver {
@@ -340,6 +354,7 @@ impl Action {
             Action::PromoteModel { .. } => "promote_model",
             Action::RefuseModel { .. } => "refuse_model",
             Action::RollBackModel { .. } => "roll_back_model",
+            Action::ChangeLibraries { .. } => "change_libraries",
         }
     }
 }

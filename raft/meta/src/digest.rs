@@ -38,6 +38,7 @@ impl ClusterState {
             roles,
             next_fencing_token,
             models,
+            libraries,
             audit,
             applied_index: _,
             local_node: _,
@@ -51,6 +52,9 @@ impl ClusterState {
         // Members that know of no models agree with the others as long as there are none.
         if !models.is_empty() {
             serde_json::to_writer(&mut hash, models).expect("as above");
+        }
+        if !libraries.is_empty() {
+            serde_json::to_writer(&mut hash, libraries).expect("as above");
         }
         mix64(hash.0)
     }

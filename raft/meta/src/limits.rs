@@ -42,6 +42,12 @@ pub const MAX_MODELS: usize = 256;
 /// The longest model, in bytes, so that it fits into an entry of the log.
 pub const MAX_MODEL_BYTES: usize = 64 * 1024;
 
+/// What the libraries of functions may take in a cluster, in bytes.
+pub const MAX_LIBRARY_BYTES: usize = 8 << 20;
+
+/// What those of one tenant may.
+pub const MAX_TENANT_LIBRARY_BYTES: usize = 1 << 20;
+
 /// The most of 10,000 keys that a model on trial may decide for.
 pub const MAX_SHARE: u16 = 5_000;
 

@@ -3,8 +3,8 @@
 //! Changed by [`ClusterState::apply`] alone. Knows nothing of the log it is replicated by.
 
 use crate::{
-    AuditEntry, ClusterInfo, Member, Model, ModelStatus, OLDEST_WRITTEN, PartitionState, RoleLease, Tenant,
-    User,
+    AuditEntry, ClusterInfo, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN, PartitionState,
+    RoleLease, Tenant, User,
 };
 use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,8 @@ pub struct ClusterState {
     pub(crate) roles: BTreeMap<String, RoleLease>,
     pub(crate) next_fencing_token: u64,
     pub(crate) models: BTreeMap<String, Model>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) libraries: BTreeMap<TenantId, Libraries>,
     pub(crate) audit: VecDeque<AuditEntry>,
     pub(crate) applied_index: u64,
     /// Whose copy this is; not agreed on, so in neither encoding nor digest.
@@ -49,6 +51,7 @@ impl Default for ClusterState {
             roles: BTreeMap::new(),
             next_fencing_token: 1,
             models: BTreeMap::new(),
+            libraries: BTreeMap::new(),
             audit: VecDeque::new(),
             applied_index: 0,
             local_node: None,
@@ -152,6 +155,11 @@ impl ClusterState {
     /// The token the next grant of a role gets.
     pub fn next_fencing_token(&self) -> u64 {
         self.next_fencing_token
+    }
+
+    /// A tenant's libraries of functions, if it ever had one.
+    pub fn libraries(&self, tenant: TenantId) -> Option<&Libraries> {
+        self.libraries.get(&tenant)
     }
 
     /// All models that are known, by their ids.

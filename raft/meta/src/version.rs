@@ -1,70 +1,86 @@
 //! The versions of everything that is kept: each kept type knows its number and its predecessor.
 //!
 //! ```text
-//! 5 --> ClusterState, MetaCommand
-//! 4 --> v4::ClusterState --migrate--> ClusterState            and MetaCommand alike
-//! 4 <-- v4::ClusterState <-backward-- ClusterState
+//! read:     4 --migrate--> 5 --migrate--> 6: ClusterState, MetaCommand
+//! written:  4 <-backward-- 5 <-backward-- 6
 //! ```
 //! A cluster is upgraded while it runs, so members of two versions apply the same commands: what all of them must read
 //! is written in the lower one ([`ClusterState::level`]), and a command does at that level what it does in that version.
 //!
-//! **To change a kept type**, which makes version 6:
+//! **To change a kept type**, which makes version 7:
 //!
-//! 1. Copy the shapes of both types as they are, with their `impl Versioned` from below, into a folder `version/v5/`:
-//!    self-contained but for ids, so that no later change of the living types changes how old bytes are read. Never touch
-//!    it again, but for how its shapes become the next ones. `v4` becomes those then.
-//! 2. Change the living types. [`VERSION`] becomes 6, [`OLDEST_WRITTEN`] 5.
-//! 3. Below, `Previous` and `Past` become what is in `v5`: `migrate` says what the old is in the new, and `backward` what
-//!    the new is in the old, if that has words for it. Both lose nothing of a state at level 5. Long ones get a module.
-//! 4. `tests/golden/encoding/v5` stays as it is, for ever; `tests/versions.rs` holds what is in it against what becomes of
-//!    it, and version 6 gets a folder of its own.
-//!
-//! Then only version 5 is written beside it: a cluster runs across one version.
+//! 1. Keep version 6 in `version/v6.rs`, with the `impl`s from below. Where 7 only adds what can be left out, that is a wrapper
+//!    as `v5` is. Otherwise it is a self-contained copy of the shapes as `v4` is, which `v5` then wraps.
+//! 2. Change the living types. [`VERSION`] becomes 7, [`OLDEST_WRITTEN`] 5.
+//! 3. Below, `migrate` says what the old is in the new, and `backward` what the new is in the old, if that has words for it.
+//! 4. `tests/golden/encoding/v6` stays as it is, for ever, held by `tests/versions.rs`; version 7 gets a folder of its own.
 
 mod chain;
 mod v4;
+mod v5;
 
-pub(crate) use chain::{read, write, write_at};
+pub(crate) use chain::{read, write};
 
-use crate::{ClusterState, MetaCommand};
+use crate::{Action, ClusterState, MetaCommand, NotYet, PlacementKind};
 use chain::{Backward, Unsayable, Versioned};
+use v5::V5;
 
 /// The newest version this code writes. It reads this one and all before it.
-pub const VERSION: u32 = 5;
+pub const VERSION: u32 = 6;
 
 /// The oldest version this code writes, for members that read no newer one.
 pub const OLDEST_WRITTEN: u32 = 4;
 
+/// Bytes that whoever reads version `level` can read.
+pub(crate) fn write_at<T: Backward<Past: Backward>>(body: &T, level: u32) -> Result<Vec<u8>, NotYet> {
+    if level >= T::Past::VERSION {
+        return chain::write_at(body, level);
+    }
+    chain::write_at(&body.backward().map_err(|Unsayable(what)| NotYet { what, level })?, level)
+}
+
 impl Versioned for ClusterState {
     const VERSION: u32 = VERSION;
-    type Previous = v4::ClusterState;
+    type Previous = V5<ClusterState>;
 
-    fn migrate(previous: v4::ClusterState) -> Self {
-        previous.into_next()
+    fn migrate(previous: V5<ClusterState>) -> Self {
+        previous.0
     }
 }
 
 impl Backward for ClusterState {
-    type Past = v4::ClusterState;
+    type Past = V5<ClusterState>;
 
-    fn backward(&self) -> Result<v4::ClusterState, Unsayable> {
-        v4::ClusterState::of_next(self)
+    fn backward(&self) -> Result<V5<ClusterState>, Unsayable> {
+        if !self.libraries.is_empty() {
+            Err(Unsayable("which functions there are"))
+        } else {
+            Ok(V5(self.clone()))
+        }
     }
 }
 
 impl Versioned for MetaCommand {
     const VERSION: u32 = VERSION;
-    type Previous = v4::MetaCommand;
+    type Previous = V5<MetaCommand>;
 
-    fn migrate(previous: v4::MetaCommand) -> Self {
-        previous.into_next()
+    fn migrate(previous: V5<MetaCommand>) -> Self {
+        previous.0
     }
 }
 
 impl Backward for MetaCommand {
-    type Past = v4::MetaCommand;
+    type Past = V5<MetaCommand>;
 
-    fn backward(&self) -> Result<v4::MetaCommand, Unsayable> {
-        v4::MetaCommand::of_next(self)
+    fn backward(&self) -> Result<V5<MetaCommand>, Unsayable> {
+        match &self.action {
+            Action::ChangeLibraries { .. } => Err(Unsayable("which functions there are")),
+            Action::Place { changes }
+                if changes.iter().any(|change| matches!(change.kind, PlacementKind::Resume { .. })) =>
+            {
+                Err(Unsayable("that a partition is resumed"))
+            }
+            _ => Ok(V5(self.clone())),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Holds the encoding of the present version against files: `encoding/v5/{state,commands/NAME}.json`.
+//! Holds the encoding of the present version against files: `encoding/v6/{state,commands/NAME}.json`.
 //!
 //! `PREDIS_BLESS=1` writes them anew, which is for a version that was not released yet. After that, what changes its files
 //! makes a new one, which gets its own (see `src/version.rs`).
@@ -38,7 +38,7 @@ fn every_command_is_written_as_in_its_file() {
         assert_eq!(decode_command(&bytes).unwrap(), sample);
         // The second placement is there to make the sequence acceptable; the first one is the sample.
         if written.insert(name) {
-            compare(&format!("v5/commands/{name}.json"), &bytes);
+            compare(&format!("v6/commands/{name}.json"), &bytes);
         }
     }
 }
@@ -52,18 +52,18 @@ fn a_state_is_written_as_in_its_file_and_read_back_equal() {
         assert_eq!((again.digest(), again.applied_index()), (state.digest(), state.applied_index()));
     }
     // Before things are given back and removed, so that there is something of everything.
-    compare("v5/state.json", &encode_state(&state_after(FULL)));
+    compare("v6/state.json", &encode_state(&state_after(FULL)));
 }
 
 #[test]
 fn a_newer_version_is_refused_by_name() {
     let body = String::from_utf8(encode_state(&ClusterState::new())).unwrap();
-    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":6");
+    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":7");
     assert_ne!(body, newer);
     let error = decode_state(newer.as_bytes()).unwrap_err();
-    assert!(matches!(error, DecodeError::TooNew { found: 6, newest: VERSION }));
+    assert!(matches!(error, DecodeError::TooNew { found: 7, newest: VERSION }));
     let words =
-        "it was written in version 6 of the metadata, and this program reads versions up to 5: upgrade it";
+        "it was written in version 7 of the metadata, and this program reads versions up to 6: upgrade it";
     assert_eq!(error.to_string(), words);
     let error = decode_command(br#"{"version":9,"body":{}}"#).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 9, newest: VERSION }));

@@ -56,18 +56,22 @@ fn the_log_of_version_4_is_written_the_same_again_but_for_its_first_command() {
     }
 }
 
-/// What the first release wrote of every kind is read, and written the same for members that read no newer version.
+/// What releases wrote of every kind is read, and written the same for members that read no newer version.
 #[test]
-fn everything_of_version_4_is_read_and_written_again() {
-    for file in fs::read_dir(files::path("v4/commands")).unwrap() {
-        let text = fs::read_to_string(file.unwrap().path()).unwrap();
-        let command = decode_command(text.as_bytes()).unwrap();
-        assert_eq!(String::from_utf8(command.encode_at(4).unwrap()).unwrap() + "\n", text);
+fn everything_of_earlier_versions_is_read_and_written_again() {
+    for level in [4, 5] {
+        for file in fs::read_dir(files::path(&format!("v{level}/commands"))).unwrap() {
+            let text = fs::read_to_string(file.unwrap().path()).unwrap();
+            let command = decode_command(text.as_bytes()).unwrap();
+            assert_eq!(String::from_utf8(command.encode_at(level).unwrap()).unwrap() + "\n", text);
+        }
+        let text = String::from_utf8(read(&format!("v{level}/state.json"))).unwrap();
+        let state = decode_state(text.as_bytes()).unwrap();
+        assert_eq!(state.models().is_empty(), level == 4);
+        assert_eq!(String::from_utf8(state.encode_at(level).unwrap()).unwrap() + "\n", text);
+        let newer = decode_command(&read("v6/commands/change_libraries.json")).unwrap();
+        assert_eq!(newer.encode_at(level).unwrap_err().what, "which functions there are");
     }
-    let text = String::from_utf8(read("v4/state.json")).unwrap();
-    let state = decode_state(text.as_bytes()).unwrap();
-    assert!(state.models().is_empty());
-    assert_eq!(String::from_utf8(state.encode_at(4).unwrap()).unwrap() + "\n", text);
 }
 
 #[test]

@@ -52,6 +52,11 @@ impl<'a> AllKeys<'a> {
         let replies = match id {
             CommandId::Keys => self.each("KEYS", &args[1..]).await?,
             CommandId::Dbsize => self.each("LEN", &[]).await?,
+CommandId::Flushdb => match self.each("FLUSHDB", &[]).await? {
+// While a node knows no databases, there is only the first.
+replies if replies.iter().any(|reply| matches!(reply, Reply::Error(line) if line.starts_with("ERR unknown subcommand"))) => self.each("FLUSH", &[]).await?,
+replies => replies,
+},
             _ => self.each("FLUSH", &[]).await?,
         };
         if let Some(refused) = replies.iter().find(|reply| reply.is_error()) {

@@ -20,7 +20,7 @@ use crate::{
 };
 use bytes::Bytes;
 use predis_resp::{Reply, find};
-use predis_types::{NodeId, Rng, SplitMix64};
+use predis_types::{Database, NodeId, Rng, SplitMix64};
 use std::{
     fmt,
     sync::{Arc, Mutex},
@@ -55,6 +55,9 @@ struct Inner {
     core: Arc<Core>,
     /// End with the last clone.
     _tasks: JoinSet<()>,
+    views: watch::Receiver<Arc<View>>,
+    /// The client that follows the topology for this one.
+    _first: Option<Client>,
 }
 
 /// What a client can be put together from when somebody else knows the topology, opens the connections, or draws the
@@ -108,15 +111,35 @@ impl Client {
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(follower.run(stream, sender));
-        Ok(Client::assemble(parts, outdated, tasks))
+        Ok(Client::assemble(parts, outdated, tasks, None))
     }
 
     /// Puts a client together. To be called on a tokio runtime; opens nothing yet.
     pub fn with_parts(parts: Parts) -> Client {
-        Client::assemble(parts, Arc::default(), JoinSet::new())
+        Client::assemble(parts, Arc::default(), JoinSet::new(), None)
     }
 
-    fn assemble(parts: Parts, outdated: Arc<Notify>, mut tasks: JoinSet<()>) -> Client {
+    /// A client of a numbered database, with connections of its own. To be called on a tokio runtime.
+    pub fn select(&self, database: Database) -> Client {
+        let Core { reach, outdated, .. } = &*self.inner.core;
+        let parts = Parts {
+            view: self.inner.views.clone(),
+            connector: reach.connector.clone(),
+            tls: reach.tls.clone(),
+            credentials: reach.credentials.clone(),
+            settings: Settings { deadline: self.limit, ..reach.settings.clone() },
+            rng: Box::new(SplitMix64::new(reach.with_rng(|rng| rng.next_u64()))),
+        };
+        Client::assemble(parts, outdated.clone(), JoinSet::new(), Some((self.clone(), database)))
+    }
+
+    fn assemble(
+        parts: Parts,
+        outdated: Arc<Notify>,
+        mut tasks: JoinSet<()>,
+        selected: Option<(Client, Database)>,
+    ) -> Client {
+        let (first, database) = selected.unzip();
         let limit = parts.settings.deadline;
         let near = parts.settings.near.map(|settings| Arc::new(Near::new(settings)));
         let reach = Reach {
@@ -124,14 +147,15 @@ impl Client {
             tls: parts.tls,
             credentials: parts.credentials,
             settings: parts.settings,
+            database: database.unwrap_or_default(),
             rng: Mutex::new(parts.rng),
             near,
             news: Notify::new(),
         };
         let view = parts.view.borrow().clone();
         let core = Arc::new(Core::new(reach, view, outdated));
-        tasks.spawn(core.clone().follow(parts.view));
-        Client { inner: Arc::new(Inner { core, _tasks: tasks }), limit }
+        tasks.spawn(core.clone().follow(parts.view.clone()));
+        Client { inner: Arc::new(Inner { core, _tasks: tasks, views: parts.view, _first: first }), limit }
     }
 
     /// The same client with another deadline for each call.
@@ -146,7 +170,8 @@ impl Client {
 
     /// Carries out any command that nodes know, wherever its keys are. MGET, MSET, DEL, UNLINK, EXISTS and TOUCH may
     /// have keys in several slots and are then not atomic; DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY and SCAN are
-    /// about the whole cluster; other commands without keys go to any node.
+    /// about the whole cluster; other commands without keys go to any node. A blocking command has a connection of
+    /// its own, and its timeout is added to the deadline.
     ///
     /// # Errors
     /// See [`CallError`]; an error reply is [`CallError::Server`].

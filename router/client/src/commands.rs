@@ -214,7 +214,7 @@ impl Client {
     }
 }
 
-fn number(value: i64) -> IntegerText {
+pub(crate) fn number(value: i64) -> IntegerText {
     IntegerText::new(value)
 }
 
@@ -222,7 +222,7 @@ fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-fn value(name: &'static str, reply: Reply) -> Result<Option<Bytes>, CallError> {
+pub(crate) fn value(name: &'static str, reply: Reply) -> Result<Option<Bytes>, CallError> {
     match reply {
         Reply::Bulk(bytes) => Ok(Some(bytes)),
         Reply::Null => Ok(None),
@@ -234,10 +234,10 @@ fn done(name: &'static str, reply: Reply) -> Result<(), CallError> {
     if let Reply::Simple(_) = reply { Ok(()) } else { Err(CallError::Unexpected(name)) }
 }
 
-fn integer(name: &'static str, reply: Reply) -> Result<i64, CallError> {
+pub(crate) fn integer(name: &'static str, reply: Reply) -> Result<i64, CallError> {
     if let Reply::Integer(value) = reply { Ok(value) } else { Err(CallError::Unexpected(name)) }
 }
 
-fn count(name: &'static str, reply: Reply) -> Result<u64, CallError> {
+pub(crate) fn count(name: &'static str, reply: Reply) -> Result<u64, CallError> {
     u64::try_from(integer(name, reply)?).map_err(|_| CallError::Unexpected(name))
 }

@@ -48,12 +48,17 @@ pub(crate) struct Call<'a> {
 
 impl Call<'_> {
     fn reads(&self) -> bool {
-        self.spec.flags.contains(Flag::Readonly)
+        self.spec.flags.contains(Flag::Readonly) && !self.spec.runs_script() && self.patience().is_none()
+    }
+
+    /// For how long it may wait at the node for something to take.
+    fn patience(&self) -> Option<Duration> {
+        self.spec.timeout_of(self.args).ok().flatten()
     }
 
     /// Whether it is about keys, rather than about all there are, which may take its time.
     fn is_quick(&self) -> bool {
-        self.spec.keys.first != 0
+        self.spec.keys.first != 0 && self.patience().is_none()
     }
 }
 
@@ -126,10 +131,12 @@ impl Core {
     /// Where copies are kept of what a command reads, if they may be.
     pub(crate) fn near_for(&self, spec: &CommandSpec, view: &View) -> Option<&Arc<Near>> {
         let near = self.reach.near.as_ref()?;
-        (spec.id == CommandId::Get && (!view.quorum || near.settings.under_quorum)).then_some(near)
+        (matches!(spec.id, CommandId::Get | CommandId::Hgetall | CommandId::Smembers)
+            && (!view.quorum || near.settings.under_quorum))
+            .then_some(near)
     }
 
-    /// Carries a call out within `limit`.
+    /// Carries a call out within `limit`, beyond the time that it may wait.
     pub(crate) async fn call(
         &self,
         place: Place,
@@ -138,7 +145,7 @@ impl Core {
     ) -> Result<Reply, CallError> {
         self.budget.deposit();
         let mut trail = Trail::default();
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + limit + call.patience().unwrap_or_default();
         match timeout_at(deadline, self.attempts(place, call, deadline, &mut trail)).await {
             Ok(result) => result,
             Err(_) if trail.sent && !self.routing.load().view.may_repeat(call.spec, call.args) => {
@@ -231,15 +238,26 @@ impl Core {
             Place::Partition { lane, .. } => (lane, soon.max(deadline)),
             Place::Any => (0, soon.max(deadline)),
         };
-        let connection = upstream.connection(mode, lane).await?;
+        let blocks = call.patience().is_some();
+        let mode = if call.spec.runs_script() { Mode::Script } else { mode };
+        let connection =
+            if blocks { upstream.lend().await? } else { upstream.connection(mode, lane).await? };
         let lost = || Setback::Lost { addr: upstream.addr.clone() };
         let answer = connection.send(call.args, due).await.map_err(|_| Failed::Unsent(lost()))?;
         trail.sent = true;
-        let answer = answer.await.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
+        let answer = tokio::select! {
+            biased;
+            answer = answer => answer.ok(),
+            () = self.deposed(upstream, place), if blocks => None,
+        };
+        let answer = answer.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
         trail.sent = false;
         match answer {
             Ok(reply) => {
                 note(upstream, &connection, &reply);
+                if blocks {
+                    upstream.take_back(connection);
+                }
                 Ok(reply)
             }
             Err(Broken { sent: false, .. }) => Err(Failed::Unsent(lost())),
@@ -247,6 +265,18 @@ impl Core {
             Err(Broken { end: End::GaveUp, .. }) => {
                 Err(Failed::Sent(Setback::Silent { addr: upstream.addr.clone() }, End::GaveUp))
             }
+        }
+    }
+
+    /// Resolves when a node has not served a place for a while. One that is cut off cannot say so to a call that waits there.
+    async fn deposed(&self, upstream: &Upstream, place: Place) {
+        let Place::Partition { partition, .. } = place else { return std::future::pending().await };
+        let mut looks = 0;
+        while looks < 2 {
+            tokio::time::sleep(self.reach.settings.silence_limit).await;
+            let serves =
+                self.routing().primary(partition).is_some_and(|primary| primary.addr == upstream.addr);
+            looks = if serves { 0 } else { looks + 1 };
         }
     }
 

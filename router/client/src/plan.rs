@@ -32,7 +32,7 @@ pub(crate) fn plan(args: &[&[u8]], view: &View) -> Result<Plan, CallError> {
     if let Err(error) = spec.check_arity(args.len()) {
         return Ok(Plan::Refused(error.into()));
     }
-    if spec.id == CommandId::Watch {
+    if matches!(spec.id, CommandId::Watch | CommandId::ClientReply) || spec.name.ends_with("subscribe") {
         return Err(CallError::Stateful(spec.name));
     }
     let mut slots = spec.keys_of(args).map(|index| key_slot(args[index]));
@@ -81,13 +81,20 @@ fn keyless(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Result<Pl
         | Select | ClientCaching | ClientNoEvict | ClientSetinfo | ClientSetname | ClientTracking => {
             return Err(CallError::Stateful(spec.name));
         }
-        PartitionExec | PartitionFlush | PartitionKeys | PartitionLen | PartitionRandomkey
-        | PartitionScan | PartitionWatch => number()
+        PartitionExec
+        | PartitionFlush
+        | CommandId::PartitionFlushdb
+        | PartitionKeys
+        | PartitionLen
+        | PartitionRandomkey
+        | PartitionScan
+        | PartitionWatch => number()
             .filter(|number| *number < view.topology.partitions.get())
             .map(|number| partition_place(PartitionId(number))),
         ClusterCountkeysinslot | ClusterGetkeysinslot => {
             number().and_then(Slot::new).map(|slot| place_of(slot, view))
         }
+        _ if spec.runs_script() => view.colocated_in.map(partition_place),
         _ => None,
     };
     // A number that is none is refused by any node.

@@ -18,12 +18,15 @@ use crate::{
     tls::Tls,
 };
 use arc_swap::ArcSwapOption;
-use predis_types::Rng;
+use predis_types::{Database, Rng};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
+
+/// So many connections to a node are kept for blocking calls to come.
+const SPARE: usize = 32;
 
 /// What all nodes are reached with.
 pub(crate) struct Reach {
@@ -31,6 +34,7 @@ pub(crate) struct Reach {
     pub(crate) tls: Option<Tls>,
     pub(crate) credentials: Credentials,
     pub(crate) settings: Settings,
+    pub(crate) database: Database,
     pub(crate) rng: Mutex<Box<dyn Rng>>,
     /// Copies of values, if any are kept.
     pub(crate) near: Option<Arc<Near>>,
@@ -59,6 +63,8 @@ pub(crate) enum Mode {
     Replica,
     /// The primary, which tells when what was read changes.
     Tracked,
+    /// The primary, for scripts: other calls do not wait behind one that runs long.
+    Script,
 }
 
 /// Why there is no connection.
@@ -114,6 +120,9 @@ pub(crate) struct Upstream {
     lanes: Box<[Lane]>,
     replica_lanes: Box<[Lane]>,
     tracked_lanes: Box<[Lane]>,
+    script_lanes: Box<[Lane]>,
+    /// Connections that blocking calls have had for themselves.
+    spare: Mutex<Vec<Arc<Connection>>>,
 }
 
 impl Upstream {
@@ -126,6 +135,8 @@ impl Upstream {
             lanes: lanes(),
             replica_lanes: lanes(),
             tracked_lanes: lanes(),
+            script_lanes: lanes(),
+            spare: Mutex::default(),
             reach,
         }
     }
@@ -142,6 +153,21 @@ impl Upstream {
             return Ok(connection);
         }
         self.opening(mode, number).finished().await
+    }
+
+    /// A connection for one call alone. Dropping it closes it, which ends the call's waiting at the node.
+    pub(crate) async fn lend(self: &Arc<Self>) -> Result<Arc<Connection>, NoConnection> {
+        self.breaker.admit(Instant::now()).map_err(NoConnection::LeftAlone)?;
+        let spare = std::iter::from_fn(|| self.spare.lock().unwrap_or_else(PoisonError::into_inner).pop())
+            .find(|spare| spare.is_open());
+        if let Some(spare) = spare { Ok(spare) } else { Box::pin(self.open(Mode::Primary)).await }
+    }
+
+    /// Takes such a connection back, once its call is answered.
+    pub(crate) fn take_back(&self, connection: Arc<Connection>) {
+        let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
+        spare.push(connection);
+        spare.truncate(SPARE);
     }
 
     /// The node answered.
@@ -161,6 +187,7 @@ impl Upstream {
             Mode::Primary => &self.lanes,
             Mode::Replica => &self.replica_lanes,
             Mode::Tracked => &self.tracked_lanes,
+            Mode::Script => &self.script_lanes,
         };
         &lanes[number % lanes.len()]
     }
@@ -239,7 +266,7 @@ impl Upstream {
             let shaken = tls.resp(&self.addr, stream).await;
             stream = shaken.map_err(|error| unreachable(format!("TLS: {error}")))?;
         }
-        let greeting = Greeting { login, mode };
+        let greeting = Greeting { login, mode, database: self.reach.database };
         shake_hands(stream, &greeting).await.map_err(|error| match error {
             HandshakeError::Auth(line) => NoConnection::Auth(line),
             HandshakeError::Refused(line) => {

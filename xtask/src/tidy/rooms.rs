@@ -24,6 +24,13 @@ pub(crate) struct Room {
 pub(crate) const ROOMS: &[Room] = &[
     Room { package: "predis-types", folder: "proto/types", pure_room: true, may_know: &[] },
     Room { package: "predis-resp", folder: "proto/resp", pure_room: true, may_know: &["predis-types"] },
+    Room { package: "predis-rdb", folder: "proto/rdb", pure_room: true, may_know: &["predis-types"] },
+    Room {
+        package: "predis-script",
+        folder: "node/script",
+        pure_room: true,
+        may_know: &["predis-types", "predis-resp"],
+    },
     Room { package: "predis-proto", folder: "proto", pure_room: false, may_know: &[] },
     Room { package: "predis-router", folder: "router", pure_room: true, may_know: &["predis-types"] },
     Room {
@@ -56,7 +63,7 @@ pub(crate) const ROOMS: &[Room] = &[
         package: "predis-shard",
         folder: "node/shard",
         pure_room: true,
-        may_know: &["predis-types", "predis-resp", "predis-policy"],
+        may_know: &["predis-types", "predis-resp", "predis-rdb", "predis-policy"],
     },
     Room { package: "predis-emulator", folder: "kernels/emulator", pure_room: false, may_know: &[] },
     Room {
@@ -98,6 +105,8 @@ pub(crate) const ROOMS: &[Room] = &[
             "predis-raft",
             "predis-policy",
             "predis-model",
+            "predis-rdb",
+            "predis-script",
             "predis-shard",
             "predis-replica",
             "predis-changes",
@@ -147,6 +156,7 @@ pub(crate) const ROOMS: &[Room] = &[
             "predis-federation",
             "predis-learn",
             "predis-node",
+            "predis-rdb",
             "predis-backup",
             "predis-ops",
             "predis-deploy",

@@ -71,6 +71,8 @@ const ROWS: &[Row] = &[
     Row("experiments promote ab --reason better", &["Models/List", "Models/Promote"]),
     Row("experiments stop ab", &["Models/List", "Models/Refuse"]),
     Row("audit --limit 5", &["Audit/List"]),
+    // Keys go to the RESP ports, and this file has none.
+    Row("import DIR/empty.rdb", &[]),
     Row("watch --count 1", &["Cluster/Watch"]),
     Row(
         "backup create --to DIR/above/new",
@@ -152,6 +154,7 @@ async fn every_command_calls_what_its_row_says_and_answers_in_both_forms() {
             let model =
                 predis_model::document::sign(&Default::default(), &predis_policy::Model::start(), &key);
             std::fs::write(directory.path().join("known"), model.unwrap()).unwrap();
+            std::fs::write(directory.path().join("empty.rdb"), b"REDIS0004\xff").unwrap();
             let typed = line.replace("DIR", directory.path().to_str().unwrap());
             let words = ["ctl"].into_iter().chain(typed.split(' ')).chain(json.then_some("--json"));
             let args = Line::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}")).ctl;

@@ -44,6 +44,18 @@ impl<R: Row> Lead<R> {
         Lead::with(me, epoch, (log, Sequence(0)), members, now, config)
     }
 
+    /// The stream of a partition that goes on from a saved copy with this last change. Every replica needs a copy.
+    pub fn resume(
+        me: Replica,
+        epoch: Epoch,
+        last: Sequence,
+        members: Members,
+        now: u64,
+        config: StreamConfig,
+    ) -> Lead<R> {
+        Lead::with(me, epoch, (Log::new(last.next(), epoch), last.next()), members, now, config)
+    }
+
     pub(super) fn with(
         me: Replica,
         epoch: Epoch,

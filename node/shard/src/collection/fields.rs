@@ -1,16 +1,16 @@
 //! A collection as commands read it, however it lies.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use predis_types::packed::{Unpack, pack};
 use predis_types::{Rng, SplitMix64};
 
-use super::Table;
+use super::order::{Pair, pairs, seek};
+use super::table::{Table, pair};
 use crate::arena::Place;
+use crate::data::Data;
 use crate::hashing::HashPosition;
-
-/// The name and the value of a field.
-pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
 
 /// The fields of one key.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn len(self) -> usize {
         match self {
             Fields::Packed(packed) => Unpack(packed).count(),
-            Fields::Table(table) => table.data.index.len(),
+            Fields::Table(table) => table.len(),
         }
     }
 
@@ -36,25 +36,71 @@ impl<'a> Fields<'a> {
             })
     }
 
+    pub(crate) fn is_empty(self) -> bool {
+        matches!(self, Fields::Packed([]))
+    }
+
+    fn hashed(self) -> Option<&'a Data> {
+        if let Fields::Table(table) = self { table.hashed.as_deref() } else { None }
+    }
+
     pub(crate) fn get(self, name: &[u8]) -> Option<&'a [u8]> {
-        match self {
-            Fields::Packed(packed) => Unpack(packed).find(|(known, _)| *known == name)?.1,
-            Fields::Table(Table { data, .. }) => {
-                data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value())
+        let packed = match self {
+            Fields::Packed(packed) => packed,
+            Fields::Table(Table { hashed: Some(data), .. }) => {
+                return data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value());
             }
+            Fields::Table(table) => table.tree.leaf_of(&|(known, _)| known <= name).0,
+        };
+        // Names that are alike mostly differ at their ends.
+        Unpack(packed).find(|(known, _)| known.last() == name.last() && *known == name)?.1
+    }
+
+    /// How many fields of an ordered type come before something.
+    pub(crate) fn rank(self, is_before: impl Fn(Pair<'_>) -> bool) -> usize {
+        let (leaf, before) = match self {
+            Fields::Packed(packed) => (packed, 0),
+            Fields::Table(table) => table.tree.leaf_of(&is_before),
+        };
+        before + seek(leaf, |pair| !is_before(pair)).1
+    }
+
+    /// The fields of an ordered type that have these ranks. Of a value that begins with a score, only that may be there.
+    pub(crate) fn range(self, ranks: Range<usize>) -> impl Iterator<Item = Pair<'a>> {
+        let mut leaf = pairs(&[]);
+        ranks.map_while(move |rank| {
+            leaf.next().or_else(|| {
+                let (packed, before) = match self {
+                    Fields::Packed(packed) => (packed, rank),
+                    Fields::Table(table) => table.tree.leaf_at(rank),
+                };
+                leaf = pairs(packed);
+                leaf.nth(before)
+            })
+        })
+    }
+
+    pub(crate) fn at(self, rank: usize) -> Option<Pair<'a>> {
+        self.range(rank..rank.saturating_add(1)).next()
+    }
+
+    /// Up to `count` of the fields that have these ranks, from their beginning or from their end.
+    pub(crate) fn take(self, ranks: Range<usize>, count: usize, backwards: bool) -> Vec<Pair<'a>> {
+        let count = count.min(ranks.len());
+        let from = if backwards { ranks.end - count } else { ranks.start };
+        let mut taken = Vec::with_capacity(count);
+        taken.extend(self.range(from..from + count));
+        if backwards {
+            taken.reverse();
         }
+        taken
     }
 
     /// All of them, in the same order until one changes.
     pub(crate) fn iter(self) -> impl Iterator<Item = Pair<'a>> {
-        let (packed, table) = match self {
-            Fields::Packed(packed) => (packed, None),
-            Fields::Table(table) => (&[][..], Some(table)),
-        };
-        let large = table
-            .into_iter()
-            .flat_map(|table| table.data.index.handles().map(|at| table.pair(Place::from_bits(at))));
-        Unpack(packed).filter_map(|(name, value)| Some((name, value?))).chain(large)
+        let hashed =
+            self.hashed().map(|data| data.index.handles().map(|at| pair(data, Place::from_bits(at))));
+        self.range(0..if hashed.is_some() { 0 } else { usize::MAX }).chain(hashed.into_iter().flatten())
     }
 
     pub(crate) fn pack(self) -> Vec<u8> {
@@ -63,9 +109,9 @@ impl<'a> Fields<'a> {
 
     /// About so many from a position on, and where to go on. A small collection comes whole.
     pub(crate) fn page(self, from: HashPosition, count: usize) -> (Vec<Pair<'a>>, Option<HashPosition>) {
-        let Fields::Table(table) = self else { return (self.iter().collect(), None) };
-        let page = table.data.page(from, count);
-        (page.handles.into_iter().map(|at| table.pair(Place::from_bits(at))).collect(), page.next)
+        let Some(data) = self.hashed() else { return (self.iter().collect(), None) };
+        let page = data.page(from, count);
+        (page.handles.into_iter().map(|at| pair(data, Place::from_bits(at))).collect(), page.next)
     }
 
     /// Draws one after the other, each from all.
@@ -73,10 +119,8 @@ impl<'a> Fields<'a> {
         let few: Vec<Pair<'a>> =
             if self.len() <= super::PACKED_FIELDS { self.iter().collect() } else { Vec::new() };
         let mut rng = SplitMix64::new(seed);
-        std::iter::from_fn(move || match self {
-            Fields::Table(table) if few.is_empty() => {
-                table.data.random(rng.next_u64()).map(|at| table.pair(at))
-            }
+        std::iter::from_fn(move || match self.hashed() {
+            Some(data) if few.is_empty() => data.random(rng.next_u64()).map(|at| pair(data, at)),
             _ => few.get(rng.below(few.len().max(1) as u64) as usize).copied(),
         })
     }

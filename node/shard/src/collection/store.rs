@@ -54,17 +54,33 @@ impl Store<'_> {
         let before = self.lookup_fields(key, kind)?;
         let fields =
             pack(edits.into_iter().filter(|(name, value)| value.is_some() || before.get(name).is_some()));
+        ensure_fits(before, kind, &fields)?;
+        Ok(self.commit_edit(key, kind, &fields))
+    }
+
+    /// The same for packed fields, of which those that are removed are there.
+    pub(crate) fn edit_packed(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        fields: &[u8],
+    ) -> Result<i64, CommandError> {
+        ensure_fits(self.lookup_fields(key, kind)?, kind, fields)?;
+        Ok(self.commit_edit(key, kind, fields))
+    }
+
+    /// The same for fields that are known to fit, as removals do, into a key that was just looked up.
+    pub(crate) fn commit_edit(&mut self, key: Key<'_>, kind: Kind, fields: &[u8]) -> i64 {
         if fields.is_empty() {
-            return Ok(0);
+            return 0;
         }
-        ensure_fits(before, &fields)?;
-        let before = before.len();
-        self.commit(key.hash, Effect::Edit { key: key.bytes, kind, fields: &fields }, None);
-        let after = self.lookup_fields(key, kind)?.len();
-        if after == 0 {
+        let (grown, is_empty) = self.keyspace.apply_edit(&self.cx, key, kind, fields);
+        self.effects.record(&Effect::Edit { key: key.bytes, kind, fields }, None);
+        self.effects.worked(grown.min(0).unsigned_abs() as usize);
+        if is_empty {
             self.delete(key);
         }
-        Ok(after as i64 - before as i64)
+        grown
     }
 
     /// Has a key hold these packed fields, whatever it held.
@@ -75,7 +91,7 @@ impl Store<'_> {
         fields: &[u8],
         expire_at_ms: Option<u64>,
     ) -> Result<(), CommandError> {
-        ensure_fits(Fields::Packed(&[]), fields)?;
+        ensure_fits(Fields::Packed(&[]), kind, fields)?;
         if !fields.is_empty() {
             self.effects.worked(Fields::Packed(fields).work());
             self.commit(
@@ -91,7 +107,10 @@ impl Store<'_> {
 }
 
 /// Refuses edits after which a collection would be too large.
-fn ensure_fits(before: Fields<'_>, edits: &[u8]) -> Result<(), CommandError> {
+fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
+    if matches!(before, Fields::Packed(_)) && edits.len() < MAX_FIELDS {
+        return Ok(());
+    }
     let held = match before {
         Fields::Packed(packed) => (super::PACKED_FIELDS.min(packed.len()), packed.len() as u64),
         Fields::Table(table) => (before.len(), table.cost()),
@@ -99,9 +118,9 @@ fn ensure_fits(before: Fields<'_>, edits: &[u8]) -> Result<(), CommandError> {
     let fits = |old_bytes: &dyn Fn(&[u8]) -> Option<usize>| {
         let (mut count, mut cost) = held;
         for (name, value) in Unpack(edits).filter_map(|(name, value)| Some((name, value?))) {
-            let old = old_bytes(name).map(|bytes| cost::of_field(name.len(), bytes));
+            let old = old_bytes(name).map(|bytes| cost::of_field(kind.order(), name.len(), bytes));
             count += usize::from(old.is_none());
-            cost += cost::of_field(name.len(), value.len()).saturating_sub(old.unwrap_or(0));
+            cost += cost::of_field(kind.order(), name.len(), value.len()).saturating_sub(old.unwrap_or(0));
         }
         (count, cost) == held || count <= MAX_FIELDS && cost <= MAX_BYTES as u64
     };

@@ -26,10 +26,8 @@ const MAX_HINT_SECONDS: i64 = 86_400;
 /// What Redis would call the representation of this entry's value.
 fn encoding_of(entry: &Entry<'_>) -> &'static str {
     let bytes = entry.value();
-    if entry.table().is_some() {
-        "hashtable"
-    } else if !entry.form().is_string() {
-        "listpack"
+    if let Some(kind) = entry.form().kind() {
+        kind.encoding(entry.table().is_some())
     } else if entry.form() == Form::CHANGED {
         "raw"
     } else if parse_integer(bytes).is_some() {

@@ -51,7 +51,7 @@ pub(crate) fn setrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
 }
 
 /// The bytes that GETRANGE's inclusive ends mean in a string of this length; negative ones count from its end.
-fn span(start: i64, end: i64, len: usize) -> std::ops::Range<usize> {
+pub(super) fn span(start: i64, end: i64, len: usize) -> std::ops::Range<usize> {
     let len = length(len);
     if len == 0 || (start < 0 && end < 0 && start > end) {
         return 0..0;

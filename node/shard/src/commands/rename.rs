@@ -1,16 +1,14 @@
-//! RENAME, RENAMENX, COPY.
+//! RENAME, RENAMENX, COPY, MOVE.
 
 use predis_resp::Reply;
+use predis_types::Database;
 
-use super::integer;
+use super::{integer, next, word};
 use crate::arena::Place;
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::store::Store;
 use crate::value::Value;
-
-/// How many databases Redis has unless told otherwise; COPY knows them only to refuse all but 0.
-const DATABASES: i64 = 16;
 
 /// Gives `to` the value and the time of expiry of the entry.
 fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), CommandError> {
@@ -46,41 +44,43 @@ pub(crate) fn renamenx(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
     Ok(Reply::Integer(i64::from(rename_to(store, request, true)?)))
 }
 
-/// The options of COPY: whether it replaces. The only database there is to copy to is 0.
-fn copy_replaces(options: &[&[u8]]) -> Result<bool, CommandError> {
-    let (mut replaces, mut database) = (false, 0);
-    let mut rest = options.iter();
-    while let Some(option) = rest.next() {
-        if option.eq_ignore_ascii_case(b"REPLACE") {
-            replaces = true;
-        } else if option.eq_ignore_ascii_case(b"DB")
-            && let Some(number) = rest.next()
-        {
-            database = integer(number)?;
-            if i32::try_from(database).is_err() {
-                return Err(CommandError::NotAnInt);
-            }
-            if !(0..DATABASES).contains(&database) {
-                return Err(CommandError::DatabaseOutOfRange);
-            }
-        } else {
-            return Err(CommandError::Syntax);
-        }
-    }
-    if database == 0 { Ok(replaces) } else { Err(CommandError::OtherDatabase) }
+/// A stored key as it is stored in the database of this number.
+fn in_database(number: &[u8], key: &[u8]) -> Result<Vec<u8>, CommandError> {
+    let number = i32::try_from(integer(number)?).map_err(|_| CommandError::NotAnInt)?;
+    let database = Database::new(number.into()).ok_or(CommandError::DatabaseOutOfRange)?;
+    Ok(database.stored(Database::split(key).1).into_owned())
 }
 
-/// `COPY source destination [DB 0] [REPLACE]`
-pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let replaces = copy_replaces(&request.args[3..])?;
-    let (from, to) = (request.key(), store.key(request.args[2]));
-    if from.bytes == to.bytes {
+/// Copies unless the new name is taken and not to be replaced; whether it did.
+fn copy_to(store: &mut Store<'_>, from: Key<'_>, to: &[u8], replaces: bool) -> Result<bool, CommandError> {
+    if from.bytes == to {
         return Err(CommandError::SameObject);
     }
-    let Some(at) = store.read(from) else { return Ok(Reply::Integer(0)) };
-    if store.lookup(to).is_some() && !replaces {
-        return Ok(Reply::Integer(0));
+    let to = store.key(to);
+    match store.read(from) {
+        Some(at) if store.lookup(to).is_none() || replaces => duplicate(store, at, to).map(|()| true),
+        _ => Ok(false),
     }
-    duplicate(store, at, to)?;
-    Ok(Reply::Integer(1))
+}
+
+/// `COPY source destination [DB database] [REPLACE]`
+pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (mut options, mut to, mut replaces) = (&request.args[3..], request.args[2].to_vec(), false);
+    while let Ok(option) = next(&mut options) {
+        match &*word(option) {
+            b"REPLACE" => replaces = true,
+            b"DB" => to = in_database(next(&mut options)?, &to)?,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    Ok(i64::from(copy_to(store, request.key(), &to, replaces)?).into())
+}
+
+/// `MOVE key database`
+pub(crate) fn move_key(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let is_copied = copy_to(store, request.key(), &in_database(request.args[2], request.args[1])?, false)?;
+    if is_copied {
+        store.delete(request.key());
+    }
+    Ok(i64::from(is_copied).into())
 }

@@ -60,7 +60,10 @@ impl ScanOptions {
     pub(crate) fn accept(&self, entry: &Entry) -> bool {
         let named = |name: &Bytes| name.eq_ignore_ascii_case(entry.type_name().as_bytes());
         self.type_name.as_ref().is_none_or(named)
-            && self.pattern.as_ref().is_none_or(|pattern| key_matches(pattern, entry.key()))
+            && self
+                .pattern
+                .as_ref()
+                .is_none_or(|pattern| key_matches(pattern, predis_types::Database::split(entry.key()).1))
     }
 }
 

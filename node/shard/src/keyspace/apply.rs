@@ -7,14 +7,17 @@ use bytes::Bytes;
 use predis_policy::{Entries as _, Key, Rank};
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::Unpack;
+use std::borrow::Cow;
 
 use crate::arena::Place;
 use crate::collection::{self, Fields};
 use crate::context::Context;
+use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::effect::{DeleteReason, Effect};
 use crate::entry::Apart;
 use crate::record::{self, Form, Parts};
+use crate::request;
 use crate::types::Kind;
 use crate::value::Value;
 
@@ -28,22 +31,43 @@ impl Keyspace {
         effect: &Effect<&[u8]>,
         owned: Option<&Bytes>,
     ) {
-        if let (Some(watched), Some(_)) = (&mut self.watched, effect.key()) {
-            watched.changed(hash);
-        }
         match effect {
             Effect::Set { key, value: Value::String(value), expire_at_ms } => {
                 self.set(cx, (hash, key), (value, owned), *expire_at_ms)
             }
             Effect::Set { key, value: Value::Collection(kind, fields), expire_at_ms } => {
-                self.set_collection(cx, (hash, key), (*kind, fields), *expire_at_ms)
+                self.set_collection(cx, (hash, key), (*kind, fields), *expire_at_ms);
             }
-            Effect::Edit { key, kind, fields } => self.edit(cx, (hash, key), *kind, fields),
+            Effect::Edit { key, kind, fields } => drop(self.edit(cx, (hash, key), *kind, fields)),
             Effect::Write { key, offset, bytes } => self.write(cx, (hash, key), *offset, bytes),
             Effect::Expire { key, at } => self.expire(cx, (hash, key), *at),
             Effect::Delete { key, reason } => self.delete(cx, (hash, key), *reason),
             Effect::Flush => drop(self.clear(cx)),
         }
+        if (self.watched.is_some() || self.due_fields.is_some())
+            && let Some(key) = effect.key()
+        {
+            self.changed(cx, hash, key);
+        }
+    }
+
+    /// Carries out an edit as [`Keyspace::apply`] does; by how many fields the collection has grown, and whether it has none.
+    pub(crate) fn apply_edit(
+        &mut self,
+        cx: &Context<'_>,
+        key: request::Key<'_>,
+        kind: Kind,
+        fields: &[u8],
+    ) -> (i64, bool) {
+        let edited = self.edit(cx, (key.hash, key.bytes), kind, fields);
+        self.changed(cx, key.hash, key.bytes);
+        edited
+    }
+
+    #[inline(never)]
+    pub(super) fn changed(&mut self, cx: &Context<'_>, hash: u64, key: &[u8]) {
+        self.watched.iter_mut().for_each(|watched| watched.changed(hash));
+        self.note_due_fields(cx, hash, key);
     }
 
     fn set(
@@ -92,34 +116,51 @@ impl Keyspace {
         (hash, key): (u64, &[u8]),
         (kind, fields): (Kind, &[u8]),
         expire_at_ms: Option<u64>,
-    ) {
+    ) -> i64 {
+        if kind == Kind::EXPIRING_HASH {
+            self.due_fields.get_or_insert_default();
+        }
         let found = self.data.find(hash, key).inspect(|at| self.touch(cx, hash, *at));
         let mut packed = Vec::new();
-        let content = collection::edit(&mut packed, fields, self.data.hasher);
+        let (content, len) = collection::edit(&mut packed, fields, kind.order(), self.data.hasher);
         self.put(cx, (hash, key), found, (content, Form::of(kind)), expire_at_ms);
+        len
     }
 
     /// Changes a table where it is, and writes a small collection anew.
     #[inline(never)]
-    fn edit(&mut self, cx: &Context<'_>, (hash, key): (u64, &[u8]), kind: Kind, fields: &[u8]) {
-        let Some(at) = self.data.find(hash, key).filter(|at| self.data.entry(*at).form() == Form::of(kind))
+    fn edit(
+        &mut self,
+        cx: &Context<'_>,
+        (hash, key): (u64, &[u8]),
+        kind: Kind,
+        fields: &[u8],
+    ) -> (i64, bool) {
+        let Some((at, entry)) = self.data.seek(hash, key).filter(|(_, entry)| entry.form() == Form::of(kind))
         else {
-            return self.set_collection(cx, (hash, key), (kind, fields), None);
+            let len = self.set_collection(cx, (hash, key), (kind, fields), None);
+            return (len, len == 0);
         };
+        let expire_at_ms = entry.expire_at_ms();
         self.touch(cx, hash, at);
-        let before = self.data.cost_of(at);
-        let (mut packed, fields) = if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
-            Unpack(fields).for_each(|field| table.put(field));
+        let (before, mut packed) = (self.data.cost_of(at), Vec::new());
+        let (mut fields, mut grown) = (Cow::from(fields), None);
+        if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
+            let grown = *grown.insert(table.put_all(Unpack(&fields)));
             if !table.is_small() {
-                return self.recount(cx, self.data.arena.rank(at), before, at);
+                self.recount(cx, self.data.arena.rank(at), before, at);
+                return (grown, false);
             }
-            (Fields::Table(table).pack(), &[][..])
+            fields = Fields::Table(table).pack().into();
         } else {
-            (self.data.arena.record(at).payload().to_vec(), fields)
-        };
-        let expire_at_ms = self.data.entry(at).expire_at_ms();
-        let content = collection::edit(&mut packed, fields, self.data.hasher);
+            let old = self.data.arena.record(at).payload();
+            packed.reserve(old.len() + fields.len().min(INLINE_BYTES) + 10);
+            packed.extend_from_slice(old);
+        }
+        let (content, more) = collection::edit(&mut packed, &fields, kind.order(), self.data.hasher);
+        let is_empty = matches!(content, Content::Inline([]));
         self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, Form::of(kind));
+        (grown.unwrap_or(more), is_empty)
     }
 
     /// Puts another value in place of one, where it fits so well that the entry costs what it did; whether it does.
@@ -176,6 +217,7 @@ impl Keyspace {
     ) {
         let at = self.data.add(Rank::default(), key, content, expire_at_ms, form);
         self.data.enter(hash, at);
+        self.databases.count(key, 1);
         let cost = self.data.cost_of(at);
         self.used += cost;
         self.expiring.change(None, expire_at_ms);
@@ -275,7 +317,9 @@ impl Keyspace {
     /// Takes an entry out of everything but the evictor.
     pub(super) fn forget(&mut self, hash: u64, at: Place) {
         self.used -= self.data.cost_of(at);
-        self.expiring.change(self.data.entry(at).expire_at_ms(), None);
+        let entry = self.data.entry(at);
+        self.expiring.change(entry.expire_at_ms(), None);
+        self.databases.count(entry.key(), -1);
         self.data.remove(hash, at);
     }
 }

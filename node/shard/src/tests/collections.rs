@@ -109,7 +109,7 @@ fn one_field_of_the_largest_hash_travels_alone_and_no_other_fits() {
     rig.script(&[
         ("HSET h 7 seven", ":0"),
         ("HDEL h none", ":0"),
-        ("HSET h more v", "-ERR a collection may have 262144 elements and take 128 MiB at most"),
+        ("HSET h more v", "-ERR a collection may have 2097152 elements and take 512 MiB at most"),
         ("HRANDFIELD h -9223372036854775807", "-ERR value is out of range"),
     ]);
     assert!(matches!(&rig.take_effects()[..], [Effect::Edit { fields, .. }] if fields == "\x017\x06seven"));

@@ -43,7 +43,7 @@ const SET_OPTIONS: &[&str] = &[
 const GETEX_OPTIONS: &[&str] =
     &["PERSIST", "EX 1", "ex 3", "PX 400", "PX -1", "EXAT 1003", "PXAT 1000700", "PXAT 7", "EX x", "BAD"];
 const EXPIRE_OPTIONS: &[&str] = &["NX", "XX", "gt", "LT", "BAD"];
-const COPY_OPTIONS: &[&str] = &["REPLACE", "DB 0", "DB 1", "DB x", "BAD"];
+const COPY_OPTIONS: &[&str] = &["REPLACE", "DB 0", "DB 16", "DB x", "BAD"];
 
 /// Commands with places to fill: `k` key, `v` value, `n` number, `m` moment, `o` offset, `f` float, and options
 /// `S` of SET, `G` of GETEX, `X` of EXPIRE, `C` of COPY.

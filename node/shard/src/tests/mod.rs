@@ -11,4 +11,5 @@ pub(crate) mod rig;
 mod scripts;
 mod scripts_expire;
 mod scripts_keys;
+mod types;
 mod walks;

@@ -340,19 +340,21 @@ impl Model {
     }
 
     fn copy(&mut self, words: &[&[u8]]) -> Answer {
-        let (mut database, mut replace, mut at) = (0, false, 3);
+        let (mut replace, mut at) = (false, 3);
         while at < words.len() {
             match words[at].to_ascii_uppercase().as_slice() {
                 b"REPLACE" => replace = true,
                 b"DB" if at + 1 < words.len() => {
-                    database = int(words[at + 1])?;
+                    if int(words[at + 1])? != 0 {
+                        return Err(Refused);
+                    }
                     at += 1;
                 }
                 _ => return Err(Refused),
             }
             at += 1;
         }
-        if database != 0 || words[1] == words[2] {
+        if words[1] == words[2] {
             return Err(Refused);
         }
         match self.map.get(words[1]).cloned() {

@@ -62,7 +62,7 @@ fn copy() {
             "COPY a b DB 3000000000",
             "-ERR value is out of range, value must between -2147483648 and 2147483647",
         ),
-        ("COPY a b DB 1", "-ERR Copying to another database is not allowed in cluster mode"),
+        ("COPY a b DB 1", ":1"),
     ]);
 }
 

@@ -1,5 +1,6 @@
 //! SCAN, KEYS, RANDOMKEY and the keys of a slot over data that changes meanwhile.
 
+use predis_types::Database;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ fn scan(rig: &mut Rig, from: HashPosition, line: &str) -> (Vec<Bytes>, Option<Ha
     let words: Vec<Bytes> =
         line.split_whitespace().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
     let options = ScanOptions::parse(&words).unwrap();
-    let page = rig.shard.scan(&cx!(rig), from, &options, &mut rig.effects);
+    let page = rig.shard.scan(&cx!(rig), Database::FIRST, from, &options, &mut rig.effects);
     (page.keys, page.next)
 }
 
@@ -95,17 +96,17 @@ fn walks_remove_what_has_expired() {
     assert_eq!(rig.take_effects(), [deleted("a", DeleteReason::Expired)]);
 
     rig.script(&[("SET a v PX 10", "OK"), ("SLEEP 11", "")]);
-    assert_eq!(rig.shard.keys(&cx!(rig), b"*", &mut rig.effects), ["b"]);
+    assert_eq!(rig.shard.keys(&cx!(rig), Database::FIRST, b"*", &mut rig.effects), ["b"]);
     assert_eq!(rig.take_effects().last(), Some(&deleted("a", DeleteReason::Expired)));
 
     rig.script(&[("SET a v PX 10", "OK"), ("SLEEP 11", "")]);
     for _ in 0..20 {
         rig.tick += 1;
-        assert_eq!(rig.shard.random_key(&cx!(rig), &mut rig.effects).unwrap(), "b");
+        assert_eq!(rig.shard.random_key(&cx!(rig), Database::FIRST, &mut rig.effects).unwrap(), "b");
     }
     assert_eq!(rig.shard.len(rig.tenant), 1);
     rig.call("DEL b");
-    assert_eq!(rig.shard.random_key(&cx!(rig), &mut rig.effects), None);
+    assert_eq!(rig.shard.random_key(&cx!(rig), Database::FIRST, &mut rig.effects), None);
 }
 
 #[test]
@@ -117,7 +118,7 @@ fn random_keys_are_spread_evenly() {
     let mut drawn = std::collections::BTreeMap::new();
     for _ in 0..20_000 {
         rig.tick += 1;
-        let key = rig.shard.random_key(&cx!(rig), &mut rig.effects).unwrap();
+        let key = rig.shard.random_key(&cx!(rig), Database::FIRST, &mut rig.effects).unwrap();
         *drawn.entry(key).or_insert(0) += 1;
     }
     assert_eq!(drawn.len(), 20);
@@ -129,7 +130,7 @@ fn keys_match_patterns() {
     let mut rig = Rig::new();
     rig.script(&[("MSET one 1 two 2 three 3 \"\" 0", "OK")]);
     let mut matching = |pattern: &str| {
-        let mut keys = rig.shard.keys(&cx!(rig), pattern.as_bytes(), &mut rig.effects);
+        let mut keys = rig.shard.keys(&cx!(rig), Database::FIRST, pattern.as_bytes(), &mut rig.effects);
         keys.sort();
         keys
     };
@@ -148,12 +149,23 @@ fn keys_of_a_slot() {
     }
     let slot = key_slot(b"tag");
     let strays = (0..50).filter(|n| key_slot(format!("other{n}").as_bytes()) == slot).count();
-    assert_eq!(rig.shard.count_keys_in_slot(rig.tenant, slot), 50 + strays);
-    let keys = rig.shard.keys_in_slot(&cx!(rig), slot, 7, &mut rig.effects);
+    assert_eq!(rig.shard.count_keys_in_slot(rig.tenant, Database::FIRST, slot), 50 + strays);
+    let keys = rig.shard.keys_in_slot(&cx!(rig), Database::FIRST, slot, 7, &mut rig.effects);
     assert!(keys.len() == 7 && keys.iter().all(|key| key_slot(key) == slot));
-    assert_eq!(rig.shard.keys_in_slot(&cx!(rig), slot, 999, &mut rig.effects).len(), 50 + strays);
-    assert_eq!(rig.shard.keys_in_slot(&cx!(rig), slot, 0, &mut rig.effects), Vec::<Bytes>::new());
-    let other =
-        (0..).filter_map(Slot::new).find(|s| rig.shard.count_keys_in_slot(rig.tenant, *s) == 0).unwrap();
-    assert_eq!(rig.shard.keys_in_slot(&cx!(rig), other, 9, &mut rig.effects), Vec::<Bytes>::new());
+    assert_eq!(
+        rig.shard.keys_in_slot(&cx!(rig), Database::FIRST, slot, 999, &mut rig.effects).len(),
+        50 + strays
+    );
+    assert_eq!(
+        rig.shard.keys_in_slot(&cx!(rig), Database::FIRST, slot, 0, &mut rig.effects),
+        Vec::<Bytes>::new()
+    );
+    let other = (0..)
+        .filter_map(Slot::new)
+        .find(|s| rig.shard.count_keys_in_slot(rig.tenant, Database::FIRST, *s) == 0)
+        .unwrap();
+    assert_eq!(
+        rig.shard.keys_in_slot(&cx!(rig), Database::FIRST, other, 9, &mut rig.effects),
+        Vec::<Bytes>::new()
+    );
 }

@@ -2,23 +2,34 @@
 
 use predis_resp::{CommandId, Group, IntegerText, Reply, WrongArity, parse_integer};
 
+use super::field_expiry::{self, kind_of, split};
 use super::replies::{self, bulk, ensure_short};
 use super::{Kind, Type};
+use crate::collection::Order;
 use crate::commands::{decimal, integer, length};
 use crate::error::CommandError;
 use crate::execute::Handler;
 use crate::request::Request;
 use crate::store::Store;
 
-pub(super) const TYPE: Type = Type { name: "hash", group: Group::Hash, level: 5, handler };
-const HASH: Kind = Kind::of(Group::Hash).expect("it is among the types");
+pub(super) const TYPE: Type = Type {
+    name: "hash",
+    encodings: ["listpack", "hashtable"],
+    order: Order::Arrival,
+    group: Group::Hash,
+    level: 5,
+    handler,
+};
 
 fn handler(id: CommandId) -> Option<Handler> {
     Some(match id {
         CommandId::Hset => hset,
         CommandId::Hmset => |store, request| hset(store, request).map(|_| Reply::ok()),
         CommandId::Hsetnx => hsetnx,
-        CommandId::Hdel => |store, request| replies::remove(store, request, HASH),
+        CommandId::Hdel => |store, request| {
+            let kind = kind_of(store, request.key());
+            replies::remove(store, request, kind)
+        },
         CommandId::Hincrby => hincrby,
         CommandId::Hincrbyfloat => hincrbyfloat,
         CommandId::Hget => |store, request| Ok(value(store, request)?.map_or(Reply::Null, bulk)),
@@ -26,25 +37,39 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::Hstrlen => {
             |store, request| Ok(length(value(store, request)?.map_or(0, <[u8]>::len)).into())
         }
-        CommandId::Hlen => |store, request| Ok(length(store.read_fields(request.key(), HASH)?.len()).into()),
+        CommandId::Hlen => |store, request| {
+            let kind = kind_of(store, request.key());
+            Ok(length(store.read_fields(request.key(), kind)?.len()).into())
+        },
         CommandId::Hmget => hmget,
         CommandId::Hgetall | CommandId::Hkeys | CommandId::Hvals => all,
         CommandId::Hrandfield => hrandfield,
-        CommandId::Hscan => {
-            |store, request| replies::scan(store, request, HASH, |(name, value)| [name, value].map(bulk))
-        }
+        CommandId::Hscan => hscan,
         _ => return None,
     })
 }
 
 /// Reads the field that is named behind the key.
 fn value<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Option<&'s [u8]>, CommandError> {
-    Ok(store.read_fields(request.key(), HASH)?.get(request.args[2]))
+    let kind = kind_of(store, request.key());
+    Ok(store.read_fields(request.key(), kind)?.get(request.args[2]).map(|value| split(kind, value).1))
 }
 
 /// The same before it is written: no hit and no miss.
 fn old_value<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Option<&'s [u8]>, CommandError> {
-    Ok(store.lookup_fields(request.key(), HASH)?.get(request.args[2]))
+    let kind = kind_of(store, request.key());
+    Ok(store.lookup_fields(request.key(), kind)?.get(request.args[2]).map(|value| split(kind, value).1))
+}
+
+/// Gives that field another value; when it expires does not change.
+fn replace(store: &mut Store<'_>, request: &Request<'_>, value: &[u8]) -> Result<i64, CommandError> {
+    let (key, name) = (request.key(), request.args[2]);
+    let kind = kind_of(store, key);
+    if kind == Kind::HASH {
+        return store.edit(key, kind, [(name, Some(value))]);
+    }
+    let at_ms = store.lookup_fields(key, kind)?.get(name).and_then(|old| split(kind, old).0);
+    store.edit_packed(key, kind, &field_expiry::pack([(name, at_ms, value)]))
 }
 
 /// `HSET key field value [field value ...]`
@@ -52,9 +77,15 @@ fn hset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
     let (pairs, []) = request.args[2..].as_chunks() else {
         return Err(WrongArity { name: request.command.name }.into());
     };
-    store
-        .edit(request.key(), HASH, pairs.iter().map(|[name, value]| (*name, Some(*value))))
-        .map(Reply::Integer)
+    let key = request.key();
+    Ok(Reply::Integer(match kind_of(store, key) {
+        Kind::HASH => store.edit(key, Kind::HASH, pairs.iter().map(|[name, value]| (*name, Some(*value))))?,
+        kind => store.edit_packed(
+            key,
+            kind,
+            &field_expiry::pack(pairs.iter().map(|[name, value]| (*name, None, *value))),
+        )?,
+    }))
 }
 
 /// `HSETNX key field value`
@@ -68,7 +99,7 @@ fn hincrby(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Comman
     let old = old_value(store, request)?.map_or(Some(0), parse_integer);
     let old = old.ok_or(CommandError::Other("ERR hash value is not an integer"))?;
     let sum = old.checked_add(increment).ok_or(CommandError::Overflow)?;
-    store.edit(request.key(), HASH, [(request.args[2], Some(IntegerText::new(sum).as_bytes()))])?;
+    replace(store, request, IntegerText::new(sum).as_bytes())?;
     Ok(Reply::Integer(sum))
 }
 
@@ -84,21 +115,27 @@ fn hincrbyfloat(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, C
         CommandError::NotAFloat,
         "ERR hash value is not a float",
     )?;
-    store.edit(request.key(), HASH, [(request.args[2], Some(sum.as_bytes()))])?;
+    replace(store, request, sum.as_bytes())?;
     Ok(Reply::bulk(sum))
 }
 
 /// `HMGET key field [field ...]`
 fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let fields = store.read_fields(request.key(), HASH)?;
-    let values: Vec<Option<&[u8]>> = request.args[2..].iter().map(|name| fields.get(name)).collect();
+    let kind = kind_of(store, request.key());
+    let fields = store.read_fields(request.key(), kind)?;
+    let values: Vec<Option<&[u8]>> =
+        request.args[2..].iter().map(|name| Some(split(kind, fields.get(name)?).1)).collect();
     ensure_short(values.iter().flatten().map(|value| value.len()))?;
     Ok(Reply::Array(values.into_iter().map(|value| value.map_or(Reply::Null, bulk)).collect()))
 }
 
 /// `HGETALL key`, `HKEYS key`, `HVALS key`
 fn all(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let fields = store.walk_fields(request.key(), HASH, usize::MAX)?.iter();
+    let kind = kind_of(store, request.key());
+    let fields = store
+        .walk_fields(request.key(), kind, usize::MAX)?
+        .iter()
+        .map(|(name, value)| (name, split(kind, value).1));
     Ok(match request.command.id {
         CommandId::Hkeys => Reply::Array(fields.map(|(name, _)| bulk(name)).collect()),
         CommandId::Hvals => Reply::Array(fields.map(|(_, value)| bulk(value)).collect()),
@@ -108,13 +145,19 @@ fn all(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandErr
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let count = request.args.get(2).copied().map(replies::count).transpose()?;
-    let with_values = match request.args[2..] {
-        [] | [_] => false,
-        [_, option] if option.eq_ignore_ascii_case(b"WITHVALUES") => true,
-        _ => return Err(CommandError::Syntax),
-    };
-    replies::drawn(store, request.key(), HASH, count, |(name, value)| {
-        if with_values { Reply::Array(vec![bulk(name), bulk(value)]) } else { bulk(name) }
+    let (count, with_values) = replies::draw_options(request, b"WITHVALUES")?;
+    let kind = kind_of(store, request.key());
+    replies::drawn(store, request.key(), kind, count, |(name, value)| {
+        if with_values { Reply::Array(vec![bulk(name), bulk(split(kind, value).1)]) } else { bulk(name) }
     })
+}
+
+/// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
+fn hscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (kind, args) = (kind_of(store, request.key()), request.args);
+    let Some(at) = (3..args.len()).step_by(2).find(|at| args[*at].eq_ignore_ascii_case(b"NOVALUES")) else {
+        return replies::scan(store, request, kind, |(name, value)| [name, split(kind, value).1].map(bulk));
+    };
+    let args = &[&args[..at], &args[at + 1..]].concat();
+    replies::scan(store, &Request { args, ..*request }, kind, |(name, _)| [bulk(name)])
 }

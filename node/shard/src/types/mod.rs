@@ -1,18 +1,33 @@
-//! The types of values besides strings, a file each: what the fields of a collection mean, and the commands on them.
+//! The types of values besides strings, a module each: what the fields of a collection mean, and the commands on them.
 //!
 //! A type reads by [`crate::collection::Fields`] and writes by `Store::edit`. It does not know how fields are stored, counted,
 //! replicated or backed up.
 
+mod dump;
+pub(crate) mod field_expiry;
+mod geo;
 mod hash;
+mod list;
+mod ordinal;
 mod replies;
 mod set;
+mod sort;
+mod sorted_set;
+mod stream;
 
 use predis_resp::{CommandId, CommandSpec, Flag, Group};
 
+use crate::collection::Order;
 use crate::execute::Handler;
 
+pub(crate) use dump::{dump, restore};
+pub use sort::ensure_patterns_in_slot;
+pub(crate) use sort::sort;
+pub(crate) use stream::pin_ids;
+
 /// All types. A type's number is its place here, from 1 on; backups have it, so new ones come last.
-const TYPES: &[Type] = &[hash::TYPE, set::TYPE];
+const TYPES: &[Type] =
+    &[hash::TYPE, set::TYPE, list::TYPE, sorted_set::TYPE, stream::TYPE, field_expiry::TYPE];
 
 // A record has four bits for the number.
 const _: () = assert!(TYPES.len() < 16);
@@ -21,6 +36,9 @@ const _: () = assert!(TYPES.len() < 16);
 struct Type {
     /// What TYPE calls it.
     name: &'static str,
+    /// What OBJECT ENCODING calls a small one, and a large one.
+    encodings: [&'static str; 2],
+    order: Order,
     /// The chapter of its commands.
     group: Group,
     /// The version of the metadata from which on members know it.
@@ -34,24 +52,45 @@ struct Type {
 pub struct Kind(u8);
 
 impl Kind {
+    const HASH: Kind = Kind(1);
+    const SET: Kind = Kind(2);
+    const LIST: Kind = Kind(3);
+    const SORTED_SET: Kind = Kind(4);
+    const STREAM: Kind = Kind(5);
+    pub(crate) const EXPIRING_HASH: Kind = Kind(6);
+
+    /// The version of the metadata from which on members know all types, and numbered databases.
+    pub const LEVEL: u32 = 6;
+
     /// The type with this number, if this version knows one.
     pub fn numbered(number: u64) -> Option<Kind> {
         (1..=TYPES.len() as u64).contains(&number).then_some(Kind(number as u8))
     }
 
     /// The type whose commands are this chapter.
-    const fn of(group: Group) -> Option<Kind> {
-        let mut number = TYPES.len();
-        while number > 0 && TYPES[number - 1].group as u8 != group as u8 {
-            number -= 1;
-        }
-        if number > 0 { Some(Kind(number as u8)) } else { None }
+    pub(crate) fn of(group: Group) -> Option<Kind> {
+        let group = if group == Group::Geo { Group::SortedSet } else { group };
+        TYPES.iter().position(|row| row.group == group).map(|at| Kind(at as u8 + 1))
     }
 
     /// The type that a command writes, if it writes a collection.
     #[inline]
-    pub fn written_by(command: &CommandSpec) -> Option<Kind> {
+    pub(crate) fn written_by(command: &CommandSpec) -> Option<Kind> {
         Kind::of(command.group).filter(|_| command.flags.contains(Flag::Write))
+    }
+
+    /// Refuses a command in a cluster whose oldest member reads this version of the metadata, if that may not know what it writes.
+    ///
+    /// # Errors
+    /// What to do about it.
+    pub fn ensure_writable(command: &CommandSpec, level: u32) -> Result<(), String> {
+        use CommandId::*;
+        if level < Kind::LEVEL
+            && matches!(command.id, Restore | Sort | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat)
+        {
+            return Err(format!("'{}' cannot be used until all nodes are upgraded", command.name));
+        }
+        Kind::written_by(command).map_or(Ok(()), |kind| kind.ensure_known(level))
     }
 
     /// Its number in changes and backups.
@@ -78,6 +117,14 @@ impl Kind {
         if level >= self.row().level { Ok(()) } else { Err(rule()) }
     }
 
+    pub(crate) fn order(self) -> Order {
+        self.row().order
+    }
+
+    pub(crate) fn encoding(self, is_large: bool) -> &'static str {
+        self.row().encodings[usize::from(is_large)]
+    }
+
     fn row(self) -> &'static Type {
         &TYPES[usize::from(self.0) - 1]
     }
@@ -85,5 +132,5 @@ impl Kind {
 
 /// The function of a command of any type.
 pub(crate) fn handler(id: CommandId) -> Option<Handler> {
-    TYPES.iter().find_map(|row| (row.handler)(id))
+    TYPES.iter().find_map(|row| (row.handler)(id)).or_else(|| geo::handler(id))
 }

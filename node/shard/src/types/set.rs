@@ -5,20 +5,35 @@ use predis_types::packed::{Field, pack};
 
 use super::replies::{self, bulk};
 use super::{Kind, Type};
-use crate::collection::{self, Fields, MAX_FIELDS};
-use crate::commands::length;
+use crate::collection::{self, Fields, MAX_FIELDS, Order};
+use crate::commands::{at_least, length, next, word};
 use crate::error::CommandError;
 use crate::execute::Handler;
 use crate::request::Request;
 use crate::store::Store;
 
-pub(super) const TYPE: Type = Type { name: "set", group: Group::Set, level: 5, handler };
-const SET: Kind = Kind::of(Group::Set).expect("it is among the types");
+pub(super) const TYPE: Type = Type {
+    name: "set",
+    encodings: ["listpack", "hashtable"],
+    order: Order::Arrival,
+    group: Group::Set,
+    level: 5,
+    handler,
+};
+
+const SET: Kind = Kind::SET;
+
+/// Up to so many integers come in order, as Redis has them.
+const SORTED_INTEGERS: usize = 512;
+
+pub(super) const TOO_MANY: &str =
+    "ERR a command on sets may look at 6291456 members at most, long ones counting as several";
 
 fn handler(id: CommandId) -> Option<Handler> {
     Some(match id {
         CommandId::Sadd => sadd,
         CommandId::Srem => |store, request| replies::remove(store, request, SET),
+        CommandId::Sintercard => sintercard,
         CommandId::Spop => spop,
         CommandId::Smove => smove,
         CommandId::Scard => |store, request| Ok(length(store.read_fields(request.key(), SET)?.len()).into()),
@@ -61,13 +76,10 @@ fn optional<'a>(request: &Request<'a>) -> Result<Option<&'a [u8]>, CommandError>
 
 /// `SPOP key [count]`
 fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let positive = |text| parse_integer(text).and_then(|count| usize::try_from(count).ok());
-    let count = optional(request)?
-        .map(|text| positive(text).ok_or(CommandError::Other("ERR value is out of range, must be positive")));
+    let count = optional(request)?.map(replies::pop_count);
     let (count, seed) = (count.transpose()?, store.cx.rng);
     let drawn = store.lookup_fields(request.key(), SET)?.sample(count.unwrap_or(1), seed);
     let drawn: Vec<Vec<u8>> = drawn.into_iter().map(|(member, _)| member.to_vec()).collect();
-    store.effects.worked(drawn.len());
     store.edit(request.key(), SET, drawn.iter().map(|member| (&member[..], None)))?;
     let mut said = drawn.into_iter().map(Reply::bulk);
     Ok(if count.is_some() { Reply::Set(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
@@ -115,10 +127,7 @@ fn combine<'s>(
     let mut sets: Vec<Fields<'s>> = sets.collect::<Result<_, _>>()?;
     let mut allowed = 3 * MAX_FIELDS;
     let mut spend = |work: usize| {
-        let rule = CommandError::Other(
-            "ERR a command on sets may look at 786432 members at most, long ones counting as several",
-        );
-        allowed = allowed.checked_sub(work).ok_or(rule)?;
+        allowed = allowed.checked_sub(work).ok_or(CommandError::Other(TOO_MANY))?;
         effects.worked(work);
         Ok::<(), CommandError>(())
     };
@@ -146,8 +155,25 @@ fn combine<'s>(
 
 /// `SMEMBERS key`; `SINTER`, `SUNION`, `SDIFF key [key ...]`
 fn answer_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let members = combine(store, request.command.id, &request.args[1..])?;
+    let mut members = combine(store, request.command.id, &request.args[1..])?;
+    if members.len() <= SORTED_INTEGERS && members.iter().all(|member| parse_integer(member).is_some()) {
+        members.sort_by_cached_key(|member| parse_integer(member));
+    }
     Ok(Reply::Set(members.into_iter().map(bulk).collect()))
+}
+
+/// `SINTERCARD numkeys key [key ...] [LIMIT limit]`
+fn sintercard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let count = at_least(1, request.args[1], "ERR numkeys should be greater than 0")?;
+    let too_many = CommandError::Other("ERR Number of keys can't be greater than number of args");
+    let (keys, mut options) = request.args[2..].split_at_checked(count).ok_or(too_many)?;
+    let mut limit = 0;
+    while let Ok(option) = next(&mut options) {
+        let b"LIMIT" = &*word(option) else { return Err(CommandError::Syntax) };
+        limit = at_least(0, next(&mut options)?, "ERR LIMIT can't be negative")?;
+    }
+    let common = combine(store, CommandId::Sinter, keys)?.len();
+    Ok(length(if limit == 0 { common } else { common.min(limit) }).into())
 }
 
 /// `SINTERSTORE`, `SUNIONSTORE`, `SDIFFSTORE destination key [key ...]`
@@ -165,8 +191,8 @@ mod tests {
     #[test]
     fn a_long_member_that_is_named_often_is_too_much_work() {
         let refused =
-            "-ERR a command on sets may look at 786432 members at most, long ones counting as several";
-        let (add, often) = (format!("SADD s {}", "m".repeat(1 << 20)), " s".repeat(500));
+            "-ERR a command on sets may look at 6291456 members at most, long ones counting as several";
+        let (add, often) = (format!("SADD s {}", "m".repeat(1 << 20)), " s".repeat(4_000));
         Rig::new().script(&[
             (&add, ":1"),
             (&format!("SINTER{often}"), refused),

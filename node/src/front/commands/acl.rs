@@ -46,7 +46,7 @@ fn facts(request: &Request<'_>, user: &Identity) -> (bool, Vec<String>) {
     (enabled, digests.iter().map(ToString::to_string).collect())
 }
 
-/// `user NAME on #DIGEST ~* resetchannels -@all +get ...`
+/// `user NAME on #DIGEST ~* &* -@all +get ...`
 fn line(request: &Request<'_>, user: &Identity) -> String {
     let (enabled, digests) = facts(request, user);
     let mut line = format!("user {} {}", user.user, if enabled { "on" } else { "off" });
@@ -56,7 +56,7 @@ fn line(request: &Request<'_>, user: &Identity) -> String {
     for digest in digests {
         line += &format!(" #{digest}");
     }
-    line + " ~* resetchannels " + &rules(user.role)
+    line + " ~* &* " + &rules(user.role)
 }
 
 fn rules(role: Role) -> String {
@@ -93,7 +93,7 @@ fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
         (Reply::text("passwords"), Reply::Array(digests.into_iter().map(Reply::bulk).collect())),
         (Reply::text("commands"), Reply::bulk(rules(user.role))),
         (Reply::text("keys"), Reply::text("~*")),
-        (Reply::text("channels"), Reply::text("")),
+        (Reply::text("channels"), Reply::text("&*")),
         (Reply::text("selectors"), Reply::Array(Vec::new())),
         (Reply::text("role"), Reply::text(user.role.name())),
         (Reply::text("tenant"), Reply::bulk(user.gate.name.clone())),

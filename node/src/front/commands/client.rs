@@ -1,4 +1,4 @@
-//! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT.
+//! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT, PAUSE, UNPAUSE, UNBLOCK.
 
 use super::{Request, is, text};
 use crate::front::error::{Error, quoted};
@@ -30,7 +30,51 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             session.set_no_evict(on);
             Ok(Reply::ok())
         }
+        CommandId::ClientPause => {
+            let ms = parse_integer(&args[2]).ok_or(Error::TimeoutNotAnInteger)?;
+            let holds_reads =
+                !is_second(&args[3..], ["ALL", "WRITE"], "CLIENT PAUSE mode must be WRITE or ALL")?;
+            request.front.pause(
+                session.tenant(),
+                u64::try_from(ms).map_err(|_| Error::TimeoutNegative)?,
+                holds_reads,
+            );
+            Ok(Reply::ok())
+        }
+        CommandId::ClientUnpause => {
+            request.front.unpause(session.tenant());
+            Ok(Reply::ok())
+        }
+        CommandId::ClientUnblock => {
+            let fails = is_second(
+                &args[3..],
+                ["TIMEOUT", "ERROR"],
+                "CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
+            )?;
+            let id = parse_integer(&args[2]).ok_or(Error::NotAnInteger)?;
+            let reply = if fails {
+                Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+            } else {
+                Reply::NullArray
+            };
+            Ok(i64::from(
+                visible(request)
+                    .iter()
+                    .find(|other| other.id as i64 == id)
+                    .is_some_and(|other| other.unblock(reply)),
+            )
+            .into())
+        }
         _ => Err(Error::NotHere(request.spec.name)),
+    }
+}
+
+/// Whether an optional argument is the second of two words.
+fn is_second(args: &[Bytes], [first, second]: [&str; 2], rule: &'static str) -> Result<bool, Error> {
+    match args {
+        [] => Ok(false),
+        [word] if is(word, first) || is(word, second) => Ok(is(word, second)),
+        _ => Err(Error::Plain(rule)),
     }
 }
 
@@ -61,11 +105,8 @@ fn list(request: &Request<'_>) -> Result<Reply, Error> {
     let sessions = match &request.args[2..] {
         [] => all,
         [option, kind] if is(option, "TYPE") => {
-            if is_normal(kind)? {
-                all
-            } else {
-                Vec::new()
-            }
+            let kind = client_type(kind)?;
+            all.into_iter().filter(|session| session.kind() == kind).collect()
         }
         [option, ids @ ..] if is(option, "ID") && !ids.is_empty() => {
             let ids = ids.iter().map(client_id).collect::<Result<Vec<u64>, Error>>()?;
@@ -91,13 +132,12 @@ fn client_id(arg: &Bytes) -> Result<u64, Error> {
     id.filter(|id| *id > 0).ok_or(Error::InvalidClientId)
 }
 
-/// Whether a client type is the one that every connection here has.
-pub(super) fn is_normal(kind: &Bytes) -> Result<bool, Error> {
-    if is(kind, "normal") {
-        return Ok(true);
-    }
-    let known = ["master", "replica", "slave", "pubsub"].iter().any(|name| is(kind, name));
-    if known { Ok(false) } else { Err(Error::UnknownClientType(quoted(kind))) }
+/// A type of clients, by the name that [`Session::kind`] gives it.
+pub(super) fn client_type(kind: &Bytes) -> Result<&'static str, Error> {
+    ["normal", "master", "replica", "slave", "pubsub"]
+        .into_iter()
+        .find(|name| is(kind, name))
+        .ok_or_else(|| Error::UnknownClientType(quoted(kind)))
 }
 
 fn lines(request: &Request<'_>, sessions: &[Arc<Session>]) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! CLIENT KILL, in its old form (an address) and its new one (filters).
 
 use super::acl;
-use super::client::{is_normal, visible};
+use super::client::{client_type, visible};
 use super::{Request, is};
 use crate::access::Identity;
 use crate::front::error::{Error, quoted};
@@ -16,8 +16,7 @@ struct Filters {
     id: Option<u64>,
     addr: Option<Bytes>,
     local_addr: Option<Bytes>,
-    /// A type that no connection here has was asked for.
-    other_type: bool,
+    kind: Option<&'static str>,
     user: Option<Bytes>,
     spare_me: bool,
 }
@@ -32,7 +31,7 @@ impl Filters {
                 let id = parse_integer(value).and_then(|id| u64::try_from(id).ok()).filter(|id| *id > 0);
                 filters.id = Some(id.ok_or(Error::ClientIdNotPositive)?);
             } else if is(name, "TYPE") {
-                filters.other_type |= !is_normal(value)?;
+                filters.kind = Some(client_type(value)?);
             } else if is(name, "ADDR") {
                 filters.addr = Some(value.clone());
             } else if is(name, "LADDR") {
@@ -58,7 +57,7 @@ impl Filters {
         let at = |wanted: &Option<Bytes>, addr: std::net::SocketAddr| {
             wanted.as_ref().is_none_or(|wanted| wanted.as_ref() == addr.to_string().as_bytes())
         };
-        !self.other_type
+        self.kind.is_none_or(|kind| kind == session.kind())
             && self.id.is_none_or(|id| id == session.id)
             && at(&self.addr, session.addr)
             && at(&self.local_addr, session.local_addr)

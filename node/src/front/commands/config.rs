@@ -4,16 +4,12 @@
 //! applied here; all of a request's values are read before any of them is changed.
 
 use super::Request;
-use super::parameters::{Change, PARAMETERS, Parameter, named};
+use super::parameters::{Change, INERT, PARAMETERS, Parameter, named};
 use crate::front::error::{Error, quoted};
 use crate::front::glob;
-use bytes::Bytes;
-use predis_meta::Action;
-use predis_raft::ProposeError;
+use crate::{front::notifications, lock::lock, saving::SAVE};
+use predis_meta::{Action, Expect};
 use predis_resp::{CommandId, Reply};
-
-/// How often a change is computed anew because the settings changed under it.
-const ATTEMPTS: usize = 5;
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
@@ -34,14 +30,22 @@ fn get(request: &Request<'_>) -> Reply {
     let patterns = &request.args[2..];
     let asked = |parameter: &&Parameter| patterns.iter().any(|glob| glob::matches(glob, parameter.name));
     let value = |parameter: &Parameter| (Reply::text(parameter.name), Reply::bulk((parameter.get)(request)));
-    Reply::Map(PARAMETERS.iter().filter(asked).map(value).collect())
+    let inert = INERT.iter().filter(|(name, _)| patterns.iter().any(|glob| glob::matches(glob, name))).map(
+        |(name, default)| {
+            (
+                Reply::text(name),
+                Reply::bulk(lock(&request.front.inert).get(name).unwrap_or(default).to_string()),
+            )
+        },
+    );
+    Reply::Map(PARAMETERS.iter().filter(asked).map(value).chain(inert).collect())
 }
 
 /// `CONFIG SET name value [name value ...]`
 async fn set(request: &Request<'_>) -> Result<Reply, Error> {
-    let changes = parse(&request.args[2..])?;
+    let changes = parse(request)?;
     // A tenant's operator chooses how its keys are evicted, not how much of the nodes it may have.
-    if changes.iter().any(|change| !matches!(change, Change::Policy(_))) {
+    if changes.iter().any(|change| !matches!(change, Change::Policy(_) | Change::Notify(_))) {
         request.ensure_of_cluster()?;
     }
     agree(request, &changes).await?;
@@ -53,23 +57,51 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
             }
             Change::Timeout(seconds) => request.front.serving.tunables.set_timeout_s(seconds),
             Change::QueryBuffer(bytes) => request.front.serving.tunables.set_query_buffer_bytes(bytes),
+            Change::Busy(ms) => request.front.serving.shards.serving.set_busy_ms(ms),
+            Change::Notify(classes) => {
+                set_agreed(request, notifications::setting(request.session.tenant()), |_| {
+                    Some(classes.text()).filter(|text| !text.is_empty())
+                })
+                .await?
+            }
+            // Without a period, whether a stop saves stays as it is.
+            Change::Save(seconds) => {
+                set_agreed(request, SAVE.to_owned(), |old| {
+                    seconds
+                        .map(|seconds| seconds.to_string())
+                        .or(old.filter(|old| old.parse::<u64>().is_err()))
+                })
+                .await?
+            }
+            Change::Inert(name, value) => drop(lock(&request.front.inert).insert(name, value)),
             Change::MaxMemory(_) | Change::Policy(_) => {}
         }
     }
     Ok(Reply::ok())
 }
 
-fn parse(args: &[Bytes]) -> Result<Vec<Change>, Error> {
+fn parse(request: &Request<'_>) -> Result<Vec<Change>, Error> {
     let mut seen: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
-    for pair in args.chunks(2) {
+    for pair in request.args[2..].chunks(2) {
         let [name, value] = pair else { return Err(Error::Syntax) };
+        if let Some((name, _)) = INERT.iter().find(|(inert, _)| super::is(name, inert)) {
+            let number = predis_resp::parse_integer(value).ok_or(Error::BadParameter {
+                name,
+                reason: "argument couldn't be parsed into an integer".into(),
+            })?;
+            changes.push(Change::Inert(name, number));
+            continue;
+        }
         let parameter = named(name).ok_or_else(|| Error::UnknownParameter(quoted(name)))?;
         let bad = |reason: String| Error::BadParameter { name: parameter.name, reason };
         if seen.contains(&parameter.name) {
             return Err(bad("duplicate parameter".to_owned()));
         }
         seen.push(parameter.name);
+        if parameter.parse.is_none() && super::is(value, &(parameter.get)(request)) {
+            continue;
+        }
         let parse = parameter.parse.ok_or_else(|| bad("can't set immutable config".to_owned()))?;
         changes.push(parse(&String::from_utf8_lossy(value)).map_err(bad)?);
     }
@@ -81,29 +113,35 @@ async fn agree(request: &Request<'_>, changes: &[Change]) -> Result<(), Error> {
     if !changes.iter().any(|change| matches!(change, Change::MaxMemory(_) | Change::Policy(_))) {
         return Ok(());
     }
-    let (serving, tenant) = (&request.front.serving, request.session.tenant());
-    let identity = request.session.identity().as_ref().cloned().ok_or(Error::NotAuthenticated)?;
-    let mut attempts = 0..ATTEMPTS;
-    loop {
-        // Settings are replaced as a whole, so the ones to build on must not be old.
-        let published = serving.meta.read(serving.propose_limit).await?;
-        let current = published.state.tenants().get(&tenant).map(|tenant| tenant.settings.clone());
-        let current =
-            current.ok_or_else(|| ProposeError::Unavailable("there is no cluster yet".to_owned()))?;
+    let tenant = request.session.tenant();
+    let agreed = request.agree(|state| {
+        let current = state.tenants().get(&tenant).ok_or(Error::NotAuthenticated)?.settings.clone();
         let mut settings = current.clone();
         for change in changes {
             match change {
                 Change::MaxMemory(bytes) => settings.memory_bytes = *bytes,
                 Change::Policy(kind) => settings.policy = kind.name().to_owned(),
-                Change::MaxClients(_) | Change::Timeout(_) | Change::Slow(..) | Change::QueryBuffer(_) => {}
+                _ => {}
             }
         }
-        let update = Action::UpdateTenant { tenant, settings, expect: Some(current) };
-        match serving.propose(&identity.actor(), update).await {
-            Ok(_) => return Ok(()),
-            // Somebody else was faster: what they set stays.
-            Err(ProposeError::Rejected(moved)) if moved.may_retry() && attempts.next().is_some() => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+        Ok(Some(Action::UpdateTenant { tenant, settings, expect: Some(current) }))
+    });
+    agreed.await.map(drop)
+}
+
+/// Changes a setting of the cluster to what is made of its value.
+async fn set_agreed(
+    request: &Request<'_>,
+    key: String,
+    new: impl Fn(Option<String>) -> Option<String>,
+) -> Result<(), Error> {
+    let agreed = request.agree(|state| {
+        let old = state.config().get(&key);
+        Ok(Some(new(old.cloned())).filter(|value| value.as_ref() != old).map(|value| Action::SetConfig {
+            key: key.clone(),
+            value,
+            expect: Expect::Any,
+        }))
+    });
+    agreed.await.map(drop)
 }

@@ -15,11 +15,17 @@ use std::sync::Arc;
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let (session, args) = (request.session, request.args);
     match request.spec.id {
+        CommandId::Ping if session.only_listens() => ping(args).map(|_| {
+            Reply::Array(vec![Reply::text("pong"), Reply::Bulk(args.get(1).cloned().unwrap_or_default())])
+        }),
         CommandId::Ping => ping(args),
         CommandId::Echo => Ok(Reply::Bulk(args[1].clone())),
         CommandId::Hello => hello(request),
         CommandId::Auth => auth(request, &args[1..]).map(|()| Reply::ok()),
-        CommandId::Select => select(session.door, &args[1]),
+        CommandId::Select => {
+            session.select(request.front.serving.shards.serving.database(&args[1]).map_err(Error::Plain)?);
+            Ok(Reply::ok())
+        }
         CommandId::Quit => {
             session.close_after_replies();
             Ok(Reply::ok())
@@ -27,6 +33,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::Reset => {
             let serving = &request.front.serving;
             serving.tracking.leave(session);
+            serving.channels.leave(session);
             let reset = session.reset(serving.access.anonymous(), serving.clock.mono_us());
             reset.map_err(|over| too_many(request, DEFAULT_USER, over))?;
             Ok(Reply::simple("RESET"))
@@ -78,6 +85,7 @@ fn become_somebody(request: &Request<'_>, identity: Arc<Identity>, token: &Bytes
     if session.tenant() != identity.tenant {
         // What it was to be told is of keys that are not its own any more.
         serving.tracking.leave(session);
+        serving.channels.leave(session);
     }
     session.assume(identity.clone()).map_err(|over| too_many(request, &identity.user, over))?;
     session.set_token(presented);
@@ -86,15 +94,6 @@ fn become_somebody(request: &Request<'_>, identity: Arc<Identity>, token: &Bytes
         session.kill();
         WrongPass.into()
     })
-}
-
-fn select(door: Door, database: &Bytes) -> Result<Reply, Error> {
-    match parse_integer(database).and_then(|number| i32::try_from(number).ok()) {
-        Some(0) => Ok(Reply::ok()),
-        Some(_) if door == Door::Proxy => Err(Error::NoSuchDatabase),
-        Some(_) => Err(Error::Select),
-        None => Err(Error::NotAnInteger),
-    }
 }
 
 /// `HELLO [protover [AUTH user password] [SETNAME name]]`: all of it or, with an error, nothing.
@@ -133,7 +132,8 @@ fn hello(request: &Request<'_>) -> Result<Reply, Error> {
     if let Some(name) = name {
         session.labels().name = name;
     }
-    if protocol == Protocol::Resp2 {
+    if protocol == Protocol::Resp2 && session.tracking().as_ref().is_some_and(|mode| mode.redirect.is_none())
+    {
         // Only RESP3 has a way to tell it.
         request.front.serving.tracking.leave(session);
     }
@@ -154,7 +154,7 @@ fn greeting(request: &Request<'_>, protocol: Protocol) -> Reply {
     Reply::Map(vec![
         // Clients look for this name; INFO tells what the server really is.
         (Reply::text("server"), Reply::text("redis")),
-        (Reply::text("version"), Reply::text(super::info::REDIS_VERSION)),
+        (Reply::text("version"), Reply::text(predis_script::REDIS_VERSION)),
         (Reply::text("proto"), Reply::Integer(version)),
         (Reply::text("id"), Reply::Integer(request.session.id as i64)),
         (Reply::text("mode"), Reply::text(mode(request.session.door))),

@@ -54,6 +54,9 @@ pub(super) async fn ring(&Request { front, session, args, .. }: &Request<'_>) ->
 /// `PREDIS.LOOKUP offset row-bytes key-lengths keys`: the strings' lengths, once their rows are in the ring.
 pub(super) async fn look_up(request: &Request<'_>) -> Result<Reply, Error> {
     let &Request { front, session, args, .. } = request;
+    if session.database() != predis_types::Database::FIRST {
+        return Err(Error::Plain("PREDIS.LOOKUP reads database 0 only"));
+    }
     let ring = session
         .ring
         .load_full()

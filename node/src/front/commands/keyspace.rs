@@ -40,7 +40,12 @@ async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
         _ => return Err(Error::Syntax),
     }
     for partition in request.own_partitions() {
-        let flushed = request.ask(partition, Work::Flush).await;
+        let flushed = request
+            .ask(
+                partition,
+                if request.spec.id == CommandId::Flushall { Work::Flush } else { Work::FlushDatabase },
+            )
+            .await;
         if matches!(flushed, Ok(Some(_)) | Err(Error::Withheld)) {
             request.session.note_writes(std::iter::once(partition));
         }

@@ -3,6 +3,7 @@
 //! Commands on keys are not here: shards carry them out.
 
 mod acl;
+mod agree;
 mod client;
 mod client_kill;
 mod cluster;
@@ -11,14 +12,18 @@ mod command;
 mod config;
 mod connection;
 mod consumer;
+mod function;
 mod info;
 pub(super) mod insight;
 mod keyspace;
 mod parameters;
 mod partition;
+pub(super) mod pubsub;
 mod scan;
+mod script;
 mod server;
 mod tracking;
+mod users;
 mod wait;
 
 use super::{
@@ -74,7 +79,7 @@ impl Request<'_> {
 
     /// Asks the shard of a partition; `None` when the partition is another node's by now.
     async fn ask(&self, partition: PartitionId, work: Work) -> Result<Option<Answer>, Error> {
-        match self.front.serving.shards.serving.ask(self.session.tenant(), partition, work).await {
+        match self.front.serving.shards.serving.ask(self.session.caller(), partition, work).await {
             Ok(answer) => Ok(Some(answer)),
             Err(Refused::Moved(_)) => Ok(None),
             Err(refused) => Err(self.refused(refused, partition)),
@@ -88,12 +93,13 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
         Ping | Echo | Hello | Auth | Select | Quit | Reset => connection::run(request),
         ClientId | ClientInfo | ClientList | ClientSetname | ClientGetname | ClientSetinfo
-        | ClientNoEvict => client::run(request),
+        | ClientNoEvict | ClientPause | ClientUnpause | ClientUnblock => client::run(request),
         AclCat | AclGetuser | AclList | AclLog | AclUsers | AclWhoami => acl::run(request),
-        PartitionFlush | PartitionKeys | PartitionLen | PartitionRandomkey | PartitionScan => {
-            partition::run(request).await
-        }
+        PartitionFlush | PartitionFlushdb | PartitionKeys | PartitionLen | PartitionRandomkey
+        | PartitionScan => partition::run(request).await,
         ClientTracking | ClientCaching | ClientTrackinginfo | ClientGetredir => tracking::run(request),
+        // Within a transaction, whose end has forgotten the watched keys.
+        Unwatch => Ok(Reply::ok()),
         ClientKill => client_kill::run(request),
         Command | CommandCount | CommandInfo | CommandDocs | CommandGetkeys | CommandList => {
             command::run(request)
@@ -114,10 +120,16 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Monitor => Ok(insight::monitor(request)),
         MemoryStats => Ok(insight::memory_stats(request)),
         PredisTrace => insight::trace_parent(request.args).map(|_| Reply::ok()),
-        Time => Ok(server::time(request)),
+        Time | Role | Save | Bgsave | Lastsave | Debug | Swapdb | Waitaof => server::run(request).await,
+        AclSetuser => users::set(request).await,
+        AclDeluser => users::delete(request).await,
+        ScriptLoad | ScriptExists | ScriptFlush | ScriptKill | FunctionKill => script::run(request).await,
+        FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore | FunctionDump | FunctionList
+        | FunctionStats => function::run(request).await,
+        Publish | Spublish | PubsubChannels | PubsubNumpat | PubsubNumsub | PubsubShardchannels
+        | PubsubShardnumsub => pubsub::run(request).await,
         Wait => wait::run(request).await,
-        SlowlogHelp | LatencyHelp | AclHelp | ClientHelp | CommandHelp | ConfigHelp | MemoryHelp
-        | ObjectHelp | ClusterHelp | PartitionHelp => help(request.spec),
+        _ if request.spec.short_name() == "help" => help(request.spec),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }

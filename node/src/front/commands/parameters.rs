@@ -1,9 +1,10 @@
 //! The parameters that CONFIG knows: what each is now, and how a new value of those that can be set is read.
 //!
-//! Only what has an effect can be set. A parameter is here without that when clients read it and the answer is
+//! Only what has an effect can be set, and [`INERT`]. A parameter is here without that when clients read it and the answer is
 //! true. Knows nothing of how a change is carried out.
 
 use super::Request;
+use crate::front::notifications::Classes;
 use crate::tunables::SlowLimits;
 use crate::{config::LEAST_QUERY_BUFFER_BYTES, front::session::Door};
 use predis_meta::TenantSettings;
@@ -12,7 +13,7 @@ use predis_types::limits::MAX_BULK_BYTES;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// A parameter that can be set, with its new value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Change {
     /// The default tenant's budget on each node; `None` shares the node's. Agreed on by all nodes.
     MaxMemory(Option<u64>),
@@ -26,6 +27,14 @@ pub(super) enum Change {
     Slow(fn(&SlowLimits) -> &AtomicI64, i64),
     /// How much a client of this node may send ahead of the replies that it reads, in bytes.
     QueryBuffer(usize),
+    /// From how many milliseconds of a script on this node answers BUSY.
+    Busy(u64),
+    /// Which keyspace notifications the tenant gets. Agreed on by all nodes.
+    Notify(Classes),
+    /// Every how many seconds nodes save, if they do. Agreed on by all nodes.
+    Save(Option<u64>),
+    /// One of [`INERT`].
+    Inert(&'static str, i64),
 }
 
 type Parse = fn(&str) -> Result<Change, String>;
@@ -45,10 +54,46 @@ impl Parameter {
     }
 }
 
-/// All parameters, by name.
-pub(super) static PARAMETERS: [Parameter; 17] = [
+/// What tunes Redis's own structures, with its defaults. Programs set these, so they are kept and told; they have no effect.
+pub(super) const INERT: &[(&str, i64)] = &[
+    ("hash-max-listpack-entries", 128),
+    ("hash-max-listpack-value", 64),
+    ("hash-max-ziplist-entries", 128),
+    ("hash-max-ziplist-value", 64),
+    ("hll-sparse-max-bytes", 3000),
+    ("hz", 10),
+    ("list-compress-depth", 0),
+    ("list-max-listpack-size", -2),
+    ("list-max-ziplist-size", -2),
+    ("set-max-intset-entries", 512),
+    ("set-max-listpack-entries", 128),
+    ("set-max-listpack-value", 64),
+    ("stream-node-max-bytes", 4096),
+    ("stream-node-max-entries", 100),
+    ("zset-max-listpack-entries", 128),
+    ("zset-max-listpack-value", 64),
+    ("zset-max-ziplist-entries", 128),
+    ("zset-max-ziplist-value", 64),
+];
+
+const fn busy(name: &'static str) -> Parameter {
+    let parse: Parse = |value| {
+        let most = crate::shards::SCRIPT_LIMIT_US / 1000;
+        let ms = value.parse().map_err(|_| "argument must be a number of milliseconds")?;
+        Ok(Change::Busy(if ms == 0 { most } else { most.min(ms) }))
+    };
+    Parameter {
+        name,
+        get: |request| request.front.serving.shards.serving.busy_ms().to_string(),
+        parse: Some(parse),
+    }
+}
+
+/// All other parameters, by name.
+pub(super) static PARAMETERS: [Parameter; 19] = [
     Parameter::fixed("appendonly", |_| "no".to_owned()),
     Parameter::fixed("bind", |request| listening(request).0),
+    busy("busy-reply-threshold"),
     Parameter {
         name: "client-query-buffer-limit",
         get: |request| request.front.serving.tunables.query_buffer_bytes().to_string(),
@@ -58,12 +103,13 @@ pub(super) static PARAMETERS: [Parameter; 17] = [
         if request.session.door == Door::Proxy { "no" } else { "yes" }.to_owned()
     }),
     Parameter::fixed("cluster-require-full-coverage", |_| "no".to_owned()),
-    Parameter::fixed("databases", |_| "1".to_owned()),
+    Parameter::fixed("databases", |_| predis_types::Database::COUNT.to_string()),
     Parameter {
         name: "latency-monitor-threshold",
         get: |request| request.front.serving.tunables.slow.spike_ms.load(Relaxed).to_string(),
         parse: Some(|value| parse_slow(value, (0, 1 << 40), |limits| &limits.spike_ms)),
     },
+    busy("lua-time-limit"),
     Parameter {
         name: "maxclients",
         get: |request| request.front.serving.tunables.max_clients().to_string(),
@@ -75,10 +121,36 @@ pub(super) static PARAMETERS: [Parameter; 17] = [
         parse: Some(parse_max_memory),
     },
     Parameter { name: "maxmemory-policy", get: policy_name, parse: Some(parse_policy) },
-    Parameter::fixed("notify-keyspace-events", |_| String::new()),
+    Parameter {
+        name: "notify-keyspace-events",
+        get: |request| {
+            request
+                .front
+                .serving
+                .channels
+                .notified
+                .load()
+                .get(&request.session.tenant())
+                .map(Classes::text)
+                .unwrap_or_default()
+        },
+        parse: Some(|value| {
+            Classes::parse(value)
+                .map(Change::Notify)
+                .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into())
+        }),
+    },
     Parameter::fixed("port", |request| listening(request).1.to_string()),
     Parameter::fixed("proto-max-bulk-len", |_| MAX_BULK_BYTES.to_string()),
-    Parameter::fixed("save", |_| String::new()),
+    Parameter {
+        name: "save",
+        get: |request| {
+            crate::saving::period_s(&request.front.serving.meta.published().state)
+                .map(|seconds| format!("{seconds} 1"))
+                .unwrap_or_default()
+        },
+        parse: Some(parse_save),
+    },
     Parameter {
         name: "slowlog-log-slower-than",
         get: |request| request.front.serving.tunables.slow.log_us.load(Relaxed).to_string(),
@@ -131,6 +203,13 @@ fn parse_policy(value: &str) -> Result<Change, String> {
     let names = || PolicyKind::every().map(PolicyKind::redis_name).collect::<Vec<_>>().join(", ");
     let rule = |_| format!("argument(s) must be one of the following: {}", names());
     value.parse().map(Change::Policy).map_err(rule)
+}
+
+/// Pairs of seconds and changes, of which the fewest seconds count.
+fn parse_save(value: &str) -> Result<Change, String> {
+    let numbers: Result<Vec<u32>, _> = value.split_whitespace().map(str::parse).collect();
+    let numbers = numbers.ok().filter(|numbers| numbers.len() % 2 == 0).ok_or("Invalid save parameters")?;
+    Ok(Change::Save(numbers.into_iter().step_by(2).min().map(|seconds| seconds.max(1).into())))
 }
 
 fn parse_max_memory(value: &str) -> Result<Change, String> {

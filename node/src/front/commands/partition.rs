@@ -4,7 +4,7 @@
 
 use super::{Request, scan};
 use crate::front::error::Error;
-use crate::shards::{Answer, Work};
+use crate::shards::Work;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
 use predis_shard::{HashPosition, ScanOptions};
@@ -16,6 +16,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let work = match request.spec.id {
         CommandId::PartitionLen => Work::Len,
         CommandId::PartitionFlush => Work::Flush,
+        CommandId::PartitionFlushdb => Work::FlushDatabase,
         CommandId::PartitionKeys => Work::Keys { pattern: args[3].clone() },
         CommandId::PartitionRandomkey => Work::RandomKey,
         CommandId::PartitionScan => match ScanOptions::parse(&args[4..]) {
@@ -25,18 +26,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         _ => return Err(Error::NotHere(request.spec.name)),
     };
     let serving = &request.front.serving.shards.serving;
-    let answer = serving.ask(request.session.tenant(), partition, work).await;
-    Ok(match answer.map_err(|refused| request.refused(refused, partition))? {
-        Answer::Count(count) => Reply::Integer(count as i64),
-        Answer::Keys(keys) => Reply::Array(keys.into_iter().map(Reply::Bulk).collect()),
-        Answer::Key(key) => key.map_or(Reply::Null, Reply::Bulk),
-        Answer::Page(page) => Reply::Array(vec![
-            // 0 says that the partition is done: it is where one begins, never where one goes on.
-            Reply::bulk(page.next.map_or(0, HashPosition::bits).to_string()),
-            Reply::Array(page.keys.into_iter().map(Reply::Bulk).collect()),
-        ]),
-        Answer::Done | Answer::Stats(_) => Reply::ok(),
-    })
+    let answer = serving.ask(request.session.caller(), partition, work).await;
+    Ok(answer.map_err(|refused| request.refused(refused, partition))?.into_reply(|position| position))
 }
 
 fn partition(request: &Request<'_>, arg: &Bytes) -> Result<PartitionId, Error> {

@@ -1,7 +1,6 @@
 //! CLIENT TRACKING, CACHING, TRACKINGINFO, GETREDIR: what a client that keeps copies wants to be told.
 //!
-//! Messages go to the connection itself, so it must speak RESP3; REDIRECT, which is for those that do not, and NOLOOP
-//! are refused.
+//! Messages go to the connection itself, so it must speak RESP3, or by REDIRECT to another of its tenant's.
 
 use super::{Request, is};
 use crate::front::error::Error;
@@ -18,14 +17,12 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::ClientTracking => tracking(request),
         CommandId::ClientCaching => caching(request, &request.args[2]),
         CommandId::ClientTrackinginfo => Ok(info(request)),
-        CommandId::ClientGetredir => {
-            Ok(Reply::Integer(if request.session.tracking().is_some() { 0 } else { -1 }))
-        }
+        CommandId::ClientGetredir => Ok(redirect(request.session.tracking().as_deref())),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
-/// `CLIENT TRACKING ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT]`
+/// `CLIENT TRACKING ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [REDIRECT id] [NOLOOP]`
 fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let (session, tracking) = (request.session, &request.front.serving.tracking);
     let on = is(&request.args[2], "ON");
@@ -37,15 +34,22 @@ fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
         tracking.leave(session);
         return Ok(Reply::ok());
     }
-    if session.door == Door::Proxy {
-        return Err(Error::Tracking("is not available through the proxy endpoint"));
+    if session.door == Door::Proxy && mode.broadcast.is_some() {
+        return Err(Error::Tracking("takes no BCAST through the proxy endpoint"));
     }
-    if session.protocol() != Protocol::Resp3 {
+    if session.protocol() != Protocol::Resp3 && mode.redirect.is_none() {
         return Err(Error::Tracking("needs RESP3 here: say HELLO 3 first"));
     }
     let before = session.tracking().as_deref().cloned();
     let mode = before.map_or(Ok(mode.clone()), |before| join(before, mode))?;
-    tracking.enter(session, mode);
+    let is_own = |other: &std::sync::Arc<crate::front::session::Session>| {
+        Some(other.id) == mode.redirect && other.identity().is_some() && other.tenant() == session.tenant()
+    };
+    let target = request.front.clients.all().into_iter().find(is_own);
+    if target.is_some() != mode.redirect.is_some() {
+        return Err(Error::Plain("The client ID you want redirect to does not exist"));
+    }
+    tracking.enter(session, mode, target);
     Ok(Reply::ok())
 }
 
@@ -62,8 +66,13 @@ fn parse(args: &[Bytes]) -> Result<Mode, Error> {
             mode.opt_in = true;
         } else if is(arg, "OPTOUT") {
             mode.opt_out = true;
-        } else if is(arg, "REDIRECT") || is(arg, "NOLOOP") {
-            return Err(Error::Tracking("takes neither REDIRECT nor NOLOOP here"));
+        } else if is(arg, "NOLOOP") {
+            mode.no_loop = true;
+        } else if is(arg, "REDIRECT") {
+            mode.redirect = Some(
+                predis_resp::parse_integer(args.next().ok_or(Error::Syntax)?).ok_or(Error::NotAnInteger)?
+                    as u64,
+            );
         } else {
             return Err(Error::Syntax);
         }
@@ -143,6 +152,10 @@ fn caching(request: &Request<'_>, word: &Bytes) -> Result<Reply, Error> {
     }
 }
 
+fn redirect(mode: Option<&Mode>) -> Reply {
+    Reply::Integer(mode.map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64))
+}
+
 fn info(request: &Request<'_>) -> Reply {
     let mode = request.session.tracking().as_deref().cloned();
     let (mut flags, mut prefixes) = (Vec::new(), Vec::new());
@@ -151,10 +164,15 @@ fn info(request: &Request<'_>) -> Reply {
         Some(mode) => {
             flags.push("on");
             flags.extend(
-                [("bcast", mode.broadcast.is_some()), ("optin", mode.opt_in), ("optout", mode.opt_out)]
-                    .iter()
-                    .filter(|(_, set)| *set)
-                    .map(|(name, _)| *name),
+                [
+                    ("bcast", mode.broadcast.is_some()),
+                    ("optin", mode.opt_in),
+                    ("optout", mode.opt_out),
+                    ("noloop", mode.no_loop),
+                ]
+                .iter()
+                .filter(|(_, set)| *set)
+                .map(|(name, _)| *name),
             );
             prefixes = mode.broadcast.clone().unwrap_or_default();
         }
@@ -162,7 +180,7 @@ fn info(request: &Request<'_>) -> Reply {
     prefixes.retain(|prefix| !prefix.is_empty());
     Reply::Map(vec![
         (Reply::text("flags"), Reply::Set(flags.into_iter().map(Reply::text).collect())),
-        (Reply::text("redirect"), Reply::Integer(if mode.is_some() { 0 } else { -1 })),
+        (Reply::text("redirect"), redirect(mode.as_ref())),
         (Reply::text("prefixes"), Reply::Array(prefixes.into_iter().map(Reply::Bulk).collect())),
     ])
 }

@@ -39,7 +39,7 @@ impl Connection {
         self.flush().await
     }
 
-    pub(super) async fn flush(&mut self) -> io::Result<()> {
+    pub(in crate::front) async fn flush(&mut self) -> io::Result<()> {
         if self.session.is_killed() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }

@@ -9,10 +9,11 @@ mod spans;
 pub(super) use slow::Slow;
 
 use super::{connection::Connection, session::Session};
+pub(super) use crate::lock::lock;
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use std::sync::{
-    Mutex, MutexGuard, PoisonError, Weak,
+    Mutex, Weak,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -29,15 +30,12 @@ pub(crate) struct Insight {
     is_monitored: AtomicBool,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Arguments as others may see them: no token, and as Redis cuts those of its slow log.
 fn shown<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], most_bytes: usize) -> Vec<Bytes> {
     let kept = if args.len() > 32 { 31 } else { 32 };
     let one = |(index, arg): (usize, &A)| match arg.as_ref() {
         _ if index > 0 && matches!(spec.id, CommandId::Auth | CommandId::Hello) => "(redacted)".into(),
+        _ if index > 1 && spec.id == CommandId::AclSetuser => "(redacted)".into(),
         arg if arg.len() > most_bytes => {
             [&arg[..most_bytes], format!("... ({} more bytes)", arg.len() - most_bytes).as_bytes()]
                 .concat()
@@ -93,8 +91,14 @@ impl Connection {
             .map(|arg| format!(" \"{}\"", arg.escape_ascii()).replace("\\'", "'"))
             .collect();
         let line = Reply::Simple(
-            format!("{}.{:06} [0 {}]{words}", now_us / 1_000_000, now_us % 1_000_000, self.session.addr)
-                .into(),
+            format!(
+                "{}.{:06} [{} {}]{words}",
+                now_us / 1_000_000,
+                now_us % 1_000_000,
+                self.session.database().number(),
+                self.session.addr
+            )
+            .into(),
         );
         let (mut monitors, tenant) =
             (lock(&insight.monitors), self.session.identity().as_ref().map(|who| who.tenant));

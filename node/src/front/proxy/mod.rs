@@ -18,7 +18,7 @@ use super::error::Error;
 use super::session::Session;
 use crate::serving::Serving;
 use predis_client::{Connector, Credentials};
-use predis_types::Secret;
+use predis_types::{Database, Secret};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -26,8 +26,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 /// Clients of the cluster, one for each caller that is connected.
 pub(super) struct Proxy {
     serving: Arc<Serving>,
-    /// By the caller's user and the digest of its token; empty for callers that have none.
-    upstreams: Mutex<BTreeMap<String, Weak<Upstream>>>,
+    /// By the caller's user and the digest of its token, empty for callers that have none; and by database.
+    upstreams: Mutex<BTreeMap<(String, Database), Weak<Upstream>>>,
 }
 
 impl Proxy {
@@ -48,12 +48,14 @@ impl Proxy {
                 (key, Credentials::Token { user: Some(identity.user.to_string()), token })
             }
         };
+        let key = (key, session.database());
         let mut upstreams = self.upstreams.lock().unwrap_or_else(PoisonError::into_inner);
         upstreams.retain(|_, upstream| upstream.strong_count() > 0);
         let upstream = match upstreams.get(&key).and_then(Weak::upgrade) {
             Some(shared) => shared,
             None => {
-                let opened = Arc::new(Upstream::new(&self.serving, identity.gate.clone(), credentials));
+                let opened =
+                    Arc::new(Upstream::new(&self.serving, identity.gate.clone(), credentials, key.1));
                 upstreams.insert(key, Arc::downgrade(&opened));
                 opened
             }
@@ -65,7 +67,7 @@ impl Proxy {
 
 /// What a proxied session presents upstream.
 #[derive(Default)]
-pub(super) struct Caller {
+pub(super) struct Presented {
     pub(super) token: Option<Secret>,
     pub(super) upstream: Option<Arc<Upstream>>,
 }

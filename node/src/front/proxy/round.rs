@@ -11,12 +11,11 @@ use crate::access::Identity;
 use crate::front::connection::Connection;
 use crate::front::dispatch::{Plan, plan};
 use crate::front::error::Error;
-use crate::front::round::{admit, elapsed_ns};
+use crate::front::round::{Requests, admit, elapsed_ns};
 use crate::serving::Serving;
-use crate::shards::{Call, Refused, Replied};
-use bytes::Bytes;
+use crate::shards::{Call, Caller, Refused, Replied};
 use futures_util::future::join_all;
-use predis_resp::{CommandId, Protocol, Reply};
+use predis_resp::{CommandId, Flag, Reply};
 use predis_types::PartitionId;
 use std::collections::BTreeMap;
 use std::io;
@@ -40,6 +39,7 @@ pub(in crate::front) fn is_gathered(id: CommandId) -> bool {
             | Randomkey
             | Scan
             | PartitionFlush
+            | PartitionFlushdb
             | PartitionKeys
             | PartitionLen
             | PartitionRandomkey
@@ -66,17 +66,19 @@ enum Came {
 
 impl Connection {
     /// Executes requests of a client that knows nothing of clusters, and adds their replies to the output.
-    pub(in crate::front) async fn execute_through(&mut self, requests: Vec<Vec<Bytes>>) -> io::Result<()> {
+    pub(in crate::front) async fn execute_through(
+        &mut self,
+        requests: &Requests<'_>,
+        some: std::ops::Range<usize>,
+    ) -> io::Result<usize> {
         let partitions = self.front.serving.shards.partitions.count();
         let mut since_us = self.now_us();
         let mut segment = Segment::default();
-        for args in requests {
-            if self.begun.is_open() {
-                let args: Vec<&[u8]> = args.iter().map(|arg| &arg[..]).collect();
-                if self.enqueue(&args, &mut since_us).await? {
-                    continue;
-                }
+        for at in some.clone() {
+            if self.begun.is_open() && Box::pin(self.enqueue(requests.get(at), &mut since_us)).await? {
+                continue;
             }
+            let args = requests.to_owned(at);
             let identity = self.session.identity().as_ref().cloned();
             let planned = plan(self.session.door, identity.as_deref(), &args);
             if let Plan::Keys(spec, slot) = planned {
@@ -86,29 +88,28 @@ impl Connection {
                 places.push(segment.count);
                 calls.push(Call { spec, args });
                 segment.count += 1;
-                // A traced command goes alone, so that those behind it stay out of its trace.
-                if self.trace.is_some() {
+                // It goes alone if a trace or CLIENT CACHING may be of it, and not of those behind it.
+                if self.trace.is_some() || self.session.tracking_id().is_some() {
                     self.finish_segment(&mut segment, &mut since_us).await?;
                 }
                 continue;
             }
             self.finish_segment(&mut segment, &mut since_us).await?;
-            match admit(planned, identity.as_deref(), since_us) {
-                Plan::Node(spec) => self.execute_here(&Call { spec, args }, &mut since_us).await?,
-                Plan::Gathered(spec) => self.gather(Call { spec, args }, &mut since_us).await?,
-                Plan::Transaction(spec) => self.transact(spec, args, &mut since_us).await?,
-                Plan::Refused { spec, error } => self.refuse(spec, error).await?,
-                Plan::Http => return Err(self.end_http()),
-                Plan::Keys(..) => {}
-            }
-            if self.session.is_closing() {
-                return Ok(());
+            // What goes alone is counted where it is carried out.
+            let planned = if matches!(planned, Plan::Alone(..)) {
+                planned
+            } else {
+                admit(planned, identity.as_deref(), since_us)
+            };
+            Box::pin(self.execute_other(planned, args, &mut since_us)).await?;
+            if self.session.is_closing() || self.is_particular() {
+                return Ok(at + 1);
             }
         }
-        self.finish_segment(&mut segment, &mut since_us).await
+        self.finish_segment(&mut segment, &mut since_us).await.map(|()| some.end)
     }
 
-    async fn gather(&mut self, call: Call, since_us: &mut u64) -> io::Result<()> {
+    pub(in crate::front) async fn gather(&mut self, call: Call, since_us: &mut u64) -> io::Result<()> {
         let came = match self.front.proxy.upstream(&self.session) {
             Ok(upstream) => Came::There(within(self.trace, upstream.call(&call.args)).await),
             Err(error) => Came::Refused(error),
@@ -130,13 +131,13 @@ impl Connection {
             return Ok(());
         };
         let (serving, trace) = (&self.front.serving, self.trace);
-        let (protocol, now_us) = (self.session.protocol(), *since_us);
+        let (caller, now_us) = (self.session.caller(), *since_us);
         let (upstream, identity) = (&*upstream, &*identity);
         let runs = calls.into_iter().map(|(partition, (places, calls))| async move {
             let own =
                 serving.topology.load().owner(partition).is_some_and(|o| o.primary == Some(serving.node()));
             let came = if own {
-                here(serving, upstream, (identity, protocol), partition, &calls, now_us).await
+                here(serving, upstream, (identity, caller), partition, &calls, now_us).await
             } else {
                 within(trace, there(upstream, &calls)).await
             };
@@ -147,6 +148,20 @@ impl Connection {
             came[place] = Some(one);
         }
         self.answer(came.into_iter().flatten().collect(), since_us).await
+    }
+
+    /// Notes that another node carries out a call. This one will not hear when the keys change, so whoever would keep copies of
+    /// them is told right behind the reply that they are old.
+    pub(in crate::front) fn forwarded(&self, Call { spec, args }: &Call, reader: Option<u64>) {
+        self.front.stats.count_forwarded(1);
+        if let Some(reader) =
+            reader.filter(|_| spec.has_keys() && (spec.flags.contains(Flag::Readonly) || spec.runs_script()))
+        {
+            self.front
+                .serving
+                .tracking
+                .tell([(reader, spec.keys_of(args).map(|at| args[at].clone()).collect())].into());
+        }
     }
 
     /// Counts and says what came at the same time.
@@ -163,16 +178,20 @@ impl Connection {
                 self.front.collect(self.session.tenant(), (call.spec, &call.args), &replied.bytes, nanos);
             }
         });
-        let forwarded = came.iter().filter(|(_, came)| matches!(came, Came::There(_))).count();
-        self.front.stats.count_forwarded(forwarded as u64);
-        for (Call { spec, .. }, came) in came {
+        came.iter()
+            .filter(|(_, came)| matches!(came, Came::There(_)))
+            .for_each(|(call, _)| self.forwarded(call, self.session.tracked()));
+        self.session.end_exception();
+        for (Call { spec, args }, came) in came {
             if !matches!(came, Came::Refused(_)) {
                 self.session.note_command(spec.id);
                 self.count(spec.id, 1, nanos);
             }
             match came {
                 Came::Here(replied) => self.add(spec, replied).await?,
-                Came::There(reply) => self.say(spec, &spec.shape(reply, self.session.protocol())).await?,
+                Came::There(reply) => {
+                    self.say(spec, &spec.shape(args.len(), reply, self.session.protocol())).await?
+                }
                 Came::Refused(error) => self.refuse(Some(spec), error).await?,
             }
         }
@@ -193,7 +212,7 @@ async fn there(upstream: &Upstream, calls: &[Call]) -> Vec<Came> {
 async fn here(
     serving: &Arc<Serving>,
     upstream: &Upstream,
-    (identity, protocol): (&Identity, Protocol),
+    (identity, caller): (&Identity, Caller),
     partition: PartitionId,
     calls: &[Call],
     now_us: u64,
@@ -201,12 +220,13 @@ async fn here(
     // What another node executes is counted there.
     let admitted = calls.iter().take_while(|_| identity.gate.admit(now_us).is_ok()).count();
     let (calls, over) = calls.split_at(admitted);
-    let replied = serving.shards.serving.commands((identity.tenant, protocol), partition, calls).await;
+    let replied = serving.shards.serving.commands(caller, partition, calls).await;
     let mut came = Vec::with_capacity(calls.len() + over.len());
     for (call, replied) in calls.iter().zip(replied) {
         came.push(match replied {
             Ok(replied) => Came::Here(replied),
             Err(Refused::NoReplicas) => Came::Refused(Error::NoReplicas),
+            Err(Refused::Busy) => Came::Refused(Error::Busy),
             Err(Refused::NoRoom) => Came::Refused(Error::NoRoom),
             // It was carried out, and may last: only what may be repeated is sent elsewhere.
             Err(Refused::Withheld) if !upstream.may_repeat(call) => Came::Refused(Error::Withheld),

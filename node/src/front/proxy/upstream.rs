@@ -1,13 +1,18 @@
 //! One caller's way to the nodes that have its keys.
 
 use super::ToMembers;
-use crate::{access::Gate, serving::Serving, shards::Call, topology};
+use crate::{
+    access::Gate,
+    serving::Serving,
+    shards::{Call, SCRIPT_LIMIT_US},
+    topology,
+};
 use bytes::Bytes;
 use predis_client::{CallError, Client, Credentials, Parts, Settings, View};
 use predis_meta::Ack;
 use predis_raft::Published;
 use predis_resp::Reply;
-use predis_types::SplitMix64;
+use predis_types::{Database, SplitMix64};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -20,13 +25,18 @@ pub(in crate::front) struct Upstream(Client);
 
 impl Upstream {
     /// A client that follows the topology as this node has it, and acts as the caller.
-    pub(super) fn new(serving: &Arc<Serving>, gate: Arc<Gate>, credentials: Credentials) -> Upstream {
+    pub(super) fn new(
+        serving: &Arc<Serving>,
+        gate: Arc<Gate>,
+        credentials: Credentials,
+        database: Database,
+    ) -> Upstream {
         let mut published = serving.meta.watch();
         let first = view(&published.borrow_and_update(), &gate, &serving.topology.load());
         let (sender, view_of) = watch::channel(Arc::new(first));
         // Ends with the client, which holds the other end.
         tokio::spawn(follow(published, gate, sender));
-        Upstream(Client::with_parts(Parts {
+        let client = Client::with_parts(Parts {
             view: view_of,
             connector: Arc::new(ToMembers(serving.connector.clone(), serving.meta.clone())),
             // Where there is TLS, the connector speaks it.
@@ -34,7 +44,8 @@ impl Upstream {
             credentials,
             settings: Settings { deadline: LIMIT, ..Settings::default() },
             rng: Box::new(SplitMix64::new(serving.random())),
-        }))
+        });
+        Upstream(if database == Database::FIRST { client } else { client.select(database) })
     }
 
     /// Whether a call may be sent elsewhere that may have been carried out here.
@@ -44,12 +55,31 @@ impl Upstream {
 
     /// Has a command carried out by whichever nodes it takes.
     pub(in crate::front) async fn call(&self, args: &[Bytes]) -> Reply {
-        match self.0.call_raw(args, LIMIT).await {
-            Ok(reply) => reply,
-            Err(CallError::CrossSlot(error)) => Reply::error(error.to_string()),
-            Err(error) => Reply::error(format!("ERR proxy: {error}")),
+        said(self.0.call_raw(args, LIMIT).await)
+    }
+
+    /// The same for one that runs scripts.
+    pub(in crate::front) async fn run(&self, args: &[Bytes]) -> Reply {
+        said(self.0.call_raw(args, LIMIT + Duration::from_micros(SCRIPT_LIMIT_US)).await)
+    }
+
+    /// The same for one that blocks. Where a failover may lose writes anyway, it waits on at the next primary.
+    pub(in crate::front) async fn block(&self, args: &[Bytes]) -> Reply {
+        loop {
+            match self.0.call_raw(args, LIMIT).await {
+                Err(CallError::Ambiguous { .. }) if !self.0.view().quorum => {}
+                Ok(Reply::Null) => return Reply::NullArray,
+                done => return said(done),
+            }
         }
     }
+}
+
+fn said(done: Result<Reply, CallError>) -> Reply {
+    done.unwrap_or_else(|error| match error {
+        CallError::CrossSlot(error) => Reply::error(error.to_string()),
+        error => Reply::error(format!("ERR proxy: {error}")),
+    })
 }
 
 /// Hands on every topology that differs from the one before, until nobody wants it.

@@ -2,9 +2,12 @@
 //! something.
 
 use super::Session;
+use crate::lock::lock;
+use predis_resp::Reply;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::task::{Context, Poll};
+use tokio::sync::oneshot;
 
 /// What a connection has to heed besides its socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +21,22 @@ pub(in crate::front) enum Call {
 }
 
 impl Session {
+    /// Counts as blocked for as long as this is kept, which gets the reply of whoever unblocks it.
+    pub(in crate::front) fn block(&self) -> oneshot::Receiver<Reply> {
+        let (unblock, unblocked) = oneshot::channel();
+        *lock(&self.unblock) = Some(unblock);
+        unblocked
+    }
+
+    pub(in crate::front) fn is_blocked(&self) -> bool {
+        lock(&self.unblock).as_ref().is_some_and(|unblock| !unblock.is_closed())
+    }
+
+    /// Whether it was blocked.
+    pub(in crate::front) fn unblock(&self, reply: Reply) -> bool {
+        lock(&self.unblock).take().is_some_and(|unblock| unblock.send(reply).is_ok())
+    }
+
     /// Has the connection closed once the replies so far are written.
     pub(in crate::front) fn close_after_replies(&self) {
         self.closing.store(true, Relaxed);

@@ -6,8 +6,7 @@ use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 impl Session {
-    /// The line, without its end. There is no descriptor to tell, and nothing that this version does not have (subscriptions)
-    /// is ever other than zero.
+    /// The line, without its end. There is no descriptor to tell.
     pub(in crate::front) fn describe(&self, now_us: u64, out: &mut Vec<u8>) {
         let labels = self.labels().clone();
         let seconds = |us: u64| us / 1_000_000;
@@ -20,9 +19,13 @@ impl Session {
         text.clear();
         let age = seconds(now_us.saturating_sub(self.created_us));
         let memory = query + free + output + size_of::<Session>() as u64;
+        let ([sub, psub, ssub], db) = (
+            crate::lock::lock(&self.subscriptions).names.each_ref().map(|names| names.len()),
+            self.database().number(),
+        );
         let written = write!(
             text,
-            " age={age} idle={} flags={} db=0 sub=0 psub=0 ssub=0 multi={} qbuf={query} qbuf-free={free} \
+            " age={age} idle={} flags={} db={db} sub={sub} psub={psub} ssub={ssub} multi={} qbuf={query} qbuf-free={free} \
              argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={memory} events=r cmd={} \
              user={} redir=-1 resp={} tot-net-in={} tot-net-out={} tot-cmds={} lib-name=",
             seconds(self.idle_us(now_us)),
@@ -52,9 +55,11 @@ impl Session {
         CommandId::ALL.get(usize::try_from(number).ok()?).copied()
     }
 
-    /// Redis's letters: c closing, x in a transaction, r read-only, t tracking, e exempt from eviction, N none of them.
+    /// Redis's letters: P subscribed, b blocked, c closing, x in a transaction, r read-only, t tracking, e exempt from eviction, N none of them.
     fn flags(&self) -> String {
         let letters = [
+            ('P', self.is_subscriber.load(Relaxed)),
+            ('b', self.is_blocked()),
             ('c', self.is_closing()),
             ('x', self.queued.load(Relaxed) > 0),
             ('r', self.readonly.load(Relaxed)),

@@ -1,15 +1,18 @@
-//! What a connection is told besides replies: that copies which it keeps are old.
+//! What a connection is told besides replies: messages, and that copies which it keeps are old.
 
 use super::Session;
 use crate::front::tracking::Mode;
 use arc_swap::Guard;
 use bytes::BytesMut;
-use predis_resp::{Protocol, Reply};
+use predis_resp::Reply;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::sync::{Arc, PoisonError};
 
 /// How much of what it is to be told may wait for a client, in bytes.
 const PUSH_BYTES: usize = 8 * 1024 * 1024;
+
+/// The same of messages, as in Redis.
+const MESSAGE_BYTES: usize = 32 * 1024 * 1024;
 
 impl Session {
     /// How it tracks what it reads; `None`: not at all.
@@ -33,7 +36,9 @@ impl Session {
         let mut pushes = self.pushes.lock().unwrap_or_else(PoisonError::into_inner);
         self.tracking_id.store(0, Relaxed);
         self.tracking.store(None);
-        pushes.clear();
+        if !self.is_subscriber.load(Relaxed) {
+            pushes.clear();
+        }
     }
 
     /// The next command is one of those that CLIENT CACHING makes an exception of.
@@ -54,7 +59,7 @@ impl Session {
         let exception = self.caching_next.load(Relaxed);
         let guard = self.tracking();
         let counts = match guard.as_deref() {
-            Some(Mode { broadcast: None, opt_in, opt_out }) => {
+            Some(Mode { broadcast: None, opt_in, opt_out, .. }) => {
                 if *opt_in {
                     exception
                 } else {
@@ -69,21 +74,27 @@ impl Session {
     /// Has something told to it that answers no request, unless it tracks no more or anew. One that does not listen is
     /// disconnected.
     pub(in crate::front) fn push(&self, id: u64, message: &Reply) {
-        self.push_if(|| self.tracking_id() == Some(id), message);
+        self.push_if(|| self.tracking_id() == Some(id), message, PUSH_BYTES);
     }
 
     /// Has a monitor shown a line; one that does not keep up is ended.
     pub(in crate::front) fn show(&self, line: &Reply) {
-        self.push_if(|| true, line);
+        self.push_if(|| true, line, PUSH_BYTES);
     }
 
-    fn push_if(&self, is_wanted: impl FnOnce() -> bool, message: &Reply) {
+    /// Has a subscriber given a message; one that does not keep up is ended.
+    pub(in crate::front) fn send(&self, message: &Reply) {
+        self.push_if(|| !self.is_killed(), message, MESSAGE_BYTES);
+    }
+
+    fn push_if(&self, is_wanted: impl FnOnce() -> bool, message: &Reply, most_bytes: usize) {
         let mut pushes = self.pushes.lock().unwrap_or_else(PoisonError::into_inner);
         if !is_wanted() {
             return;
         }
-        message.encode(Protocol::Resp3, &mut pushes);
-        let deaf = pushes.len() > PUSH_BYTES;
+        message.encode(self.protocol(), &mut pushes);
+        self.was_pushed.store(true, Relaxed);
+        let deaf = pushes.len() > most_bytes;
         drop(pushes);
         if deaf {
             self.kill();
@@ -95,8 +106,8 @@ impl Session {
 
     /// Adds what it is to be told to its output.
     pub(in crate::front) fn take_pushes(&self, out: &mut BytesMut) {
-        if self.tracking_id().is_some() || self.is_monitor.load(std::sync::atomic::Ordering::Relaxed) {
-            out.extend_from_slice(&self.pushes.lock().unwrap_or_else(PoisonError::into_inner).split());
+        if self.was_pushed.load(Relaxed) {
+            out.extend_from_slice(&std::mem::take(&mut *crate::lock::lock(&self.pushes)));
         }
     }
 }

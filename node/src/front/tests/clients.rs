@@ -12,7 +12,7 @@ async fn hello_switches_the_protocol_and_reset_switches_back() {
     };
     let expected = [
         ("server", bulk("redis")),
-        ("version", bulk("7.2.4")),
+        ("version", bulk("7.4.0")),
         ("proto", Reply::Integer(3)),
         ("id", Reply::Integer(1)),
         ("mode", bulk("cluster")),
@@ -47,7 +47,7 @@ async fn simple_commands_answer_as_redis_without_a_password() {
         ("AUTH secret", no_password),
         ("AUTH bob secret", "WRONGPASS invalid username-password pair or user is disabled."),
         ("AUTH a b c", "ERR syntax error"),
-        ("SELECT 1", "ERR SELECT is not allowed in cluster mode"),
+        ("SELECT 16", "ERR DB index is out of range"),
         ("SELECT x", "ERR value is not an integer or out of range"),
         ("PING a b", "ERR wrong number of arguments for 'ping' command"),
         ("GET", "ERR wrong number of arguments for 'get' command"),

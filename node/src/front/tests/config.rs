@@ -17,7 +17,7 @@ async fn parameters_are_found_by_patterns() {
     for (name, expected) in [
         ("appendonly", "no"),
         ("save", ""),
-        ("databases", "1"),
+        ("databases", "16"),
         ("cluster-enabled", "yes"),
         ("PORT", "7001"),
         ("bind", "127.0.0.1"),

@@ -37,7 +37,7 @@ async fn what_clients_check_for_is_there() {
     rig.clock.advance_ms(90_000);
     let info = client.text("INFO everything").await;
     for (name, value) in [
-        ("redis_version", "7.2.4"),
+        ("redis_version", "7.4.0"),
         ("server_name", "predis"),
         ("predis_version", env!("CARGO_PKG_VERSION")),
         ("redis_mode", "cluster"),

@@ -5,6 +5,7 @@
 //!                           |---> MetaRaft, a group of one member on a disk in memory
 //! ```
 
+mod blocking;
 mod clients;
 mod cluster;
 mod commands;
@@ -12,14 +13,16 @@ mod config;
 mod connections;
 mod info;
 mod keyspace;
+mod messages;
 mod protocol;
 mod routing;
+mod scripts;
 mod tenants;
 mod tracking;
 mod transaction;
 mod users;
 
-use super::{Door, Front, Tracking, TrackingSink};
+use super::{Audience, Channels, Door, Front, Tracking};
 use crate::{
     access::Access,
     agent,
@@ -106,7 +109,7 @@ impl Rig {
         let lease = Arc::new(Lease::new(clock.clone()));
         lease.set(u64::MAX);
         let time = Arc::new(SteadyTime::new(clock.clone()));
-        let tracking = Tracking::new(cluster.partitions);
+        let (tracking, channels) = (Tracking::new(cluster.partitions), Arc::<Channels>::default());
         let shards = ShardsConfig {
             identity: ME,
             partitions: cluster.partitions,
@@ -117,7 +120,7 @@ impl Rig {
             hand_over: HandOverConfig::default(),
             stream: predis_replica::StreamConfig::default(),
             device: crate::shards::tests::device::chosen(),
-            sink: Some(Box::new(TrackingSink(tracking.clone()))),
+            sink: Some(Box::new(Audience(tracking.clone(), channels.clone()))),
         };
         let rng = Box::new(SplitMix64::new(1));
         let shards = Arc::new(Shards::new(shards, clock.clone(), lease.clone(), rng));
@@ -131,6 +134,8 @@ impl Rig {
             shards,
             rings: predis_device::Rings::new(0),
             tracking,
+            channels,
+            saves: crate::saving::Saves::new(Arc::new(MemoryDisk::new()), 0),
             connector: Arc::new(Refuses),
             access: Arc::new(Access::new(clock.clone(), false)),
             meta,
@@ -352,6 +357,7 @@ fn text_of(reply: &Reply) -> String {
             String::from_utf8(bytes.to_vec()).unwrap()
         }
         Reply::Simple(text) => text.to_string(),
+        Reply::Error(text) => text.to_string(),
         other => panic!("{other:?} is no text"),
     }
 }

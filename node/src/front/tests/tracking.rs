@@ -97,7 +97,7 @@ async fn what_cannot_be_tracked_is_said() {
         ("CLIENT TRACKING ON PREFIX a", "ERR PREFIX option requires BCAST mode to be enabled"),
         ("CLIENT TRACKING ON BCAST OPTIN", "ERR OPTIN and OPTOUT are not compatible with BCAST"),
         ("CLIENT TRACKING ON OPTIN OPTOUT", "ERR You can't specify both OPTIN mode and OPTOUT mode"),
-        ("CLIENT TRACKING ON REDIRECT 3", "ERR CLIENT TRACKING takes neither REDIRECT nor NOLOOP here"),
+        ("CLIENT TRACKING ON REDIRECT 3", "ERR The client ID you want redirect to does not exist"),
     ] {
         assert_eq!(client.error(line).await, words);
     }

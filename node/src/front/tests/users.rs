@@ -155,11 +155,7 @@ async fn acl_speaks_of_users_in_redis_s_forms() {
     assert_eq!(items(root.call("ACL USERS").await), ["app", "ops", "report", "root"].map(bulk));
     let list: Vec<String> = items(root.call("ACL LIST").await).iter().map(text_of).collect();
     let digest = token(4).digest();
-    assert!(
-        list[2].starts_with(&format!("user report on #{digest} ~* resetchannels -@all +")),
-        "{}",
-        list[2]
-    );
+    assert!(list[2].starts_with(&format!("user report on #{digest} ~* &* -@all +")), "{}", list[2]);
     assert!(list[2].contains(" +get") && !list[2].contains(" +set ") && list[3].ends_with(" +@all"));
     let fields = items(root.call("ACL GETUSER report").await);
     assert_eq!(fields[1], Reply::Array(vec![bulk("on")]));
@@ -174,7 +170,7 @@ async fn acl_speaks_of_users_in_redis_s_forms() {
     let mut client = open.client();
     assert_eq!(client.text("ACL WHOAMI").await, "default");
     let list = items(client.call("ACL LIST").await);
-    assert_eq!(list, [bulk("user default on nopass ~* resetchannels +@all")]);
+    assert_eq!(list, [bulk("user default on nopass ~* &* +@all")]);
 }
 
 #[tokio::test]

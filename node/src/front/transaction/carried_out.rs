@@ -4,15 +4,18 @@ use super::{Place, Whole};
 use crate::front::connection::Connection;
 use crate::front::error::{Error, refusal};
 use crate::front::round::elapsed_ns;
-use crate::shards::{Asked, Refused, Transaction, Version};
-use bytes::{Bytes, BytesMut};
-use predis_resp::{CommandSpec, Flag, Reply};
-use predis_shard::Request;
+use crate::shards::{Call, Refused, Replied, Task, Transaction, Version};
+use bytes::Bytes;
+use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len};
+use predis_shard::Long;
 use std::io;
+
+/// The replies of a step and where each begins, or the one reply that is given in their place.
+type Stepped = Result<(Replied, Vec<usize>), Reply>;
 
 impl Connection {
     /// Why commands on these keys are not to be sent here, if so.
-    pub(super) fn elsewhere(&self, place: Place) -> Option<Error> {
+    pub(in crate::front) fn elsewhere(&self, place: Place) -> Option<Error> {
         let (serving, me) = (&self.front.serving, self.front.serving.node());
         let topology = serving.topology.load();
         match topology.owner(place.partition).and_then(|owner| owner.primary) {
@@ -22,7 +25,7 @@ impl Connection {
         }
     }
 
-    fn refused(&self, refused: Refused, place: Place) -> Error {
+    pub(in crate::front) fn refused(&self, refused: Refused, place: Place) -> Error {
         refusal(refused, place.slot, place.partition, &self.front.serving.topology.load())
     }
 
@@ -30,79 +33,105 @@ impl Connection {
     pub(super) async fn watch_here(&mut self, place: Place, keys: &[Bytes]) -> Result<Version, Error> {
         let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
         let serving = &self.front.serving.shards.serving;
-        let watched = serving.watch(self.session.tenant(), place.partition, &keys).await;
+        let watched = serving.watch(self.session.caller(), place.partition, &keys).await;
         watched.map_err(|refused| self.refused(refused, place))
     }
 
-    /// Carries out a transaction on a partition that this node serves.
-    pub(super) async fn exec_here(
+    /// Carries out a transaction for EXEC or PARTITION EXEC, or one command for itself, and adds the reply.
+    pub(in crate::front) async fn carry_out_whole(
         &mut self,
         spec: &'static CommandSpec,
-        Whole { place, watched, calls, said }: Whole,
+        whole: Whole,
         since_us: &mut u64,
     ) -> io::Result<()> {
-        let (front, session) = (self.front.clone(), self.session.clone());
-        let (serving, protocol) = (&front.serving.shards.serving, session.protocol());
-        let encoded = |(at, reply): (usize, Reply)| {
-            let mut bytes = BytesMut::new();
-            reply.encode(protocol, &mut bytes);
-            (at, bytes.freeze())
+        let is_exec = matches!(spec.id, CommandId::Exec | CommandId::PartitionExec);
+        let stepped = self.step(&whole, is_exec, *since_us).await;
+        self.session.end_exception();
+        let ((mut replied, starts), is_here) = match stepped {
+            Ok((Ok(replies), is_here)) => (replies, is_here),
+            Ok((Err(reply), _)) => return self.finish(spec, Ok(reply), since_us).await,
+            Err(error) => return self.refuse(Some(spec), error).await,
         };
-        let said: Vec<(usize, Bytes)> = said.into_iter().map(encoded).collect();
-        let args: Vec<Vec<&[u8]>> =
-            calls.iter().map(|call| call.args.iter().map(|arg| &arg[..]).collect()).collect();
-        let reader = session.tracked();
-        let asked: Vec<Asked<'_>> = calls
-            .iter()
-            .zip(&args)
-            .map(|(call, args)| {
-                let hash = front.serving.shards.partitions.hash_of(call.spec, args);
-                let request = Request { command: call.spec, args, owned: &call.args, hash };
-                Asked { partition: place.partition, request, reader, from_copy: false }
-            })
-            .collect();
-        let transaction =
-            Transaction { partition: place.partition, watched: &watched, calls: &asked, said: &said };
-        let (begun, longs) = (self.output.len(), self.long.len());
-        let client = (session.tenant(), protocol);
-        let done = serving.transact(client, &transaction, (&mut self.output, &mut self.long)).await;
-        session.end_exception();
-        let wrote = calls.iter().any(|call| call.spec.flags.contains(Flag::Write));
-        if wrote && matches!(done, Ok(_) | Err(Refused::Withheld)) {
-            session.note_writes(std::iter::once(place.partition));
-        }
-        let starts = match done {
-            Ok(starts) => starts,
-            Err(refused) => {
-                self.output.truncate(begun);
-                self.long.truncate(longs);
-                let error = match refused {
-                    Refused::NoReplicas | Refused::NoRoom => {
-                        Error::Aborted(self.refused(refused, place).to_string())
-                    }
-                    // What only reads may be sent again, and clients do so by themselves.
-                    Refused::Withheld if !wrote => Error::ClusterDown,
-                    _ => self.refused(refused, place),
-                };
-                return self.refuse(Some(spec), error).await;
-            }
-        };
-        let nanos = elapsed_ns(since_us, self.now_us());
-        self.session.note_commands(spec.id, starts.len() as u64 + 1);
-        self.count(spec.id, 1, nanos);
-        let exec = [bytes::Bytes::from_static(b"EXEC")];
-        self.observe(starts.len() + 1, nanos / 1000, |at| {
-            Some(match calls.get(at).zip(starts.get(at)) {
-                Some((call, start)) => (call.spec, &call.args[..], &self.output[*start..]),
-                None => (spec, &exec[..], &[][..]),
-            })
+        let (Whole { calls, others, .. }, nanos) = (whole, elapsed_ns(since_us, self.now_us()));
+        let (count, exec) = (calls.len() + usize::from(is_exec), [Bytes::from_static(b"EXEC")]);
+        self.observe(if is_here { count } else { 0 }, nanos / 1000, |at| {
+            let called = calls
+                .get(at)
+                .zip(starts.get(at))
+                .map(|(call, start)| (call.spec, &call.args[..], &replied.bytes[*start..]));
+            is_here.then(|| called.unwrap_or((spec, &exec[..], &[][..])))
         });
         self.trace = None;
-        for (call, start) in calls.iter().zip(&starts) {
-            self.count(call.spec.id, 1, nanos / starts.len() as u64);
-            self.note_error(call.spec, *start);
+        if is_exec {
+            self.count(spec.id, 1, nanos);
+            encode_array_len(calls.len() + others.len(), &mut self.output);
         }
-        self.relieve().await
+        let (mut others, mut long) = (others.into_iter().peekable(), replied.long.into_iter().peekable());
+        for at in 0..=calls.len() {
+            while let Some((_, call)) = others.next_if(|(before, _)| *before == at) {
+                Box::pin(self.execute_here(&call, since_us)).await?;
+            }
+            let (Some(Call { spec: called, args }), Some(&start)) = (calls.get(at), starts.get(at)) else {
+                break;
+            };
+            // A connection that others share keeps its database.
+            if (spec.id, called.id) == (CommandId::Exec, CommandId::Select)
+                && let Ok(database) = self.front.serving.shards.serving.database(&args[1])
+            {
+                self.session.select(database);
+            }
+            let bytes =
+                replied.bytes.split_to(starts.get(at + 1).map_or(replied.bytes.len(), |end| end - start));
+            let long = std::iter::from_fn(|| long.next_if(|long| long.at < start + bytes.len()))
+                .map(|long| Long { at: long.at - start, ..long })
+                .collect();
+            self.count(called.id, 1, nanos / calls.len() as u64);
+            self.add(called, Replied { bytes, long }).await?;
+        }
+        self.session.note_commands(spec.id, count as u64);
+        Ok(())
+    }
+
+    /// Has its step carried out; also whether that was here.
+    async fn step(&mut self, whole: &Whole, is_exec: bool, now_us: u64) -> Result<(Stepped, bool), Error> {
+        let &Whole { place, ref watched, ref calls, .. } = whole;
+        if calls.is_empty() && watched.is_empty() {
+            return Ok((Ok(Default::default()), true));
+        }
+        if self.tries_here(place, calls, now_us)? {
+            let (front, caller, mut tasks) =
+                (&self.front, self.session.caller(), Vec::with_capacity(calls.len()));
+            for call in calls {
+                let program = if call.spec.runs_script() {
+                    Some(front.program(caller.tenant, call).await.map_err(Reply::error))
+                } else {
+                    None
+                };
+                tasks.push(Task { call, program });
+            }
+            let done = front
+                .serving
+                .shards
+                .serving
+                .transact(caller, &Transaction { partition: place.partition, watched, tasks: &tasks })
+                .await;
+            let writes = calls.iter().any(|call| call.spec.may_write());
+            if writes && matches!(done, Ok(_) | Err(Refused::Withheld)) {
+                self.session.note_writes(std::iter::once(place.partition));
+            }
+            // What only reads may be sent again, and clients do so by themselves.
+            match done.map_err(|refused| {
+                if refused == Refused::Withheld && !writes { Refused::ClusterDown } else { refused }
+            }) {
+                Ok(replies) => return Ok((replies.ok_or(Reply::NullArray), true)),
+                Err(refused) if self.sends_on(refused) => {}
+                Err(refused) if is_exec && refused.is_final() => {
+                    return Err(Error::Aborted(self.refused(refused, place).to_string()));
+                }
+                Err(refused) => return Err(self.refused(refused, place)),
+            }
+        }
+        Box::pin(self.step_there(whole, is_exec)).await.map(|stepped| (stepped, false))
     }
 
     /// Watches keys wherever they are served; an error reply of whoever serves them is passed on.
@@ -121,11 +150,12 @@ impl Connection {
         Ok(version.ok_or(reply))
     }
 
-    /// Has a transaction's commands on keys carried out as one, wherever the keys are served.
-    pub(super) async fn exec_there(
+    /// Has a step carried out wherever its keys are served.
+    async fn step_there(
         &mut self,
         Whole { place, watched, calls, .. }: &Whole,
-    ) -> Result<Reply, Error> {
+        is_exec: bool,
+    ) -> Result<Stepped, Error> {
         let mut args = vec!["PARTITION".into(), "EXEC".into(), number(place.partition.0.into())];
         args.push(number(watched.len()));
         for (key, version) in watched {
@@ -135,18 +165,29 @@ impl Connection {
             args.push(number(call.args.len()));
             args.extend_from_slice(&call.args);
         }
-        Ok(match self.front.proxy.upstream(&self.session)?.call(&args).await {
+        let (upstream, caller) = (self.front.proxy.upstream(&self.session)?, self.session.caller());
+        let args = if is_exec { &args } else { &calls[0].args };
+        let reply = if calls.iter().any(|call| call.spec.runs_script()) {
+            upstream.run(args).await
+        } else {
+            upstream.call(args).await
+        };
+        let replies = match reply {
+            reply if !is_exec => vec![reply],
+            Reply::Array(replies) if replies.len() == calls.len() => replies,
             // The way there has one kind of nothing only.
-            Reply::Null => Reply::NullArray,
-            Reply::Array(replies) => {
-                let shaped = calls
-                    .iter()
-                    .zip(replies)
-                    .map(|(call, reply)| call.spec.shape(reply, self.session.protocol()));
-                Reply::Array(shaped.collect())
-            }
-            reply => reply,
-        })
+            Reply::Null => return Ok(Err(Reply::NullArray)),
+            reply => return Ok(Err(reply)),
+        };
+        let (mut replied, mut starts) = (Replied::default(), Vec::with_capacity(calls.len()));
+        for (call, reply) in calls.iter().zip(replies) {
+            self.forwarded(call, caller.reader);
+            starts.push(replied.bytes.len());
+            call.spec
+                .shape(call.args.len(), reply, caller.protocol)
+                .encode(caller.protocol, &mut replied.bytes);
+        }
+        Ok(Ok((replied, starts)))
     }
 }
 

@@ -51,7 +51,7 @@ impl Connection {
     ) -> io::Result<()> {
         let identity = self.session.identity().as_ref().cloned();
         match self.read_whole(identity.as_deref(), &args, *since_us) {
-            Ok(whole) => self.exec_here(spec, whole, since_us).await,
+            Ok(whole) => self.carry_out_whole(spec, whole, since_us).await,
             Err(error) => self.refuse(Some(spec), error).await,
         }
     }
@@ -75,8 +75,18 @@ impl Connection {
             let args = take(number(count)?.max(1))?;
             // Each is checked as if it had been sent alone.
             let spec = match plan(Door::Resp, identity, args) {
-                Plan::Keys(spec, slot) if self.place(slot).partition == place.partition => spec,
-                Plan::Keys(..) => return Err(Error::OtherPartition(place.partition.0)),
+                Plan::Keys(spec, slot) | Plan::Alone(spec, Some(slot))
+                    if self.place(slot).partition == place.partition =>
+                {
+                    spec
+                }
+                Plan::Node(spec) | Plan::Alone(spec, None)
+                    if self.is_of_step(spec)
+                        && self.session.home().is_none_or(|home| home == place.partition) =>
+                {
+                    spec
+                }
+                Plan::Keys(..) | Plan::Alone(..) => return Err(Error::OtherPartition(place.partition.0)),
                 Plan::Refused { error, .. } => return Err(error),
                 _ => return Err(Error::NotQueued),
             };
@@ -88,6 +98,6 @@ impl Connection {
             }
             calls.push(Call { spec, args: args.to_vec() });
         }
-        Ok(Whole { place, watched, calls, said: Vec::new() })
+        Ok(Whole { place, watched, calls, others: Vec::new() })
     }
 }

@@ -249,7 +249,7 @@ async fn settings_are_named_explained_and_checked() {
         is(
             Code::NotFound,
             "name: must be one of copy-rate drift-thresholds home-region max-staleness-ms min-in-sync model-signers region-copies \
-         require-auth round-trip-ms, got \"colour\""
+         require-auth round-trip-ms save, got \"colour\""
         )
     );
     rig.config().set(set("require-auth", "no")).await.unwrap();

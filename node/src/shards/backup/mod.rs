@@ -168,7 +168,7 @@ impl Reading {
         loop {
             match std::mem::replace(&mut self.stage, Stage::Over) {
                 Stage::Pages(from) => match self.page(from) {
-                    Ok(page) if page.is_empty() => {}
+                    Ok(page) if page.is_empty() => tokio::task::yield_now().await,
                     read => return Some(read.map(|page| Piece::Page(self.by_the_wall_clock(page)))),
                 },
                 Stage::Cutting(changes, cut) => {
@@ -224,6 +224,10 @@ impl Reading {
     fn page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
         let partition = self.partitions.get(self.id).ok_or(ReadError::Changed)?;
         let mut guarded = partition.lock();
+        if guarded.script.is_some() {
+            self.stage = Stage::Pages(from);
+            return Ok(Bytes::new());
+        }
         let leading = guarded.leading_in(self.epoch).ok_or(ReadError::Changed)?;
         let tap = leading.tap.take().ok_or(ReadError::Changed)?;
         if tap.is_over() {

@@ -7,9 +7,11 @@
 
 mod hand_over;
 mod receive;
+mod saved;
 mod survey;
 mod update;
 
 pub use hand_over::HandOverAction;
+pub use saved::Saved;
 pub use survey::Extent;
 pub use update::Copies;

@@ -35,6 +35,8 @@ pub struct Copies {
     pub(super) metadata_index: watch::Sender<u64>,
     /// One applied state at a time.
     pub(super) updating: Mutex<()>,
+    /// What lies aside. Locked after a partition, never before.
+    pub(super) saved: Mutex<std::collections::BTreeMap<PartitionId, (super::Saved, ShardCopy)>>,
 }
 
 impl Copies {
@@ -53,6 +55,7 @@ impl Copies {
             begun_index: AtomicU64::new(0),
             metadata_index: watch::Sender::default(),
             updating: Mutex::new(()),
+            saved: Mutex::default(),
         }
     }
 
@@ -106,7 +109,9 @@ impl Copies {
         let mut guarded = partition.lock();
         let step = copy_step(self.partitions.identity, guarded.held().as_ref(), &owner, &members);
         let steps = guarded.hand_over.as_mut().map_or_else(Vec::new, |moving| moving.observed(owner.epoch));
-        guarded.owner = owner;
+        if std::mem::replace(&mut guarded.owner, owner) != owner {
+            guarded.waiters.clear();
+        }
         partition.settle(&mut guarded);
         // Whether it is emptied, and whether it is the primary's no more, or as one that has nothing of before.
         let (empty, ends) = match step {
@@ -120,6 +125,9 @@ impl Copies {
             && let Some(sink) = self.streams.sink()
         {
             sink.gone(partition.id);
+        }
+        if ends && guarded.script.take().is_some() {
+            partition.released.notify_waiters();
         }
         let mut garbage = Vec::new();
         if empty && let Some(mut copy) = guarded.copy.take() {
@@ -159,9 +167,24 @@ impl Copies {
         }
     }
 
-    /// The partition begins empty, here.
+    /// The partition begins here: from a saved copy, or empty.
     fn start(&self, id: PartitionId, guarded: &mut Guarded, epoch: Epoch, members: Members) {
         let Partitions { identity, clock, probe, .. } = &*self.partitions;
+        if let Some((last, mut copy)) = self.take_saved(id, &members) {
+            let mut leading = Leading::new(Lead::resume(
+                *identity,
+                epoch,
+                last,
+                members,
+                clock.mono_us(),
+                self.streams.config,
+            ));
+            self.streams.tell_all(id, &mut leading);
+            copy.stream = Stream::Lead(leading);
+            self.memory.take_up_pools(&mut copy, guarded.random());
+            guarded.copy = Some(copy);
+            return;
+        }
         let lead = Lead::new(*identity, epoch, members, clock.mono_us(), self.streams.config);
         let mut leading = Leading::new(lead);
         self.streams.tell_all(id, &mut leading);
@@ -170,7 +193,7 @@ impl Copies {
     }
 
     /// The copy becomes the primary's in this epoch, or goes on as such.
-    fn lead_on(&self, id: PartitionId, guarded: &mut Guarded, epoch: Epoch, members: Members) {
+    pub(super) fn lead_on(&self, id: PartitionId, guarded: &mut Guarded, epoch: Epoch, members: Members) {
         let Some(ShardCopy { shard, pools, stream }) = guarded.copy.take() else { return };
         let (identity, now_us) = (self.partitions.identity, self.partitions.clock.mono_us());
         let (lead, behind) = match stream {

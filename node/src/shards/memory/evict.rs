@@ -114,11 +114,10 @@ impl Memory {
         let mut guarded = partition.lock();
         let (now, rng) = (self.partitions.now(), guarded.random());
         let backed = |known: &Arc<Pool>| Arc::ptr_eq(known, pool);
-        let stopped = guarded.hand_over.is_some();
+        let stopped = guarded.is_stopped();
         match &mut guarded.copy {
             Some(copy) if copy.leading().is_some() && copy.pools.get(tenant).is_some_and(backed) => {
                 if stopped {
-                    // What is being given away stays as it is.
                     return false;
                 }
                 let mut ledger = self.streams.ledger(copy);

@@ -4,7 +4,7 @@
 
 use super::tenancy::Memory;
 use predis_shard::{Counters, Stats};
-use predis_types::{PartitionId, TenantId};
+use predis_types::{Database, PartitionId, TenantId};
 use std::sync::PoisonError;
 
 impl Memory {
@@ -29,6 +29,20 @@ impl Memory {
         let retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
         sum.counters += retired.get(&tenant).copied().unwrap_or_default();
         sum
+    }
+
+    /// How many keys each of a tenant's databases has in these partitions, by number.
+    pub fn database_sizes(&self, tenant: TenantId) -> [usize; Database::COUNT] {
+        let mut sizes = [0; Database::COUNT];
+        for partition in self.partitions.all() {
+            if let Some(copy) = partition.lock().copy.as_ref().filter(|copy| copy.leading().is_some()) {
+                (0..)
+                    .map_while(Database::new)
+                    .zip(&mut sizes)
+                    .for_each(|(database, size)| *size += copy.shard.len_of(tenant, database));
+            }
+        }
+        sizes
     }
 
     /// The events of all tenants in each partition of which there is a copy here.

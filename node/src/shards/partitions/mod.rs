@@ -3,18 +3,23 @@
 //!
 //! Nobody holds the locks of two partitions. Knows neither tenants nor commands.
 
+mod caller;
 mod copy;
 mod here;
 mod moment;
 mod partition;
 mod queue;
 mod tap;
+mod waiters;
 
 pub use here::Partitions;
 pub use queue::Queue;
 
+pub use caller::Caller;
 pub(super) use copy::{Following, Leading, ShardCopy, Stream};
 pub(super) use here::Circumstances;
 pub(super) use moment::Moment;
+pub use partition::LongScript;
 pub(super) use partition::{Guarded, Partition};
 pub(super) use tap::{TAP_BYTES, Tap};
+pub(super) use waiters::{Waiter, Waiters};

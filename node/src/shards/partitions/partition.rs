@@ -6,10 +6,25 @@
 //! Nobody holds the locks of two partitions. Decides nothing: `predis_replica` does.
 
 use super::copy::{Leading, ShardCopy, Stream};
+use super::waiters::Waiters;
 use predis_replica::{HandOver, Held, Hold, Local, Ownership, Role};
-use predis_types::{Epoch, PartitionId, Replica, mix64};
-use std::sync::{Mutex, MutexGuard, PoisonError, atomic::AtomicBool};
+use predis_types::{Epoch, PartitionId, Replica, TenantId, mix64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool};
 use tokio::sync::Notify;
+
+/// A script that has let go of the lock in the middle of its step. What it wrote is in the shard and not yet told to anybody, so
+/// nothing else reads or changes the partition.
+#[derive(Debug)]
+pub struct LongScript {
+    /// Whose it is.
+    pub tenant: TenantId,
+    /// The request that runs it.
+    pub args: Vec<bytes::Bytes>,
+    /// When it began, in microseconds of the node's monotonic clock.
+    pub since_us: u64,
+    pub(in crate::shards) has_written: AtomicBool,
+    pub(in crate::shards) is_killed: AtomicBool,
+}
 
 /// What the lock guards.
 pub(in crate::shards) struct Guarded {
@@ -18,6 +33,8 @@ pub(in crate::shards) struct Guarded {
     pub(in crate::shards) copy: Option<ShardCopy>,
     /// One that is finished is dropped.
     pub(in crate::shards) hand_over: Option<HandOver>,
+    pub(in crate::shards) script: Option<Arc<LongScript>>,
+    pub(in crate::shards) waiters: Waiters,
     word: u64,
 }
 
@@ -28,7 +45,10 @@ impl Guarded {
         Local {
             identity,
             lease_valid,
-            hold: self.hand_over.as_ref().map_or(Hold::Open, hold),
+            hold: self
+                .hand_over
+                .as_ref()
+                .map_or(if self.script.is_some() { Hold::Wait } else { Hold::Open }, hold),
             shard: self.leading().map(|leading| leading.lead.epoch()),
         }
     }
@@ -75,9 +95,14 @@ impl Guarded {
         self.leading().is_some_and(|leading| leading.lead.lag() == 0)
     }
 
-    /// The copy, if this node may change it on its own account: the primary's, and not being given away.
+    /// Whether it has to stay as it is: it is being given away, or a script has it.
+    pub(in crate::shards) fn is_stopped(&self) -> bool {
+        self.hand_over.is_some() || self.script.is_some()
+    }
+
+    /// The copy, if this node may change it on its own account: the primary's, and not stopped.
     pub(in crate::shards) fn own(&mut self) -> Option<&mut ShardCopy> {
-        let stopped = self.hand_over.is_some();
+        let stopped = self.is_stopped();
         self.copy.as_mut().filter(|copy| !stopped && copy.leading().is_some())
     }
 
@@ -92,7 +117,7 @@ impl Guarded {
 pub(in crate::shards) struct Partition {
     pub(in crate::shards) id: PartitionId,
     guarded: Mutex<Guarded>,
-    /// Wakes the requests that a hand-over holds.
+    /// Wakes the requests that a hand-over or a script holds.
     pub(in crate::shards) released: Notify,
     /// Wakes the replies that wait until what they saw is committed.
     pub(in crate::shards) committed: Notify,
@@ -103,7 +128,14 @@ pub(in crate::shards) struct Partition {
 impl Partition {
     /// A partition of which nothing is known yet. `word` seeds its random words.
     pub(in crate::shards) fn new(id: PartitionId, word: u64) -> Partition {
-        let guarded = Guarded { owner: Ownership::default(), copy: None, hand_over: None, word };
+        let guarded = Guarded {
+            owner: Ownership::default(),
+            copy: None,
+            hand_over: None,
+            script: None,
+            waiters: Waiters::default(),
+            word,
+        };
         Partition {
             id,
             guarded: Mutex::new(guarded),

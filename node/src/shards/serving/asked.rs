@@ -72,18 +72,6 @@ impl Replied {
     }
 }
 
-/// Commands that are carried out as one.
-pub struct Transaction<'a> {
-    /// Where all their keys are.
-    pub partition: PartitionId,
-    /// Keys that must not have changed since, each with the version at which it was watched.
-    pub watched: &'a [(Bytes, Version)],
-    /// The commands.
-    pub calls: &'a [Asked<'a>],
-    /// Replies of commands that needed no partition, encoded, each before that of the command at this index.
-    pub said: &'a [(usize, Bytes)],
-}
-
 /// A moment in the life of a partition, by which it is known whether a watched key has changed since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
@@ -113,8 +101,10 @@ pub const NO_ROOM: &str = "OOM command not allowed when used memory > 'maxmemory
 /// Why something was not carried out or, as [`Refused::Withheld`] alone, may not be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A hand-over holds it: to be asked again once [`super::Serving::let_go`] says so.
+    /// A hand-over or a script holds it: to be asked again once [`super::Serving::let_go`] says so.
     Held,
+    /// A script has had the partition for long.
+    Busy,
     /// Another node serves the partition.
     Moved(NodeId),
     /// Nobody does, or this node has no lease.
@@ -133,8 +123,8 @@ pub enum Refused {
 
 impl Refused {
     /// Whether the same would be said wherever and whenever it is asked next.
-    pub(super) fn is_final(self) -> bool {
-        matches!(self, Refused::NoReplicas | Refused::NoRoom)
+    pub fn is_final(self) -> bool {
+        matches!(self, Refused::NoReplicas | Refused::NoRoom | Refused::Busy)
     }
 }
 

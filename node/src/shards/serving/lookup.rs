@@ -12,6 +12,7 @@ use super::{
     rests::{Basis, Rests, Withheld},
     serve::Serving,
 };
+use crate::shards::partitions::Caller;
 use bytes::{Bytes, BytesMut};
 use predis_device::DeviceQueue;
 use predis_kernels::{Keys, MISSING, Query, Rows, lengths};
@@ -189,7 +190,8 @@ impl Lookup<'_> {
     async fn ask_host(&self, partition: PartitionId, indexes: &[usize]) -> Option<Vec<Option<Bytes>>> {
         let keys = indexes.iter().map(|index| self.keys.shared(*index));
         let call = Call { spec: find(b"mget")?, args: [Bytes::new()].into_iter().chain(keys).collect() };
-        let mut replied = self.serving.commands((self.tenant, Protocol::Resp2), partition, &[call]).await;
+        let mut replied =
+            self.serving.commands(Caller::new(self.tenant, Protocol::Resp2), partition, &[call]).await;
         if indexes.len() >= MANY {
             tokio::task::yield_now().await;
         }
@@ -201,7 +203,7 @@ impl Lookup<'_> {
         let (now_us, every) =
             (self.serving.partitions.clock.mono_us(), (lengths.len() / TOUCHED).clamp(1, TOUCHED));
         let (mut turn, mut replies) =
-            (self.serving.turn(self.tenant, Protocol::Resp2, now_us), BytesMut::new());
+            (self.serving.turn(Caller::new(self.tenant, Protocol::Resp2), now_us), BytesMut::new());
         let Some(command) = find(b"touch") else { return };
         for index in (mix64(now_us) as usize % every..lengths.len())
             .step_by(every)

@@ -10,20 +10,26 @@
 //! once the turn is over.
 
 mod asked;
+mod block;
 mod gaps;
 mod lookup;
 mod rests;
+mod script;
 mod serve;
 mod standby;
+mod step;
+mod transaction;
 mod turn;
 mod wait;
 mod work;
 
-pub use asked::{Asked, Call, NO_ROOM, Refused, Replied, Transaction, Version};
+pub use asked::{Asked, Call, NO_ROOM, Refused, Replied, Version};
 pub use gaps::Gaps;
 pub use lookup::Found;
 pub use rests::{Rests, Withheld};
+pub use script::{Program, SCRIPT_LIMIT_US, time_reply};
 pub use serve::Serving;
 pub use standby::Standby;
+pub use transaction::{Task, Transaction};
 pub use turn::Turn;
 pub use work::{Answer, Work};

@@ -3,10 +3,13 @@
 //! A hand-over holds requests for a moment, and under quorum answers wait until what they saw is committed; both wait
 //! for the event, not by looking again and again. Does not know what was asked.
 
-use super::serve::Serving;
-use crate::shards::{memory::Owed, partitions::Guarded};
+use super::{asked::Refused, serve::Serving};
+use crate::shards::{
+    memory::Owed,
+    partitions::{Guarded, Partition},
+};
 use predis_replica::{Decision, HandOver, Lead, may_reply};
-use predis_types::{Epoch, PartitionId, Sequence, probe::Event};
+use predis_types::{Epoch, PartitionId, Sequence, TenantId, probe::Event};
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 /// What the answers of a turn rest on.
@@ -125,6 +128,22 @@ impl Serving {
         Some(self.withheld(Rests::on(vec![basis])).await.0 == Withheld::Nothing)
     }
 
+    /// Waits until what another's step of this epoch has done for a tenant's client may be told.
+    pub(super) async fn may_tell(
+        &self,
+        tenant: TenantId,
+        partition: &Partition,
+        epoch: Epoch,
+        wrote: bool,
+    ) -> Result<(), Refused> {
+        let basis = self.memory.tenants.load().is_quorum(tenant).then(|| {
+            let observed = partition.lock().leading().map_or(Sequence(0), |leading| leading.lead.last());
+            Basis { partition: partition.id, epoch, observed, wrote }
+        });
+        let rests = Rests::on(basis.into_iter().collect());
+        (self.withheld(rests).await.0 == Withheld::Nothing).then_some(()).ok_or(Refused::Withheld)
+    }
+
     /// Whether an answer may be given that rests on this.
     fn standing(&self, guarded: &Guarded, basis: &Basis) -> Standing {
         let &Basis { partition, epoch, observed, wrote } = basis;
@@ -147,24 +166,25 @@ impl Serving {
         Standing::Good
     }
 
-    /// Waits until a hand-over lets the requests on a partition go that it has held since a time, in microseconds of the
-    /// node's clock; `false`: it has held them for as long as it may.
-    pub async fn let_go(&self, id: PartitionId, since_us: u64) -> bool {
-        let Some(partition) = self.partitions.get(id) else { return true };
-        let released = async {
-            loop {
-                let mut released = pin!(partition.released.notified());
-                // Listens before it looks, so that no release falls in between.
-                released.as_mut().enable();
-                let is_held = self.partitions.decide(&partition.lock()) == Decision::Wait;
-                if !is_held {
-                    return;
+    /// Waits until the requests on a partition are let go that were held since a time, in microseconds of the node's clock.
+    ///
+    /// # Errors
+    /// They were held for as long as they may be.
+    pub async fn let_go(&self, id: PartitionId, since_us: u64) -> Result<(), Refused> {
+        let Some(partition) = self.partitions.get(id) else { return Ok(()) };
+        loop {
+            let mut released = pin!(partition.released.notified());
+            // Listens before it looks, so that no release falls in between.
+            released.as_mut().enable();
+            let (until_us, refused) = match &*partition.lock() {
+                guarded if self.partitions.decide(guarded) != Decision::Wait => return Ok(()),
+                Guarded { script: Some(script), .. } => {
+                    (script.since_us + self.busy_ms() * 1000, Refused::Busy)
                 }
-                released.await;
-            }
-        };
-        let held_us = self.partitions.clock.mono_us().saturating_sub(since_us);
-        let left = Duration::from_micros(self.hold_us.saturating_sub(held_us));
-        tokio::time::timeout(left, released).await.is_ok()
+                _ => (since_us.saturating_add(self.hold_us), Refused::TryAgain),
+            };
+            let left = Duration::from_micros(until_us.saturating_sub(self.partitions.clock.mono_us()));
+            tokio::time::timeout(left, released).await.map_err(|_| refused)?;
+        }
     }
 }

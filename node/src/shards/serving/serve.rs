@@ -1,10 +1,16 @@
 //! Who serves what is asked of a node's partitions, and what it takes to do so.
 
 use crate::shards::{memory::Memory, partitions::Partitions, streams::Streams};
+use predis_script::Machine;
+use predis_shard::Kind;
+use predis_types::TenantId;
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
 };
+
+/// Less than a proxy waits for a node that says nothing.
+const BUSY_MS: u64 = 1_000;
 
 /// Serves what is asked of the partitions whose primary this node is.
 pub struct Serving {
@@ -17,6 +23,9 @@ pub struct Serving {
     pub(super) max_stale_us: AtomicU64,
     /// The version of the metadata that the oldest member reads.
     pub(super) level: AtomicU32,
+    busy_ms: AtomicU64,
+    /// Those that run no script, the last used last.
+    pub(super) machines: Mutex<Vec<(TenantId, Machine)>>,
 }
 
 impl Serving {
@@ -32,8 +41,31 @@ impl Serving {
             memory,
             hold_us,
             max_stale_us: AtomicU64::new(u64::MAX),
-            level: AtomicU32::new(0),
+            level: AtomicU32::new(Kind::LEVEL),
+            busy_ms: AtomicU64::new(BUSY_MS),
+            machines: Mutex::default(),
         }
+    }
+
+    /// From how many milliseconds of a script on others are answered BUSY.
+    pub fn busy_ms(&self) -> u64 {
+        self.busy_ms.load(Relaxed)
+    }
+
+    /// Changes that.
+    pub fn set_busy_ms(&self, ms: u64) {
+        self.busy_ms.store(ms, Relaxed);
+    }
+
+    /// The database that SELECT names.
+    ///
+    /// # Errors
+    /// Redis's words, without their code.
+    pub fn database(&self, number: &[u8]) -> Result<predis_types::Database, &'static str> {
+        let number = predis_resp::parse_integer(number).ok_or("value is not an integer or out of range")?;
+        let database = predis_types::Database::new(number).ok_or("DB index is out of range")?;
+        let is_known = number == 0 || self.level.load(Relaxed) >= Kind::LEVEL;
+        is_known.then_some(database).ok_or("only database 0 can be selected until all nodes are upgraded")
     }
 
     /// Allows the types that members of this version of the metadata know.

@@ -57,7 +57,7 @@ impl Serving {
             Stream::Lead(leading) => {
                 let stands = guarded.owner.primary == Some(self.partitions.identity)
                     && guarded.owner.epoch == leading.lead.epoch()
-                    && guarded.hand_over.is_none()
+                    && !guarded.is_stopped()
                     && leading.lead.lag() == 0;
                 if stands { self.partitions.lease.over_for_us() } else { None }
             }

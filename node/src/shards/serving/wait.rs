@@ -1,41 +1,39 @@
 //! Steps for those who wait for them: a turn is taken for each, or for several, and they are answered once it is over.
 
 use super::{
-    asked::{Asked, Call, Refused, Replied, Transaction, Version},
+    asked::{Asked, Call, Refused, Replied, Version},
     gaps::Gaps,
     rests::Withheld,
     serve::Serving,
     turn::Turn,
     work::{Answer, Work},
 };
-use bytes::BytesMut;
-use predis_resp::Protocol;
-use predis_shard::{Long, Request};
-use predis_types::{PartitionId, TenantId};
+use crate::shards::partitions::Caller;
+use predis_shard::Request;
+use predis_types::PartitionId;
 
 impl Serving {
     /// Does some work on all of a tenant's keys in a partition.
     ///
     /// # Errors
     /// See [`Refused`].
-    pub async fn ask(&self, tenant: TenantId, partition: PartitionId, work: Work) -> Result<Answer, Refused> {
-        let client = (tenant, Protocol::Resp2);
-        self.once(client, partition, |turn| turn.work(partition, &work)).await
+    pub async fn ask(&self, caller: Caller, partition: PartitionId, work: Work) -> Result<Answer, Refused> {
+        self.once(caller, partition, |turn| turn.work(partition, &work)).await
     }
 
     /// Carries out commands on one partition, one after the other.
     pub async fn commands(
         &self,
-        client: (TenantId, Protocol),
+        caller: Caller,
         partition: PartitionId,
         calls: &[Call],
     ) -> Vec<Result<Replied, Refused>> {
-        let done = self.attempts(client, partition, calls.len(), |turn, index| {
+        let done = self.attempts(caller, partition, calls.len(), |turn, index| {
             let Call { spec, args: owned } = &calls[index];
             let args: Vec<&[u8]> = owned.iter().map(|arg| &arg[..]).collect();
             let request = Request { command: spec, args: &args, owned, hash: turn.hash_of(spec, &args) };
             let (mut replied, mut gaps) = (Replied::default(), Gaps::default());
-            let asked = Asked { partition, request, reader: None, from_copy: false };
+            let asked = Asked { partition, request, reader: caller.reader, from_copy: false };
             turn.command(&asked, (&mut replied.bytes, &mut replied.long, &mut gaps))?;
             Ok((replied, gaps))
         });
@@ -52,43 +50,27 @@ impl Serving {
         filled
     }
 
-    /// Carries out commands as one, as [`Turn::transaction`] does.
-    ///
-    /// # Errors
-    /// See [`Refused`]; then `out` has to be brought back to what it was.
-    pub async fn transact(
-        &self,
-        client: (TenantId, Protocol),
-        transaction: &Transaction<'_>,
-        (bytes, long): (&mut BytesMut, &mut Vec<Long>),
-    ) -> Result<Vec<usize>, Refused> {
-        let mut gaps = Gaps::default();
-        let attempt = |turn: &mut Turn<'_>| turn.transaction(transaction, (bytes, long, &mut gaps));
-        let starts = self.once(client, transaction.partition, attempt).await?;
-        self.fill(gaps, (bytes, long)).await.then_some(starts).ok_or(Refused::Withheld)
-    }
-
     /// Watches keys of one partition.
     ///
     /// # Errors
     /// See [`Refused`].
     pub async fn watch(
         &self,
-        tenant: TenantId,
+        caller: Caller,
         partition: PartitionId,
         keys: &[&[u8]],
     ) -> Result<Version, Refused> {
-        self.once((tenant, Protocol::Resp2), partition, |turn| turn.watch(partition, keys)).await
+        self.once(caller, partition, |turn| turn.watch(partition, keys)).await
     }
 
     /// Makes one attempt, as [`Serving::attempts`] does.
-    async fn once<R>(
+    pub(super) async fn once<R>(
         &self,
-        client: (TenantId, Protocol),
+        caller: Caller,
         partition: PartitionId,
         mut attempt: impl FnMut(&mut Turn<'_>) -> Result<R, Refused>,
     ) -> Result<R, Refused> {
-        let done = self.attempts(client, partition, 1, |turn, _| attempt(turn)).await;
+        let done = self.attempts(caller, partition, 1, |turn, _| attempt(turn)).await;
         done.into_iter().next().unwrap_or(Err(Refused::TryAgain))
     }
 
@@ -96,7 +78,7 @@ impl Serving {
     /// may be told. Once one has to be made elsewhere or again, so do all behind it: they may be on the same key.
     async fn attempts<R>(
         &self,
-        (tenant, protocol): (TenantId, Protocol),
+        caller: Caller,
         partition: PartitionId,
         count: usize,
         mut attempt: impl FnMut(&mut Turn<'_>, usize) -> Result<R, Refused>,
@@ -106,7 +88,7 @@ impl Serving {
         while done.len() < count {
             let begun = done.len();
             let (is_held, took_long, rests) = {
-                let mut turn = self.turn(tenant, protocol, self.partitions.clock.mono_us());
+                let mut turn = self.turn(caller, self.partitions.clock.mono_us());
                 let mut is_held = false;
                 while done.len() < count && !is_held && !turn.is_over() {
                     match attempt(&mut turn, done.len()) {
@@ -125,8 +107,8 @@ impl Serving {
             if took_long {
                 tokio::task::yield_now().await;
             }
-            if is_held && !self.let_go(partition, since_us).await {
-                done.resize_with(count, || Err(Refused::TryAgain));
+            if is_held && let Err(refused) = self.let_go(partition, since_us).await {
+                done.resize_with(count, || Err(refused));
             }
         }
         done

@@ -1,21 +1,24 @@
-//! Work on all keys that a tenant has in a partition.
+//! Work on all keys that a database of a tenant has in a partition.
 //!
 //! Knows nothing of locks or leases.
 
-use super::asked::Refused;
+use super::{asked::Refused, step::Step};
 use bytes::Bytes;
+use predis_resp::{CommandId, Reply};
 use predis_shard::{
     Context, Discarded, Effect, HashPosition, Journal, PageEntry, ScanOptions, ScanPage, Shard, Stats,
 };
-use predis_types::Slot;
+use predis_types::{Database, ScanCursor, Slot};
 
 /// What is to be done.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Work {
     /// How many keys there are: [`Answer::Count`].
     Len,
-    /// Delete every key: [`Answer::Done`].
+    /// Delete every key of every database: [`Answer::Done`].
     Flush,
+    /// The same of the caller's database.
+    FlushDatabase,
     /// Set these keys, whatever they held, but those whose time has come: [`Answer::Count`] of those that were set. None is
     /// set when one is larger than the tenant's budget.
     Put(Vec<PageEntry>),
@@ -65,10 +68,54 @@ pub enum Answer {
     Done,
 }
 
+impl Answer {
+    /// As a client is told it; `cursor` says a place in hash order.
+    pub fn into_reply(self, cursor: impl FnOnce(u64) -> u64) -> Reply {
+        let all = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
+        match self {
+            Answer::Count(count) => Reply::Integer(count as i64),
+            Answer::Keys(keys) => all(keys),
+            Answer::Key(key) => key.map_or(Reply::Null, Reply::Bulk),
+            // 0 says that the partition is done: it is where one begins, never where one goes on.
+            Answer::Page(page) => Reply::Array(vec![
+                Reply::bulk(page.next.map_or(0, |next| cursor(next.bits())).to_string()),
+                all(page.keys),
+            ]),
+            Answer::Done | Answer::Stats(_) => Reply::ok(),
+        }
+    }
+}
+
 impl Work {
+    /// Whether a command is on all keys.
+    pub fn is_on_all_keys(id: CommandId) -> bool {
+        use CommandId::*;
+        matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan)
+    }
+
+    /// What a command on all keys asks of the one partition that has them, or its error; `None` for any other command.
+    pub(super) fn of(id: CommandId, args: &[Bytes]) -> Option<Result<Work, Reply>> {
+        Some(Ok(match id {
+            CommandId::Dbsize => Work::Len,
+            CommandId::Flushall => Work::Flush,
+            CommandId::Flushdb => Work::FlushDatabase,
+            CommandId::Keys => Work::Keys { pattern: args[1].clone() },
+            CommandId::Randomkey => Work::RandomKey,
+            CommandId::Scan => {
+                let from =
+                    ScanCursor::parse(&args[1]).and_then(|cursor| HashPosition::from_bits(cursor.position));
+                let from = from.ok_or(Reply::error("ERR invalid cursor"));
+                return Some(
+                    from.and_then(|from| Ok(Work::Scan { from, options: ScanOptions::parse(&args[2..])? })),
+                );
+            }
+            _ => return None,
+        }))
+    }
+
     /// Whether it may change keys on behalf of whoever asks.
     pub(super) fn writes(&self) -> bool {
-        matches!(self, Work::Flush | Work::Put(_))
+        matches!(self, Work::Flush | Work::FlushDatabase | Work::Put(_))
     }
 
     /// How many bytes it brings.
@@ -82,19 +129,24 @@ impl Work {
     /// Does it; also what a flush removed, to be dropped once the partition is unlocked.
     pub(super) fn on(
         &self,
-        shard: &mut Shard,
-        cx: &Context<'_>,
-        effects: &mut dyn Journal,
+        step: &mut Step<'_>,
+        database: Database,
     ) -> Result<(Answer, Option<Discarded>), Refused> {
+        let (shard, cx, effects) = (&mut *step.shard, &step.cx, &mut *step.ledger);
         let answer = match self {
+            Work::FlushDatabase => return Ok((Answer::Done, shard.flush_database(cx, database, effects))),
             Work::Flush => return Ok((Answer::Done, Some(shard.flush(cx, effects)))),
-            Work::Len => Answer::Count(shard.len(cx.tenant) as u64),
+            Work::Len => Answer::Count(shard.len_of(cx.tenant, database) as u64),
             Work::Put(keys) => put(shard, cx, keys, effects)?,
-            Work::Scan { from, options } => Answer::Page(shard.scan(cx, *from, options, effects)),
-            Work::Keys { pattern } => Answer::Keys(shard.keys(cx, pattern, effects)),
-            Work::RandomKey => Answer::Key(shard.random_key(cx, effects)),
-            Work::CountKeysInSlot(slot) => Answer::Count(shard.count_keys_in_slot(cx.tenant, *slot) as u64),
-            Work::KeysInSlot { slot, limit } => Answer::Keys(shard.keys_in_slot(cx, *slot, *limit, effects)),
+            Work::Scan { from, options } => Answer::Page(shard.scan(cx, database, *from, options, effects)),
+            Work::Keys { pattern } => Answer::Keys(shard.keys(cx, database, pattern, effects)),
+            Work::RandomKey => Answer::Key(shard.random_key(cx, database, effects)),
+            Work::CountKeysInSlot(slot) => {
+                Answer::Count(shard.count_keys_in_slot(cx.tenant, database, *slot) as u64)
+            }
+            Work::KeysInSlot { slot, limit } => {
+                Answer::Keys(shard.keys_in_slot(cx, database, *slot, *limit, effects))
+            }
             Work::Stats => Answer::Stats(shard.stats(cx.tenant)),
             Work::ResetCounters => {
                 shard.reset_counters(cx.tenant);

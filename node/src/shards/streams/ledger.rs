@@ -5,18 +5,38 @@
 
 use bytes::Bytes;
 use predis_changes::Draft;
-use predis_shard::{DeleteReason, Effect, Effects, Journal};
+use predis_shard::{DeleteReason, Effect, Effects, Event, Journal};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Receives the effects of every shard of a node.
 pub trait Sink: Send + Sync + 'static {
     /// These happened, in this order, in one step, to the tenant's keys in the partition's shard of this epoch.
-    /// Never empty. Must return at once: the partition is locked.
-    fn effects(&self, partition: PartitionId, epoch: Epoch, tenant: TenantId, effects: &Effects);
+    /// Never empty. `writer` is who caused them, if it keeps copies. Must return at once: the partition is locked.
+    fn effects(
+        &self,
+        partition: PartitionId,
+        epoch: Epoch,
+        tenant: TenantId,
+        effects: &Effects,
+        writer: Option<u64>,
+    );
 
     /// The tenant's key was read, or looked for, for a client that keeps copies. The partition is locked.
     fn read(&self, _partition: PartitionId, _tenant: TenantId, _key: &[u8], _client: u64) {}
+
+    /// Whether it wants a tenant's keyspace notifications.
+    fn is_notified(&self, _tenant: TenantId) -> bool {
+        false
+    }
+
+    /// Some of them. The partition is locked.
+    fn events(&self, _tenant: TenantId, _events: &[Event<'_>]) {}
+
+    /// A script has published a message; how many got it here. The partition is locked.
+    fn publish(&self, _tenant: TenantId, _is_sharded: bool, _channel: &[u8], _message: &[u8]) -> u64 {
+        0
+    }
 
     /// Whether it has to hear of effects now.
     fn listens(&self) -> bool {
@@ -72,8 +92,12 @@ pub(in crate::shards) struct Ledger {
     pub(in crate::shards) work: usize,
     /// For replicas, if there are any.
     pub(in crate::shards) draft: Option<Draft>,
-    /// For the sink, if it listens.
+    /// For the sink, if it listens, and for commands that wait.
     pub(in crate::shards) heard: Option<Effects>,
+    /// Of how many of these the sink has had the events.
+    pub(in crate::shards) named: usize,
+    /// Whose steps they are, if it keeps copies.
+    pub(in crate::shards) writer: Option<u64>,
 }
 
 impl Ledger {
@@ -83,6 +107,8 @@ impl Ledger {
             counts: [0; KINDS.len()],
             is_empty: true,
             work: 0,
+            named: 0,
+            writer: None,
             draft: is_told.then(Draft::default),
             heard: is_heard.then(Effects::new),
         }
@@ -92,7 +118,7 @@ impl Ledger {
     pub(in crate::shards) fn begin(&mut self, is_told: bool, is_heard: bool) {
         if !self.is_empty {
             self.counts = [0; KINDS.len()];
-            self.is_empty = true;
+            (self.is_empty, self.named) = (true, 0);
             self.draft.iter_mut().for_each(Draft::clear);
             self.heard.iter_mut().for_each(Effects::clear);
         }
@@ -102,6 +128,11 @@ impl Ledger {
         if is_heard {
             self.heard.get_or_insert_default();
         }
+    }
+
+    /// What was heard from the effect with this index on.
+    pub(in crate::shards) fn heard_from(&self, index: usize) -> &[Effect] {
+        self.heard.as_ref().map_or(&[], |heard| &heard.as_slice()[index..])
     }
 
     /// Whether nothing was done.

@@ -89,6 +89,7 @@ impl Streams {
         let to = queue.to;
         let may_page = self.copy_pace.allows(|| self.partitions.clock.mono_us());
         let mut guarded = self.partitions.get(id)?.lock();
+        let may_page = may_page && guarded.script.is_none();
         let look = self.partitions.look_with(&guarded, lease_valid);
         let vouched = matches!(decide(&look, &guarded.owner), Decision::Serve { .. });
         let copy = guarded.copy.as_mut()?;

@@ -12,6 +12,8 @@ use std::cmp::Ordering;
 pub struct Progress {
     /// How many entries the in-sync replica that has the fewest is behind, at most over the partitions.
     pub lag: u64,
+    /// How many entries their streams have had.
+    pub offset: u64,
     /// How many copies are being made.
     pub copying: usize,
     /// What the logs take, in bytes.
@@ -52,6 +54,7 @@ impl Streams {
         for partition in self.partitions.all() {
             if let Some(Leading { lead, .. }) = partition.lock().leading() {
                 progress.lag = progress.lag.max(lead.lag());
+                progress.offset += lead.last().0;
                 progress.copying += lead.copies().count();
                 progress.log_bytes += lead.log_bytes();
             }

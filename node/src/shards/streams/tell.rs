@@ -149,7 +149,10 @@ impl Streams {
             }
             queues.iter().for_each(|queue| queue.mark(id));
             if let (Some(sink), Some(heard)) = (&self.sink, &ledger.heard) {
-                sink.effects(id, lead.epoch(), tenant, heard);
+                sink.effects(id, lead.epoch(), tenant, heard, ledger.writer);
+                if sink.is_notified(tenant) {
+                    sink.events(tenant, &predis_shard::events(None, ledger.heard_from(ledger.named)));
+                }
             }
             // Who owes an answer is looked at in time; one time is enough.
             if leading.look_us.is_none() && leading.lead.has_followers() {

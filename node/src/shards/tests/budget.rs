@@ -129,6 +129,8 @@ fn what_is_larger_than_the_whole_budget_is_refused_and_costs_nobody_anything() {
     assert_eq!(rig.call(&format!("APPEND grown {}", "v".repeat(900))), Came::Refused(Refused::NoRoom));
     assert_eq!(rig.call("STRLEN grown"), number(1_000));
     assert!(rig.used() <= keyspaces(1) + 2_000);
+    let far = rig.call("SETRANGE k 9223372036854775807 v");
+    assert!(matches!(far, Came::Reply(Reply::Error(text)) if text.starts_with("ERR string exceeds")));
     let wrong = rig.call("SETRANGE k -1 v");
     assert!(matches!(wrong, Came::Reply(Reply::Error(text)) if text.starts_with("ERR offset")));
 }

@@ -34,7 +34,7 @@ fn a_turn_that_went_over_a_large_collection_is_over() {
         [("SSCAN s 0", false), ("SINTER s none", false), ("SMEMBERS s", true), ("RENAME s t", true)]
     {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let mut turn = rig.shards.serving.turn(TENANT, Protocol::Resp2, 0);
+        let mut turn = rig.shards.serving.turn(Caller::new(TENANT, Protocol::Resp2), 0);
         let request = Request {
             command: predis_resp::lookup(&args).unwrap(),
             args: &args,

@@ -9,7 +9,14 @@ type Told = (u16, u64, u16, Vec<Effect>);
 struct Log(Arc<Mutex<Vec<Told>>>);
 
 impl Sink for Log {
-    fn effects(&self, partition: PartitionId, epoch: Epoch, tenant: TenantId, effects: &Effects) {
+    fn effects(
+        &self,
+        partition: PartitionId,
+        epoch: Epoch,
+        tenant: TenantId,
+        effects: &Effects,
+        _: Option<u64>,
+    ) {
         let tenant = u16::try_from(tenant.0).unwrap();
         self.0.lock().unwrap().push((partition.0, epoch.0, tenant, effects.as_slice().to_vec()));
     }

@@ -19,6 +19,7 @@ mod transaction;
 mod turn;
 
 use super::{Answer, Asked, Call, Refused, Replied, Shards, ShardsConfig, Sink, Turn, Work};
+use crate::shards::Caller;
 use crate::{lease::Lease, steady::SteadyTime};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -154,11 +155,17 @@ impl Rig {
             let serving = &shards.serving;
             match what {
                 What::Commands(calls) => {
-                    let replied = serving.commands((tenant, Protocol::Resp3), partition, &calls).await;
+                    let replied =
+                        serving.commands(Caller::new(tenant, Protocol::Resp3), partition, &calls).await;
                     replied.into_iter().map(Came::from).collect()
                 }
                 What::Work(work) => {
-                    vec![serving.ask(tenant, partition, work).await.map_or_else(Came::Refused, Came::Answer)]
+                    vec![
+                        serving
+                            .ask(Caller::new(tenant, Protocol::Resp3), partition, work)
+                            .await
+                            .map_or_else(Came::Refused, Came::Answer),
+                    ]
                 }
             }
         });

@@ -43,7 +43,7 @@ fn without_a_lease_nothing_is_executed() {
 struct Pause(Arc<ManualClock>);
 
 impl Sink for Pause {
-    fn effects(&self, _: PartitionId, _: Epoch, _: TenantId, _: &predis_shard::Effects) {
+    fn effects(&self, _: PartitionId, _: Epoch, _: TenantId, _: &predis_shard::Effects, _: Option<u64>) {
         self.0.advance_ms(10);
     }
 }

@@ -144,7 +144,8 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     let value = Bytes::from(vec![b'v'; 5 * LONG_BYTES]);
     let owned = [Bytes::from_static(b"SET"), Bytes::from_static(b"k"), value.clone()];
     let args = owned.each_ref().map(|arg| &arg[..]);
-    let mut turn = pair.first.shards.serving.turn(TENANT, Protocol::Resp2, pair.first.clock.mono_us());
+    let mut turn =
+        pair.first.shards.serving.turn(Caller::new(TENANT, Protocol::Resp2), pair.first.clock.mono_us());
     let asked = asked(&turn, PARTITION, &args);
     let asked = Asked { request: Request { owned: &owned, ..asked.request }, ..asked };
     assert!(matches!(
@@ -154,7 +155,7 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     drop(turn);
     let stored = |rig: &Rig| {
         let calls = commands(&["GET k"]);
-        let replied = rig.shards.serving.commands((TENANT, Protocol::Resp2), PARTITION, &calls);
+        let replied = rig.shards.serving.commands(Caller::new(TENANT, Protocol::Resp2), PARTITION, &calls);
         let replied = replied.now_or_never().unwrap().remove(0).unwrap();
         replied.long[0].bytes.clone()
     };

@@ -64,7 +64,7 @@ impl Pair {
 /// What a client that said READONLY gets here.
 fn read(rig: &Rig, line: &str) -> Came {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let mut turn = rig.shards.serving.turn(TENANT, Protocol::Resp2, rig.clock.mono_us());
+    let mut turn = rig.shards.serving.turn(Caller::new(TENANT, Protocol::Resp2), rig.clock.mono_us());
     let (asked, mut out) = (Asked { from_copy: true, ..asked(&turn, PARTITION, &args) }, BytesMut::new());
     match turn.command(&asked, (&mut out, &mut Vec::new(), &mut Default::default())) {
         Err(refused) => Came::Refused(refused),

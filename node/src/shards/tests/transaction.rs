@@ -1,7 +1,7 @@
 //! Commands that are carried out as one.
 
 use super::*;
-use crate::shards::{Transaction, Version};
+use crate::shards::{Task, Transaction, Version};
 use predis_types::{Clock, Sequence};
 
 const PARTITION: PartitionId = PartitionId(0);
@@ -9,24 +9,23 @@ const PARTITION: PartitionId = PartitionId(0);
 /// Carries out lines as one.
 fn transact(rig: &Rig, watched: &[(&str, Version)], lines: &[&str]) -> Came {
     let calls = commands(lines);
-    let args: Vec<Vec<&[u8]>> =
-        calls.iter().map(|call| call.args.iter().map(|arg| &arg[..]).collect()).collect();
-    let turn = rig.shards.serving.turn(TENANT, Protocol::Resp3, rig.clock.mono_us());
-    let asked: Vec<Asked<'_>> = args.iter().map(|args| asked(&turn, PARTITION, args)).collect();
+    let tasks: Vec<Task<'_>> = calls.iter().map(|call| Task { call, program: None }).collect();
     let watched: Vec<(Bytes, Version)> =
         watched.iter().map(|(key, version)| (Bytes::copy_from_slice(key.as_bytes()), *version)).collect();
-    let transaction = Transaction { partition: PARTITION, watched: &watched, calls: &asked, said: &[] };
-    let mut replied = Replied::default();
-    let done = finished(rig.shards.serving.transact(
-        (TENANT, Protocol::Resp3),
-        &transaction,
-        (&mut replied.bytes, &mut replied.long),
-    ));
-    Came::from(done.map(|_| replied))
+    let transaction = Transaction { partition: PARTITION, watched: &watched, tasks: &tasks };
+    let done = finished(rig.shards.serving.transact(Caller::new(TENANT, Protocol::Resp3), &transaction));
+    let whole =
+        |(replied, _): (Replied, _)| [format!("*{}\r\n", lines.len()).as_bytes(), &replied.bytes].concat();
+    Came::from(
+        done.map(|done| Replied {
+            bytes: done.map_or(b"_\r\n".to_vec(), whole)[..].into(),
+            long: Vec::new(),
+        }),
+    )
 }
 
 fn watch(rig: &Rig, key: &str) -> Version {
-    let mut turn = rig.shards.serving.turn(TENANT, Protocol::Resp3, rig.clock.mono_us());
+    let mut turn = rig.shards.serving.turn(Caller::new(TENANT, Protocol::Resp3), rig.clock.mono_us());
     turn.watch(PARTITION, &[key.as_bytes()]).unwrap()
 }
 

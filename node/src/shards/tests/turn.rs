@@ -15,7 +15,7 @@ fn set(turn: &mut Turn<'_>) -> Result<(), Refused> {
 fn a_tenant_that_is_removed_meanwhile_leaves_nothing() {
     let (rig, tenant) = (Rig::new(1), TenantId(2));
     rig.shards.memory.configure_tenant(tenant, PolicyKind::Lru, None, false);
-    let mut turn = rig.shards.serving.turn(tenant, Protocol::Resp2, 0);
+    let mut turn = rig.shards.serving.turn(Caller::new(tenant, Protocol::Resp2), 0);
     assert!(matches!(set(&mut turn), Ok(())));
     rig.shards.memory.remove_tenant(tenant);
     assert!(matches!(set(&mut turn), Err(Refused::TryAgain)));
@@ -30,7 +30,7 @@ struct Listener {
 }
 
 impl Sink for Arc<Listener> {
-    fn effects(&self, _: PartitionId, _: Epoch, _: TenantId, effects: &Effects) {
+    fn effects(&self, _: PartitionId, _: Epoch, _: TenantId, effects: &Effects, _: Option<u64>) {
         self.told.fetch_add(effects.as_slice().len(), Relaxed);
     }
 
@@ -43,7 +43,7 @@ impl Sink for Arc<Listener> {
 fn who_begins_to_listen_meanwhile_is_told() {
     let listener = Arc::new(Listener::default());
     let rig = Rig::with_sink(1, |_| Box::new(listener.clone()));
-    let mut turn = rig.shards.serving.turn(TENANT, Protocol::Resp2, 0);
+    let mut turn = rig.shards.serving.turn(Caller::new(TENANT, Protocol::Resp2), 0);
     set(&mut turn).unwrap();
     assert_eq!(listener.told.load(Relaxed), 0);
     listener.listens.store(true, Relaxed);

@@ -1,4 +1,4 @@
-//! ACL and its subcommands, those that ask. Users are made through the admin API. Knows nothing of what they do.
+//! ACL and its subcommands. Knows nothing of what they do.
 
 use crate::{CommandId, CommandSpec, Flag, Group, Role};
 
@@ -37,6 +37,18 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Tells the name of the connection's user")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale]),
+    CommandSpec::new(CommandId::AclSetuser, -3, Group::Server, "6.0.0")
+        .summary("Makes or changes a user")
+        .complexity("O(1) for each element")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::AclDeluser, -3, Group::Server, "6.0.0")
+        .summary("Removes users")
+        .complexity("O(1) for each element")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .role(Role::Admin),
     CommandSpec::new(CommandId::AclHelp, 2, Group::Server, "6.0.0")
         .summary("Lists the subcommands")
         .complexity("O(1)")

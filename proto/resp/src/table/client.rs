@@ -74,6 +74,26 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
+    CommandSpec::new(CommandId::ClientPause, -3, Group::Connection, "3.0.0")
+        .summary("Holds back the tenant's commands on this node for a while")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .categories(&[Category::Connection]),
+    CommandSpec::new(CommandId::ClientUnpause, 2, Group::Connection, "6.2.0")
+        .summary("Ends a pause")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .categories(&[Category::Connection]),
+    CommandSpec::new(CommandId::ClientReply, 3, Group::Connection, "3.2.0")
+        .summary("Turns the connection's replies off or on")
+        .complexity("O(1)")
+        .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
+        .categories(&[Category::Connection]),
+    CommandSpec::new(CommandId::ClientUnblock, -3, Group::Connection, "5.0.0")
+        .summary("Ends the waiting of another connection")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientHelp, 2, Group::Connection, "5.0.0")
         .summary("Lists the subcommands")
         .complexity("O(1)")

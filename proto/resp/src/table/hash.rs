@@ -101,8 +101,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
-        .tips(&["nondeterministic_output"])
-        .pairs(),
+        .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::Hscan, -3, Group::Hash, "2.8.0")
         .summary("Goes over the fields of a hash, some at a time")
         .complexity("O(1) for each call")

@@ -1,6 +1,6 @@
 //! Commands on keys of any type, expiry excepted. Knows nothing of what they do.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Retry};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Retry};
 
 /// The rows of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
@@ -92,4 +92,40 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update]),
+    CommandSpec::new(CommandId::Sort, -2, Group::Generic, "1.0.0")
+        .summary("Answers or stores the elements of a collection in order")
+        .complexity("O(N log N)")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::Set, Category::Sortedset, Category::List, Category::Dangerous])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access])
+        .movable(Movable::Stored(2))
+        .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::SortRo, -2, Group::Generic, "7.0.0")
+        .summary("Answers the elements of a collection in order")
+        .complexity("O(N log N)")
+        .flags(&[Flag::Readonly])
+        .categories(&[Category::Set, Category::Sortedset, Category::List, Category::Dangerous])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access])
+        .movable(Movable::Stored(2)),
+    CommandSpec::new(CommandId::Dump, 2, Group::Generic, "2.6.0")
+        .summary("Answers a value in Redis's format")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Readonly])
+        .categories(&[Category::Keyspace])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access])
+        .tips(&["nondeterministic_output"]),
+    CommandSpec::new(CommandId::Restore, -4, Group::Generic, "2.6.0")
+        .summary("Sets a key to a value in Redis's format")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::Keyspace, Category::Dangerous])
+        .key(1, &[KeyFlag::Ow, KeyFlag::Update])
+        .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::Move, 3, Group::Generic, "1.0.0")
+        .summary("Takes a key to another database")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Write, Flag::Fast])
+        .categories(&[Category::Keyspace])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
+        .retry(Retry::Ambiguous),
 ];

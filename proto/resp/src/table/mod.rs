@@ -4,20 +4,28 @@
 //! name once and compares it once or twice, whatever its case. Knows nothing of what commands do.
 
 mod acl;
+mod bits;
 mod client;
 mod cluster;
 mod command;
 mod config;
 mod connection;
 mod expire;
+mod field_expiry;
+mod geo;
 mod hash;
 mod insight;
 mod key;
+mod list;
 mod memory;
 mod object;
 mod partition;
+mod pubsub;
+mod script;
 mod server;
 mod set;
+mod sorted_set;
+mod stream;
 mod string;
 mod transaction;
 
@@ -35,6 +43,14 @@ static FAMILIES: &[&[CommandSpec]] = &[
     string::COMMANDS,
     hash::COMMANDS,
     set::COMMANDS,
+    list::COMMANDS,
+    sorted_set::COMMANDS,
+    stream::COMMANDS,
+    field_expiry::COMMANDS,
+    bits::COMMANDS,
+    geo::COMMANDS,
+    script::COMMANDS,
+    pubsub::COMMANDS,
     key::COMMANDS,
     expire::COMMANDS,
     object::COMMANDS,
@@ -51,9 +67,9 @@ static TABLE: [&CommandSpec; COUNT] = flatten();
 const INDEX_SLOTS: usize = (4 * COUNT).next_power_of_two();
 
 /// In the index: nothing here.
-const EMPTY: u8 = u8::MAX;
+const EMPTY: u16 = u16::MAX;
 
-static INDEX: [u8; INDEX_SLOTS] = index();
+static INDEX: [u16; INDEX_SLOTS] = index();
 
 /// Every command in the order of the families; subcommands are in their containers.
 pub fn commands() -> impl ExactSizeIterator<Item = &'static CommandSpec> + Clone {
@@ -122,7 +138,7 @@ const fn flatten() -> [&'static CommandSpec; COUNT] {
     table
 }
 
-const fn index() -> [u8; INDEX_SLOTS] {
+const fn index() -> [u16; INDEX_SLOTS] {
     assert!(COUNT < EMPTY as usize, "a row's number must fit the index");
     let mut index = [EMPTY; INDEX_SLOTS];
     let mut row = 0;
@@ -131,7 +147,7 @@ const fn index() -> [u8; INDEX_SLOTS] {
         while index[slot] != EMPTY {
             slot = (slot + 1) % INDEX_SLOTS;
         }
-        index[slot] = row as u8;
+        index[slot] = row as u16;
         row += 1;
     }
     index
@@ -150,6 +166,6 @@ mod tests {
         };
         let most = commands().map(probes).max();
         let total: usize = commands().map(probes).sum();
-        assert!(most <= Some(4) && total <= COUNT * 3 / 2, "at most {most:?}, {total} for {COUNT} names");
+        assert!(most <= Some(5) && total <= COUNT * 3 / 2, "at most {most:?}, {total} for {COUNT} names");
     }
 }

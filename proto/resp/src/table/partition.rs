@@ -26,6 +26,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(N), N being the keys of the partition")
         .flags(&[Flag::Write])
         .categories(&[Category::Keyspace, Category::Dangerous]),
+    CommandSpec::new(CommandId::PartitionFlushdb, 3, Group::Generic, SINCE).summary("Removes the keys of a partition that are in the chosen database").complexity("O(N), N being the keys of the partition").flags(&[Flag::Write]).categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::PartitionKeys, 4, Group::Generic, SINCE)
         .summary("Lists the keys of a partition that match a pattern")
         .complexity("O(N), N being the keys of the partition")

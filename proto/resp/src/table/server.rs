@@ -1,6 +1,6 @@
 //! Commands about the server and the whole key space. Knows nothing of what they do.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, Role};
 
 /// The rows of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
@@ -41,4 +41,39 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .summary("Writes the strings of a batch of keys to the connection's ring")
         .complexity("O(N), N being the keys")
         .flags(&[Flag::Readonly]),
+    CommandSpec::new(CommandId::Save, 1, Group::Server, "1.0.0")
+        .summary("Writes the node's keys to its disk")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::NoAsyncLoading, Flag::NoMulti]),
+    CommandSpec::new(CommandId::Bgsave, -1, Group::Server, "1.0.0")
+        .summary("Writes the node's keys to its disk, and answers at once")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::NoAsyncLoading]),
+    CommandSpec::new(CommandId::Lastsave, 1, Group::Server, "1.0.0")
+        .summary("Tells when the node's keys were last written to its disk")
+        .complexity("O(1)")
+        .flags(&[Flag::Loading, Flag::Stale, Flag::Fast])
+        .categories(&[Category::Admin, Category::Dangerous])
+        .tips(&["nondeterministic_output"]),
+    CommandSpec::new(CommandId::Role, 1, Group::Server, "2.8.12")
+        .summary("Tells that the node is a primary")
+        .complexity("O(1)")
+        .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale, Flag::Fast])
+        .categories(&[Category::Admin, Category::Dangerous])
+        .role(Role::ReadOnly),
+    CommandSpec::new(CommandId::Debug, -2, Group::Server, "1.0.0")
+        .summary("Has the connection sleep; all else is refused")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
+    CommandSpec::new(CommandId::Swapdb, 3, Group::Server, "4.0.0")
+        .summary("Is refused, as by every cluster")
+        .complexity("O(1)")
+        .flags(&[Flag::Write, Flag::Fast])
+        .categories(&[Category::Keyspace, Category::Dangerous]),
+    CommandSpec::new(CommandId::Waitaof, 4, Group::Generic, "7.2.0")
+        .summary("Is refused: there is no append-only file")
+        .complexity("O(1)")
+        .flags(&[Flag::Blocking])
+        .categories(&[Category::Blocking, Category::Connection])
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
 ];

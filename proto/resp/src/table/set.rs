@@ -1,6 +1,6 @@
 //! Commands on sets. Knows nothing of what they do.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Retry};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Retry};
 
 /// The rows of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
@@ -111,4 +111,10 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Set])
         .keys_to_end(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
         .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::Sintercard, -3, Group::Set, "7.0.0")
+        .summary("Counts the members that all of the sets have")
+        .complexity("O(N)")
+        .flags(&[Flag::Readonly])
+        .categories(&[Category::Set])
+        .movable(Movable::Counted(1)),
 ];

@@ -61,7 +61,7 @@ fn validate(state: &ClusterState, change: &PlacementChange) -> Result<(), Reject
             }
             Some(to.node)
         }
-        PlacementKind::Restart { to } => {
+        PlacementKind::Restart { to } | PlacementKind::Resume { to } => {
             if !partition.is_vacant() {
                 return Err(Rejected::HasSurvivor { partition: id });
             }
@@ -115,7 +115,7 @@ fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange) 
         partition.in_sync.iter().filter(|replica| change.replicas.contains(&replica.node)).copied().collect();
     let (primary, in_sync) = match change.kind {
         PlacementKind::Promote { to } => (Some(to), seated),
-        PlacementKind::Restart { to } | PlacementKind::HandOver { to, .. } => {
+        PlacementKind::Restart { to } | PlacementKind::Resume { to } | PlacementKind::HandOver { to, .. } => {
             (Some(to), BTreeSet::from([to]))
         }
         PlacementKind::Seats => (partition.primary, seated),

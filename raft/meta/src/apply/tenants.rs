@@ -46,6 +46,7 @@ pub(super) fn remove(state: &mut ClusterState, id: TenantId, with_users: bool) -
         return Err(Rejected::TenantHasUser { tenant: id, user: user.name.clone() });
     }
     state.users.retain(|_, user| user.tenant != id);
+    state.libraries.remove(&id);
     state.models.retain(|_, model| model.tenant != id);
     state.tenants.remove(&id);
     Ok(Outcome::Done)

@@ -331,6 +331,7 @@ impl ClusterState {
             roles: up(&self.roles),
             next_fencing_token: self.next_fencing_token,
             models: BTreeMap::new(),
+            libraries: BTreeMap::new(),
             audit: up(&self.audit),
             applied_index: self.applied_index,
             local_node: None,

@@ -89,12 +89,6 @@ fn change(partition: u16, replicas: &[u64], kind: PlacementKind) -> PlacementCha
 #[allow(dead_code, reason = "not every test binary uses it")]
 pub fn actions() -> Vec<Action> {
     let (first, second) = (replica(1, 1), replica(2, 3));
-    let in_sync = |partition, version, of: &[Replica]| InSyncChange {
-        partition: PartitionId(partition),
-        epoch: Epoch(1),
-        version,
-        in_sync: of.iter().copied().collect(),
-    };
     let (shop, ann, role) = (TenantId(1), "ann".to_owned(), "trainer".to_owned());
     vec![
         create(4),
@@ -148,6 +142,11 @@ pub fn actions() -> Vec<Action> {
         Action::TryModel { id: model(0x0b), share: 500, salt: 7, ends_at_ms: 99_000 },
         Action::RefuseModel { id: model(0x0b), reason: "no more hits".into() },
         Action::RollBackModel { id: model(0x0a), reason: "fewer hits".into() },
+        Action::ChangeLibraries {
+            tenant: TenantId(0),
+            version: 0,
+            texts: [("new".into(), Some("#!lua".into())), ("old".into(), None)].into(),
+        },
         Action::NodeDown { node: NodeId(2), incarnation: Incarnation(3) },
         Action::ReleaseRole { role, holder: first, token: 1 },
         Action::RemoveUser { name: ann },
@@ -177,4 +176,13 @@ pub fn state_after(count: usize) -> ClusterState {
         state.check().unwrap_or_else(|broken| panic!("{name}: {broken}"));
     }
     state
+}
+
+fn in_sync(partition: u16, version: u64, of: &[Replica]) -> InSyncChange {
+    InSyncChange {
+        partition: PartitionId(partition),
+        epoch: Epoch(1),
+        version,
+        in_sync: of.iter().copied().collect(),
+    }
 }

@@ -22,6 +22,7 @@ fn change(draw: &mut Draw<'_>) -> PlacementChange {
     let first = match kind {
         PlacementKind::Promote { to }
         | PlacementKind::Restart { to }
+        | PlacementKind::Resume { to }
         | PlacementKind::HandOver { to, .. } => Some(to.node),
         PlacementKind::Seats => draw.state.partition(partition).and_then(|p| p.primary).map(|p| p.node),
     };

@@ -5,6 +5,7 @@
 use crate::{credentials::Login, error::code, net::BoxedStream, upstream::Mode};
 use bytes::BytesMut;
 use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_types::Database;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// What is said first.
@@ -13,6 +14,7 @@ pub(crate) struct Greeting {
     pub(crate) login: Option<Login>,
     /// What the connection is for.
     pub(crate) mode: Mode,
+    pub(crate) database: Database,
 }
 
 /// A connection on which the first words were said, and what was read behind them.
@@ -82,8 +84,12 @@ impl Greeting {
                 count += 1;
             }
         }
+        if self.database != Database::FIRST {
+            encode_command(&["SELECT", &self.database.number().to_string()], &mut words);
+            count += 1;
+        }
         let more: &[&str] = match self.mode {
-            Mode::Primary => return (words, count),
+            Mode::Primary | Mode::Script => return (words, count),
             Mode::Replica => &["READONLY"],
             Mode::Tracked => &["CLIENT", "TRACKING", "ON"],
         };

@@ -17,7 +17,7 @@ pub(crate) use heartbeat::watch_over;
 pub(crate) use read::read;
 
 use crate::settings::NearSettings;
-use predis_resp::{CommandSpec, Flag, Reply};
+use predis_resp::{CommandSpec, Reply};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use store::Store;
@@ -54,7 +54,7 @@ impl Near {
 
     /// What a command of this client's may change is forgotten when what is returned is dropped.
     pub(crate) fn forget_after<'a>(&'a self, spec: &CommandSpec, args: &[&'a [u8]]) -> Forgets<'a> {
-        let writes = spec.flags.contains(Flag::Write);
+        let writes = spec.may_write();
         let keys: Vec<&[u8]> = spec.keys_of(args).filter(|_| writes).map(|index| args[index]).collect();
         Forgets { store: &self.store, all: writes && keys.is_empty(), keys }
     }

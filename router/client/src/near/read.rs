@@ -1,4 +1,4 @@
-//! A GET through the near cache.
+//! A read of a whole value through the near cache.
 
 use super::{Near, store::Copy};
 use crate::{
@@ -6,8 +6,8 @@ use crate::{
     error::CallError,
     upstream::Mode,
 };
-use bytes::Bytes;
-use predis_resp::Reply;
+use bytes::{Bytes, BytesMut};
+use predis_resp::{CommandId, Protocol, Reply, ReplyDecoder};
 use predis_types::{Epoch, PartitionId};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -25,11 +25,18 @@ pub(crate) async fn read(
     let (key, now) = (call.args[1], Instant::now());
     let deadline = now + limit;
     let epoch = core.routing().view.topology.owner(partition).map(|owner| owner.epoch).unwrap_or_default();
-    if let Some(value) = near.store.get(key, epoch, now) {
-        return Ok(Reply::Bulk(value));
+    if let Some(value) = near.store.get(call.spec.id, key, epoch, now) {
+        if call.spec.id == CommandId::Get {
+            return Ok(Reply::Bulk(value));
+        }
+        return ReplyDecoder::default()
+            .decode(&mut value.into())
+            .ok()
+            .flatten()
+            .ok_or(CallError::Unexpected(call.spec.name));
     }
     let ticket = near.store.ticket(key);
-    match timeout_at(deadline, ask(core, near, partition, epoch, key)).await {
+    match timeout_at(deadline, ask(core, near, partition, epoch, call)).await {
         Ok(Some((reply, copy))) => {
             if let Some(copy) = copy {
                 ticket.keep(copy);
@@ -50,12 +57,12 @@ async fn ask(
     near: &Near,
     partition: PartitionId,
     epoch: Epoch,
-    key: &[u8],
+    call: &Call<'_>,
 ) -> Option<(Reply, Option<Copy>)> {
     let upstream = core.routing().primary(partition)?;
     let connection = upstream.connection(Mode::Tracked, usize::from(partition.0)).await.ok()?;
     let asked_at = Instant::now();
-    let commands: [Vec<&[u8]>; 2] = [vec![b"GET", key], vec![b"PTTL", key]];
+    let commands: [Vec<&[u8]>; 2] = [call.args.to_vec(), vec![b"PTTL", call.args[1]]];
     let due = asked_at + core.reach.settings.silence_limit;
     let mut answers = connection.send_run(&commands, due).await.ok()?.into_iter();
     let value = answers.next()?.await.ok()?.ok()?;
@@ -74,11 +81,16 @@ async fn ask(
     };
     let copy = match &value {
         // What was read shares its memory with everything that was read with it.
-        Reply::Bulk(bytes) => {
-            let value = Bytes::copy_from_slice(bytes);
-            Some(Copy { value, epoch, expires_at, source: source.clone() })
+        Reply::Bulk(bytes) => Some(Bytes::copy_from_slice(bytes)),
+        Reply::Map(_) | Reply::Set(_) => {
+            let mut encoded = BytesMut::new();
+            value.encode(Protocol::Resp3, &mut encoded);
+            Some(Bytes::copy_from_slice(&encoded))
         }
         _ => None,
     };
-    Some((value, copy))
+    Some((
+        value,
+        copy.map(|value| Copy { value, command: call.spec.id, epoch, expires_at, source: source.clone() }),
+    ))
 }

@@ -4,6 +4,7 @@
 
 use super::Source;
 use bytes::Bytes;
+use predis_resp::CommandId;
 use predis_types::Epoch;
 use std::{
     collections::{HashMap, VecDeque, hash_map::RandomState},
@@ -20,7 +21,9 @@ const OVERHEAD_BYTES: usize = 160;
 
 /// One copy.
 pub(super) struct Copy {
+    /// A string, or the encoded reply that has all of a collection.
     pub(super) value: Bytes,
+    pub(super) command: CommandId,
     pub(super) epoch: Epoch,
     pub(super) expires_at: Option<Instant>,
     pub(super) source: Arc<Source>,
@@ -70,11 +73,11 @@ impl Store {
     }
 
     /// The copy of a key that was read in this epoch, if there is one that may be used.
-    pub(super) fn get(&self, key: &[u8], epoch: Epoch, now: Instant) -> Option<Bytes> {
+    pub(super) fn get(&self, command: CommandId, key: &[u8], epoch: Epoch, now: Instant) -> Option<Bytes> {
         let mut shard = self.shard(key);
         let Some(Slot::Kept { copy, used, .. }) = shard.slots.get_mut(key) else { return None };
         let lives = copy.expires_at.is_none_or(|end| now < end);
-        if copy.epoch == epoch && lives && copy.source.is_trusted(now) {
+        if (copy.command, copy.epoch) == (command, epoch) && lives && copy.source.is_trusted(now) {
             *used = true;
             return Some(copy.value.clone());
         }
@@ -186,14 +189,20 @@ mod tests {
     }
 
     fn copy(source: &Arc<Source>, value: &'static str) -> Copy {
-        Copy { value: value.into(), epoch: Epoch(1), expires_at: None, source: source.clone() }
+        Copy {
+            value: value.into(),
+            command: CommandId::Get,
+            epoch: Epoch(1),
+            expires_at: None,
+            source: source.clone(),
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_used_while_everything_holds_that_it_depends_on() {
         let (store, now) = (Store::new(1 << 20), Instant::now());
         let origin = source(now);
-        let get = |epoch, after| store.get(b"k", Epoch(epoch), now + after);
+        let get = |epoch, after| store.get(CommandId::Get, b"k", Epoch(epoch), now + after);
         let keep = || store.ticket(b"k").keep(copy(&origin, "v"));
         let soon = Duration::from_secs(1);
         keep();
@@ -224,13 +233,13 @@ mod tests {
             let ticket = store.ticket(b"k");
             change(&store);
             ticket.keep(copy(&source, "old"));
-            assert_eq!(store.get(b"k", Epoch(1), now), None);
+            assert_eq!(store.get(CommandId::Get, b"k", Epoch(1), now), None);
         }
         let (first, second) = (store.ticket(b"k"), store.ticket(b"k"));
         first.keep(copy(&source, "first"));
-        assert_eq!(store.get(b"k", Epoch(1), now), None, "the later reader counts");
+        assert_eq!(store.get(CommandId::Get, b"k", Epoch(1), now), None, "the later reader counts");
         second.keep(copy(&source, "second"));
-        assert_eq!(store.get(b"k", Epoch(1), now), Some("second".into()));
+        assert_eq!(store.get(CommandId::Get, b"k", Epoch(1), now), Some("second".into()));
         drop(store.ticket(b"k"));
         assert!(store.shard(b"k").slots.is_empty(), "a ticket that is given back leaves nothing");
     }
@@ -243,7 +252,7 @@ mod tests {
         for (n, name) in names.iter().enumerate() {
             store.ticket(name.as_bytes()).keep(copy(&source, "v"));
             if n > 0 {
-                store.get(b"k0", Epoch(1), now);
+                store.get(CommandId::Get, b"k0", Epoch(1), now);
             }
         }
         for shard in &store.shards {
@@ -251,8 +260,8 @@ mod tests {
             assert!(shard.bytes <= store.most_bytes && shard.slots.len() >= 20, "{}", shard.bytes);
             assert!(shard.order.len() <= 2 * shard.slots.len() + 64);
         }
-        assert_eq!(store.get(b"k0", Epoch(1), now), Some("v".into()), "used all the time");
-        assert_eq!(store.get(b"k1", Epoch(1), now), None);
+        assert_eq!(store.get(CommandId::Get, b"k0", Epoch(1), now), Some("v".into()), "used all the time");
+        assert_eq!(store.get(CommandId::Get, b"k1", Epoch(1), now), None);
         for _ in 0..1000 {
             store.forget(b"k0");
             store.ticket(b"k0").keep(copy(&source, "v"));

@@ -14,9 +14,6 @@ use bytes::Bytes;
 use predis_resp::Reply;
 use std::fmt::Write;
 
-/// The Redis level that clients check for.
-pub(super) const REDIS_VERSION: &str = "7.2.4";
-
 /// Writes a section's fields.
 type Writer = fn(&Request<'_>, &mut Fields);
 

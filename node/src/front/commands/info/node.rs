@@ -1,9 +1,10 @@
 //! INFO on what this node is: server, clients, memory, persistence, replication, cpu, cluster.
 
-use super::{Fields, REDIS_VERSION, Request, human};
+use super::{Fields, Request, human};
 use crate::front::commands::{cluster, connection, parameters};
 use crate::front::process;
 use crate::front::session::Door;
+use predis_script::REDIS_VERSION;
 use predis_types::mix64;
 
 const DAY_S: u64 = 24 * 60 * 60;
@@ -43,8 +44,9 @@ pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
     let all = request.front.client_count() as u64;
     fields.put("connected_clients", if request.is_of_cluster() { all } else { own });
     fields.put("maxclients", request.front.max_clients());
-    // No command here blocks.
-    fields.put("blocked_clients", 0);
+    let visible = crate::front::commands::client::visible(request);
+    fields.put("blocked_clients", visible.iter().filter(|session| session.is_blocked()).count());
+    fields.put("pubsub_clients", visible.iter().filter(|session| session.kind() == "pubsub").count());
     if request.is_of_cluster() {
         fields.put("tracking_clients", request.front.serving.tracking.client_count());
     }
@@ -66,17 +68,16 @@ pub(super) fn memory(request: &Request<'_>, fields: &mut Fields) {
         fields.put("used_memory_rss", resident);
         fields.put("used_memory_rss_human", human(resident));
     }
+    fields.put("number_of_cached_scripts", request.front.scripts.count(request.session.tenant()));
     fields.put("maxmemory", limit);
     fields.put("maxmemory_human", human(limit));
     fields.put("maxmemory_copies", budget.and_then(|budget| budget.replica_limit_bytes).unwrap_or(0));
     fields.put("maxmemory_policy", parameters::policy_name(request));
 }
 
-pub(super) fn persistence(_: &Request<'_>, fields: &mut Fields) {
-    // Cached data is never written to disk.
-    for name in
-        ["loading", "async_loading", "rdb_bgsave_in_progress", "aof_enabled", "aof_rewrite_in_progress"]
-    {
+pub(super) fn persistence(request: &Request<'_>, fields: &mut Fields) {
+    request.front.serving.saves.facts().into_iter().for_each(|(name, value)| fields.put(name, value));
+    for name in ["async_loading", "aof_enabled", "aof_rewrite_in_progress"] {
         fields.put(name, 0);
     }
 }
@@ -88,6 +89,7 @@ pub(super) fn replication(request: &Request<'_>, fields: &mut Fields) {
     fields.put("master_failover_state", "no-failover");
     let progress = shards.streams.progress();
     // By partition, not by node: a node is the primary of some and holds copies of others.
+    fields.put("master_repl_offset", progress.offset);
     fields.put("replication_lag_max", progress.lag);
     fields.put("copies_being_made", progress.copying);
     // What is held here for other primaries: how much of what happened the oldest readable copy may lack.

@@ -12,6 +12,12 @@ pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
     fields.put("evicted_keys", keys.evicted);
     fields.put("keyspace_hits", keys.hits);
     fields.put("keyspace_misses", keys.misses);
+    for (name, source) in ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"]
+        .into_iter()
+        .zip(crate::front::channels::Source::ALL)
+    {
+        fields.put(name, request.front.serving.channels.names(request.session.tenant(), source).len());
+    }
 }
 
 /// What was counted of all tenants together.
@@ -78,5 +84,17 @@ pub(super) fn keyspace(request: &Request<'_>, fields: &mut Fields) {
         return;
     }
     let ttl_ms = stats.mean_expire_at_ms.map_or(0, |at| at.saturating_sub(serving.time.now_ms()));
-    fields.put("db0", format_args!("keys={},expires={},avg_ttl={ttl_ms}", stats.keys, stats.expiring));
+    // Expiry is counted for all databases together, and told with the first that has keys.
+    let mut expiry = Some((stats.expiring, ttl_ms));
+    for (number, keys) in serving
+        .shards
+        .memory
+        .database_sizes(request.session.tenant())
+        .into_iter()
+        .enumerate()
+        .filter(|(_, keys)| *keys > 0)
+    {
+        let (expiring, ttl_ms) = expiry.take().unwrap_or_default();
+        fields.put(&format!("db{number}"), format_args!("keys={keys},expires={expiring},avg_ttl={ttl_ms}"));
+    }
 }

@@ -2,32 +2,31 @@
 //!
 //! Knows nothing of who asks for a change, nor of which.
 
-use crate::access::{REQUIRE_AUTH, is_required};
+use super::{REQUIRE_AUTH, is_required};
 use predis_meta::{ClusterState, UserRole};
 use predis_types::TenantId;
-use tonic::Status;
 
 /// Refuses a change after which authentication is required and nobody could manage the cluster, unless that was so
 /// before it.
 ///
 /// A node that `insists` on authentication, because others can reach it, lets nobody turn it off: the nodes of such a
 /// cluster would not start again.
-pub(super) fn check(
+pub(crate) fn check(
     before: &ClusterState,
     after: &ClusterState,
     now_ms: u64,
     insists: bool,
-) -> Result<(), Status> {
+) -> Result<(), String> {
     if insists && is_required(before) && !is_required(after) {
         let rule = "must stay yes while nodes can be reached from beyond loopback, as this one can";
-        return Err(Status::failed_precondition(format!("{REQUIRE_AUTH}: {rule}")));
+        return Err(format!("{REQUIRE_AUTH}: {rule}"));
     }
     let locked_out = |state: &ClusterState| (insists || is_required(state)) && !has_admin(state, now_ms);
     if !locked_out(after) || locked_out(before) {
         return Ok(());
     }
     let rule = "an enabled admin of the default tenant with a token that is valid must be left";
-    Err(Status::failed_precondition(format!("{REQUIRE_AUTH} is yes: {rule}")))
+    Err(format!("{REQUIRE_AUTH} is yes: {rule}"))
 }
 
 fn has_admin(state: &ClusterState, now_ms: u64) -> bool {

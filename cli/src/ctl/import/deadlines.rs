@@ -1,0 +1,120 @@
+//! When imported keys expire. The cluster expires keys by its own clock, so a command that is replayed late may miss what
+//! the source still had, and counts may differ by such keys. Keeps hashes of keys, not keys.
+
+use bytes::Bytes;
+use predis_resp::parse_integer;
+use predis_types::Database;
+use std::{
+    collections::HashMap,
+    hash::BuildHasher,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+/// How far a node's clock may be ahead of this one.
+const SKEW_MS: u64 = 1000;
+
+/// The time of what does not expire.
+pub(super) const NEVER: u64 = u64::MAX;
+
+/// Unix time.
+pub(super) fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// When a key expires, and a time before which none of its fields does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Deadline {
+    pub(super) key_ms: u64,
+    pub(super) field_ms: u64,
+}
+
+impl Deadline {
+    pub(super) const NONE: Deadline = Deadline { key_ms: NEVER, field_ms: NEVER };
+
+    /// Whether the cluster may have dropped the key, or a part of it.
+    pub(super) fn is_due(self, now_ms: u64) -> bool {
+        self.key_ms.min(self.field_ms) <= now_ms + SKEW_MS
+    }
+
+    /// What a command that was sent at `now_ms` makes of it; `name` is in small letters.
+    pub(super) fn after(self, name: &str, args: &[Bytes], now_ms: u64) -> Deadline {
+        let at = |index: usize, unit_ms: u64, from_ms: u64| {
+            let number = args.get(index).and_then(|arg| parse_integer(arg)).unwrap_or(0);
+            u64::try_from(number).unwrap_or(0).saturating_mul(unit_ms).saturating_add(from_ms)
+        };
+        let key_ms = match name {
+            "del" => return Deadline::NONE,
+            "hpexpireat" => return Deadline { field_ms: self.field_ms.min(at(2, 1, 0)), ..self },
+            "persist" | "getset" => NEVER,
+            "expire" | "setex" => at(2, 1000, now_ms),
+            "pexpire" | "psetex" => at(2, 1, now_ms),
+            "expireat" => at(2, 1000, 0),
+            "pexpireat" => at(2, 1, 0),
+            "set" if option(args, "keepttl").is_none() => {
+                let units = [("ex", 1000, now_ms), ("px", 1, now_ms), ("exat", 1000, 0), ("pxat", 1, 0)];
+                let given = units
+                    .into_iter()
+                    .find_map(|(word, unit, from)| Some(at(option(args, word)? + 1, unit, from)));
+                given.unwrap_or(NEVER)
+            }
+            _ => self.key_ms,
+        };
+        Deadline { key_ms, ..self }
+    }
+}
+
+/// Where a word is among the options of SET or COPY.
+pub(super) fn option(args: &[Bytes], word: &str) -> Option<usize> {
+    (3..args.len()).find(|index| args[*index].eq_ignore_ascii_case(word.as_bytes()))
+}
+
+/// The deadlines of the keys that have one.
+#[derive(Default)]
+pub(super) struct Deadlines([HashMap<u64, Deadline>; Database::COUNT]);
+
+impl Deadlines {
+    pub(super) fn get(&self, database: Database, key: &[u8]) -> Deadline {
+        let known = &self.0[usize::from(database.number())];
+        known.get(&known.hasher().hash_one(key)).copied().unwrap_or(Deadline::NONE)
+    }
+
+    pub(super) fn set(&mut self, database: Database, key: &[u8], deadline: Deadline) {
+        let known = &mut self.0[usize::from(database.number())];
+        let hash = known.hasher().hash_one(key);
+        if deadline == Deadline::NONE {
+            known.remove(&hash);
+        } else {
+            known.insert(hash, deadline);
+        }
+    }
+
+    pub(super) fn clear(&mut self, database: Database) {
+        self.0[usize::from(database.number())].clear();
+    }
+
+    /// How many keys the cluster may have dropped.
+    pub(super) fn due(&self, database: Database, now_ms: u64) -> u64 {
+        self.0[usize::from(database.number())].values().filter(|deadline| deadline.is_due(now_ms)).count()
+            as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_move_a_deadline() {
+        for (line, key_ms) in [
+            ("set k ex", NEVER),
+            ("set k v NX PX 5", 105),
+            ("set k v KEEPTTL", 7),
+            ("expireat k 2", 2000),
+            ("incr k", 7),
+        ] {
+            let args: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
+            let before = Deadline { key_ms: 7, field_ms: NEVER };
+            assert_eq!(before.after(line.split(' ').next().unwrap(), &args, 100).key_ms, key_ms, "{line}");
+        }
+    }
+}

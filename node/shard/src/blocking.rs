@@ -1,0 +1,31 @@
+//! What a node has to know of a command that waits. A shard never waits: it answers nil where there is nothing to take.
+
+use bytes::Bytes;
+use predis_resp::{CommandId, CommandSpec};
+use predis_types::TenantId;
+
+use crate::types::{Kind, pin_ids};
+use crate::{Context, Journal, Request, Shard};
+
+impl Shard {
+    /// The arguments with which a request that found nothing is made again.
+    pub fn pinned(
+        &mut self,
+        cx: &Context<'_>,
+        request: &Request<'_>,
+        effects: &mut dyn Journal,
+    ) -> Vec<Bytes> {
+        let mut args: Vec<Bytes> = request.args.iter().copied().map(Bytes::copy_from_slice).collect();
+        if request.command.id == CommandId::Xread {
+            self.with(cx, effects, |store| pin_ids(store, request, &mut args));
+        }
+        args
+    }
+
+    /// Whether a key that has changed is worth making a command again: it has the command's type, or may have lost its group.
+    pub fn wakes(&self, tenant: TenantId, key: &[u8], command: &CommandSpec) -> bool {
+        let found = self.tenants.get(tenant).and_then(|keyspace| keyspace.seek(keyspace.hash(key), key));
+        command.id == CommandId::Xreadgroup
+            || found.is_some_and(|(_, entry)| entry.form().kind() == Kind::of(command.group))
+    }
+}

@@ -1,0 +1,191 @@
+//! Fields in order, found by what they are or by their rank: a B+ tree whose nodes count what is below them.
+//!
+//! Leaves are packed fields. There are no separators: a child is known by its first field. No node but the root is empty.
+
+use std::mem;
+
+use super::order::{Order, Pair, pairs, seek, splice};
+
+/// A leaf is split beyond these, unless it has one field alone.
+pub(super) const LEAF_FIELDS: usize = 32;
+pub(super) const LEAF_BYTES: usize = 2048;
+
+const CHILDREN: usize = 32;
+
+/// A node with all that is below it.
+pub(super) struct Tree {
+    len: usize,
+    body: Body,
+}
+
+enum Body {
+    Leaf(Vec<u8>),
+    Inner(Vec<Tree>),
+}
+
+/// A field that is to be set or removed, and what comes of that.
+struct Change<'a> {
+    order: Order,
+    pair: Pair<'a>,
+    removes: bool,
+    /// The length of the value that was there.
+    old_bytes: Option<usize>,
+}
+
+impl Default for Tree {
+    fn default() -> Tree {
+        Tree { len: 0, body: Body::Leaf(Vec::new()) }
+    }
+}
+
+/// The child in which fields stop being before something.
+#[inline]
+fn child_of(children: &[Tree], is_before: impl Fn(Pair<'_>) -> bool) -> usize {
+    // Queues and logs are used at their ends.
+    match children {
+        [.., last] if is_before(last.first()) => children.len() - 1,
+        [_, second, rest @ ..] if is_before(second.first()) => {
+            1 + rest.partition_point(|child| is_before(child.first()))
+        }
+        _ => 0,
+    }
+}
+
+impl Tree {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    fn of(children: Vec<Tree>) -> Tree {
+        Tree { len: children.iter().map(Tree::len).sum(), body: Body::Inner(children) }
+    }
+
+    fn first(&self) -> Pair<'_> {
+        match &self.body {
+            Body::Leaf(packed) => pairs(packed).next().unwrap_or_default(),
+            Body::Inner(children) => children[0].first(),
+        }
+    }
+
+    /// The leaf in which fields stop being before something, and how many fields come before that leaf.
+    pub(super) fn leaf_of(&self, is_before: &dyn Fn(Pair<'_>) -> bool) -> (&[u8], usize) {
+        match &self.body {
+            Body::Leaf(packed) => (packed, 0),
+            Body::Inner(children) => {
+                let at = child_of(children, is_before);
+                let (leaf, before) = children[at].leaf_of(is_before);
+                (leaf, before + children[..at].iter().map(Tree::len).sum::<usize>())
+            }
+        }
+    }
+
+    /// The leaf with the field of this rank, and how many come before it there.
+    pub(super) fn leaf_at(&self, mut rank: usize) -> (&[u8], usize) {
+        match &self.body {
+            Body::Leaf(packed) => (packed, rank),
+            Body::Inner(children) => {
+                let child = children
+                    .iter()
+                    .find(|child| rank.checked_sub(child.len).map(|less| rank = less).is_none());
+                child.map_or((&[], 0), |child| child.leaf_at(rank))
+            }
+        }
+    }
+
+    /// Sets or removes a field; the length of the value that was there.
+    pub(super) fn put(&mut self, order: Order, pair: Pair<'_>, removes: bool) -> Option<usize> {
+        let mut change = Change { order, pair, removes, old_bytes: None };
+        if let Some(right) = self.change(&mut change) {
+            *self = Tree::of(vec![mem::take(self), right]);
+        }
+        while let Body::Inner(children) = &mut self.body
+            && children.len() < 2
+        {
+            *self = children.pop().unwrap_or_default();
+        }
+        change.old_bytes
+    }
+
+    /// Carries a change out; what was split off to the right.
+    fn change(&mut self, change: &mut Change<'_>) -> Option<Tree> {
+        let right = match &mut self.body {
+            Body::Leaf(packed) => change_leaf(packed, self.len, change),
+            Body::Inner(children) => {
+                let at = child_of(children, |known| change.order.compare(known, change.pair).is_le());
+                if let Some(right) = children[at].change(change) {
+                    children.reserve_exact(1);
+                    children.insert(at + 1, right);
+                    join(children, at + 1);
+                } else if children[at].len == 0 {
+                    children.remove(at);
+                } else if change.removes {
+                    join(children, at);
+                    join(children, at.saturating_sub(1));
+                }
+                (children.len() > CHILDREN).then(|| {
+                    let right = children.split_off(CHILDREN / 2);
+                    children.shrink_to_fit();
+                    Tree::of(right)
+                })
+            }
+        };
+        self.len = change.applied_to(self.len) - right.as_ref().map_or(0, Tree::len);
+        right
+    }
+}
+
+impl Change<'_> {
+    fn applied_to(&self, len: usize) -> usize {
+        len + usize::from(!self.removes) - usize::from(self.old_bytes.is_some())
+    }
+}
+
+fn change_leaf(packed: &mut Vec<u8>, len: usize, change: &mut Change<'_>) -> Option<Tree> {
+    let &mut Change { order, pair, removes, .. } = change;
+    let (mut old, rank, found) = seek(packed, |known| order.compare(known, pair).is_ge());
+    change.old_bytes =
+        found.filter(|known| order.compare(*known, pair).is_eq()).map(|(_, value)| value.len());
+    if change.old_bytes.is_none() {
+        old.end = old.start;
+    }
+    let needed = packed.len() - old.len() + pair.0.len() + pair.1.len() + 10;
+    if !removes && needed > packed.capacity() {
+        packed.reserve_exact(needed + needed.min(LEAF_BYTES) / 2 - packed.len());
+    }
+    splice(packed, old, (pair.0, (!removes).then_some(pair.1)));
+    let len = change.applied_to(len);
+    if len < 2 || len <= LEAF_FIELDS && packed.len() <= LEAF_BYTES {
+        if packed.capacity() > 2 * packed.len() + 256 {
+            packed.shrink_to_fit();
+        }
+        return None;
+    }
+    // What grows at one end leaves full leaves behind.
+    let kept = if rank == 0 || rank + 1 == len { rank.max(1) } else { len / 2 };
+    let mut rest = predis_types::packed::Unpack(packed);
+    rest.nth(kept - 1);
+    let right = rest.0.to_vec();
+    // An allocator shrinks in place, and keeps what is left over.
+    *packed = packed[..packed.len() - right.len()].to_vec();
+    Some(Tree { len: len - kept, body: Body::Leaf(right) })
+}
+
+/// Makes one of a child and the next, if that leaves room.
+fn join(children: &mut Vec<Tree>, at: usize) {
+    let [left, right, ..] = &mut children[at..] else { return };
+    let len = left.len + right.len;
+    match (&mut left.body, &mut right.body) {
+        (Body::Leaf(left), Body::Leaf(right))
+            if len <= LEAF_FIELDS * 3 / 4 && left.len() + right.len() <= LEAF_BYTES * 3 / 4 =>
+        {
+            left.reserve_exact(right.len());
+            left.append(right);
+        }
+        (Body::Inner(left), Body::Inner(right)) if left.len() + right.len() <= CHILDREN * 3 / 4 => {
+            left.append(right)
+        }
+        _ => return,
+    }
+    left.len = len;
+    children.remove(at + 1);
+}

@@ -1,0 +1,53 @@
+//! The hashes that have fields which expire, by when the first of these does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::Keyspace;
+use crate::context::Context;
+use crate::types::{Kind, field_expiry};
+
+/// Times are those that keys expire by.
+#[derive(Default)]
+pub(super) struct DueFields {
+    by_key: BTreeMap<Bytes, u64>,
+    by_time: BTreeSet<(u64, Bytes)>,
+}
+
+impl DueFields {
+    pub(super) fn first_ms(&self) -> Option<u64> {
+        self.by_time.first().map(|(at_ms, _)| *at_ms)
+    }
+}
+
+impl Keyspace {
+    /// Whether a hash may have fields that expire.
+    pub(crate) fn may_have_due_fields(&self) -> bool {
+        self.due_fields.is_some()
+    }
+
+    /// Looks when the first field of a key expires.
+    pub(crate) fn note_due_fields(&mut self, cx: &Context<'_>, hash: u64, key: &[u8]) {
+        let Some(due) = &mut self.due_fields else { return };
+        if let Some((key, at_ms)) = due.by_key.remove_entry(key) {
+            due.by_time.remove(&(at_ms, key));
+        }
+        let first =
+            self.data.seek(hash, key).and_then(|(_, entry)| entry.fields(Kind::EXPIRING_HASH).ok()?.at(0));
+        if let Some(wall_ms) = first.and_then(|(_, value)| field_expiry::split(Kind::EXPIRING_HASH, value).0)
+        {
+            let (key, at_ms) =
+                (Bytes::copy_from_slice(key), wall_ms.saturating_add_signed(-cx.wall_ahead_ms));
+            due.by_key.insert(key.clone(), at_ms);
+            due.by_time.insert((at_ms, key));
+            self.expiring.look_again(Some(at_ms.min(self.expiring.none_before_ms())));
+        }
+    }
+
+    /// A key that has a field whose time has come.
+    pub(crate) fn key_with_due_fields(&self, now_ms: u64) -> Option<Bytes> {
+        let (at_ms, key) = self.due_fields.as_ref()?.by_time.first()?;
+        (*at_ms < now_ms).then(|| key.clone())
+    }
+}

@@ -1,0 +1,107 @@
+//! DUMP and RESTORE: values of every type as [`predis_rdb`] has them.
+
+use predis_rdb::{HashField, Object};
+use predis_resp::Reply;
+use predis_types::packed::pack;
+
+use super::{Kind, field_expiry, list, sorted_set, stream};
+use crate::commands::{ensure, integer, next, word};
+use crate::error::CommandError;
+use crate::request::Request;
+use crate::store::Store;
+
+/// `DUMP key`
+pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let Some(at) = store.read(request.key()) else { return Ok(Reply::Null) };
+    let entry = store.keyspace.entry(at);
+    let Some(kind) = entry.form().kind() else {
+        return Ok(Reply::bulk(predis_rdb::dump(&Object::String(entry.value().to_vec()))));
+    };
+    let fields = entry.fields(kind)?;
+    store.effects.worked(fields.work());
+    let object = match kind {
+        Kind::LIST => Object::List(fields.iter().map(|(_, element)| element.to_vec()).collect()),
+        Kind::SET => Object::Set(fields.iter().map(|(member, _)| member.to_vec()).collect()),
+        Kind::SORTED_SET => Object::SortedSet(
+            fields
+                .range(0..usize::MAX)
+                .map(|(member, value)| (member.to_vec(), sorted_set::score(value)))
+                .collect(),
+        ),
+        Kind::STREAM => Object::Stream(stream::export(fields)),
+        _ => {
+            let fields = fields.iter().map(|(name, value)| {
+                let (expire_at_ms, value) = field_expiry::split(kind, value);
+                HashField { name: name.to_vec(), value: value.to_vec(), expire_at_ms }
+            });
+            Object::Hash(fields.collect())
+        }
+    };
+    Ok(Reply::bulk(predis_rdb::dump(&object)))
+}
+
+/// Whether a key that is there is replaced, and whether the time is one since the Unix epoch. A key's past counts for nothing.
+fn options(mut args: &[&[u8]]) -> Result<(bool, bool), CommandError> {
+    let (mut replaces, mut is_absolute, mut has_past) = (false, false, false);
+    while let Ok(option) = next(&mut args) {
+        match &*word(option) {
+            b"REPLACE" => replaces = true,
+            b"ABSTTL" => is_absolute = true,
+            b"IDLETIME" | b"FREQ" if std::mem::replace(&mut has_past, true) => {
+                return Err(CommandError::Syntax);
+            }
+            b"IDLETIME" => {
+                ensure(integer(next(&mut args)?)? >= 0, "ERR Invalid IDLETIME value, must be >= 0")?
+            }
+            b"FREQ" => ensure(
+                (0..=255).contains(&integer(next(&mut args)?)?),
+                "ERR Invalid FREQ value, must be >= 0 and <= 255",
+            )?,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    Ok((replaces, is_absolute))
+}
+
+/// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`
+pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (key, (replaces, is_absolute)) = (request.key(), options(&request.args[4..])?);
+    let is_there = store.lookup(key).is_some();
+    ensure(replaces || !is_there, "BUSYKEY Target key name already exists.")?;
+    let ttl = integer(request.args[2])?;
+    ensure(ttl >= 0, "ERR Invalid TTL value, must be >= 0")?;
+    let object = predis_rdb::undump(request.args[3]).map_err(|error| match error {
+        predis_rdb::Error::Envelope => CommandError::Other("ERR DUMP payload version or checksum are wrong"),
+        error => CommandError::Worded(format!("ERR Bad data format: {error}")),
+    })?;
+    let base_ms = if is_absolute { -store.cx.wall_ahead_ms } else { store.now_ms() as i64 };
+    let expire_at_ms = (ttl > 0).then(|| ttl.saturating_add(base_ms).max(0) as u64);
+    if expire_at_ms.is_some_and(|at_ms| at_ms <= store.now_ms()) {
+        if is_there {
+            store.delete(key);
+        }
+        return Ok(Reply::ok());
+    }
+    let (kind, fields) = match &object {
+        Object::String(string) => {
+            store.set(key, &string[..], expire_at_ms);
+            return Ok(Reply::ok());
+        }
+        Object::List(elements) => (Kind::LIST, list::pack(elements.iter().map(Vec::as_slice))),
+        Object::Set(members) => (Kind::SET, pack(members.iter().map(|member| (&member[..], Some(&[][..]))))),
+        Object::SortedSet(members) => {
+            (Kind::SORTED_SET, sorted_set::pack(members.iter().map(|(member, score)| (&member[..], *score))))
+        }
+        Object::Hash(fields) if fields.iter().all(|field| field.expire_at_ms.is_none()) => {
+            (Kind::HASH, pack(fields.iter().map(|field| (&field.name[..], Some(&field.value[..])))))
+        }
+        Object::Hash(fields) => (
+            Kind::EXPIRING_HASH,
+            field_expiry::pack(
+                fields.iter().map(|field| (&field.name[..], field.expire_at_ms, &field.value[..])),
+            ),
+        ),
+        Object::Stream(stream) => (Kind::STREAM, stream::import(stream)?),
+    };
+    store.set_fields(key, kind, &fields, expire_at_ms).map(|()| Reply::ok())
+}

@@ -1,0 +1,199 @@
+//! Hashes whose fields expire. A hash becomes one with the first such field, and stays one.
+//!
+//! ```text
+//!   a field's value:  | when it expires, by the wall clock, 8 bytes; all ones: never | the user's value |
+//! ```
+//! So fields are ordered by their expiry. Those whose time has come are removed before a command looks at the hash.
+
+use predis_resp::{CommandId, Group, Reply};
+use predis_types::packed;
+
+use super::replies::removal;
+use super::{Kind, Type};
+use crate::collection::Order;
+use crate::commands::{at_least, ensure, integer, word};
+use crate::error::CommandError;
+use crate::execute::Handler;
+use crate::request::{Key, Request};
+use crate::store::Store;
+
+pub(super) const TYPE: Type = Type {
+    name: "hash",
+    encodings: ["listpackex", "hashtable"],
+    order: Order::Score,
+    group: Group::Hash,
+    level: 6,
+    handler,
+};
+
+const NEVER: u64 = u64::MAX;
+
+/// The last moment that Redis takes.
+const LAST_MS: i64 = (1 << 48) - 1;
+
+/// What is answered for a field that is not there, and for one that does not expire.
+const NO_FIELD: i64 = -2;
+const NO_EXPIRY: i64 = -1;
+
+fn handler(id: CommandId) -> Option<Handler> {
+    use CommandId::*;
+    Some(match id {
+        Hexpire | Hpexpire | Hexpireat | Hpexpireat => expire,
+        Httl | Hpttl | Hexpiretime | Hpexpiretime => tell,
+        Hpersist => persist,
+        _ => return None,
+    })
+}
+
+/// When a field of a hash of either kind expires, and the user's value.
+#[inline]
+pub(crate) fn split(kind: Kind, value: &[u8]) -> (Option<u64>, &[u8]) {
+    match value.split_first_chunk().filter(|_| kind == Kind::EXPIRING_HASH) {
+        Some((at_ms, value)) => (Some(u64::from_be_bytes(*at_ms)).filter(|at_ms| *at_ms != NEVER), value),
+        None => (None, value),
+    }
+}
+
+/// Fields by name, expiry and the user's value.
+pub(super) fn pack<'a>(fields: impl IntoIterator<Item = (&'a [u8], Option<u64>, &'a [u8])>) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (name, at_ms, value) in fields {
+        packed::put((name, Some(&[&at_ms.unwrap_or(NEVER).to_be_bytes(), value].concat())), &mut out);
+    }
+    out
+}
+
+/// Of which kind a key's hash is, or would be, once the fields are gone whose time has come.
+#[inline]
+pub(super) fn kind_of(store: &mut Store<'_>, key: Key<'_>) -> Kind {
+    if !store.keyspace.may_have_due_fields() {
+        return Kind::HASH;
+    }
+    remove_due_of(store, key, usize::MAX);
+    let expires = store.lookup_fields(key, Kind::EXPIRING_HASH).is_ok_and(|fields| !fields.is_empty());
+    if expires { Kind::EXPIRING_HASH } else { Kind::HASH }
+}
+
+fn remove_due_of(store: &mut Store<'_>, key: Key<'_>, limit: usize) -> usize {
+    let (kind, now_ms, limit) = (Kind::EXPIRING_HASH, store.wall_ms(), if store.frozen { 0 } else { limit });
+    let Ok(fields) = store.lookup_fields(key, kind) else { return 0 };
+    let due = fields
+        .range(0..limit)
+        .take_while(|(_, value)| split(kind, value).0.is_some_and(|at_ms| at_ms < now_ms));
+    let edit = removal(due);
+    store.commit_edit(key, kind, &edit).unsigned_abs() as usize
+}
+
+/// Removes up to `limit` fields whose time has come, of any keys.
+pub(crate) fn remove_due(store: &mut Store<'_>, mut limit: usize) {
+    while limit > 0
+        && let Some(key) = store.keyspace.key_with_due_fields(store.now_ms())
+    {
+        let key = store.key(&key);
+        limit -= remove_due_of(store, key, limit).max(1);
+        // The wall clock may have been set back since it was noted.
+        store.keyspace.note_due_fields(&store.cx, key.hash, key.bytes);
+    }
+}
+
+/// `FIELDS numfields field [field ...]`; `rule` is the error of a number that is none.
+fn names<'a>(args: &'a [&'a [u8]], rule: &'static str) -> Result<&'a [&'a [u8]], CommandError> {
+    ensure(
+        *word(args[0]) == *b"FIELDS",
+        "ERR Mandatory argument FIELDS is missing or not at the right position",
+    )?;
+    ensure(
+        at_least(1, args[1], rule)? == args.len() - 2,
+        "ERR The `numfields` parameter must match the number of arguments",
+    )?;
+    Ok(&args[2..])
+}
+
+/// Has a field that is there expire then.
+fn set_expiry(
+    store: &mut Store<'_>,
+    key: Key<'_>,
+    name: &[u8],
+    at_ms: Option<u64>,
+) -> Result<(), CommandError> {
+    let kind = Kind::EXPIRING_HASH;
+    if let Some(entry) = store.lookup(key).map(|at| store.entry(at))
+        && let Ok(plain) = entry.fields(Kind::HASH)
+    {
+        let fields = pack(plain.iter().map(|(known, value)| (known, at_ms.filter(|_| known == name), value)));
+        return store.set_fields(key, kind, &fields, entry.expire_at_ms());
+    }
+    let field = pack(store.lookup_fields(key, kind)?.get(name).map(|old| (name, at_ms, split(kind, old).1)));
+    store.edit_packed(key, kind, &field).map(drop)
+}
+
+/// Answers for each field what `act` makes of it and its expiry.
+fn for_each(
+    store: &mut Store<'_>,
+    key: Key<'_>,
+    names: &[&[u8]],
+    act: impl Fn(&mut Store<'_>, &[u8], Option<u64>) -> Result<i64, CommandError>,
+) -> Result<Reply, CommandError> {
+    let answers = names.iter().map(|name| {
+        let kind = kind_of(store, key);
+        let found = store.lookup_fields(key, kind)?.get(name).map(|value| split(kind, value).0);
+        found.map_or(Ok(NO_FIELD), |at_ms| act(store, name, at_ms)).map(Reply::Integer)
+    });
+    answers.collect::<Result<_, _>>().map(Reply::Array)
+}
+
+/// The milliseconds of a command's unit, and from when on it counts.
+fn scale(id: CommandId, now_ms: u64) -> (u64, u64) {
+    use CommandId::*;
+    let unit_ms = if matches!(id, Hexpire | Hexpireat | Httl | Hexpiretime) { 1000 } else { 1 };
+    (unit_ms, if matches!(id, Hexpire | Hpexpire | Httl | Hpttl) { now_ms } else { 0 })
+}
+
+/// `HEXPIRE`, `HPEXPIRE`, `HEXPIREAT`, `HPEXPIREAT key time [NX|XX|GT|LT] FIELDS numfields field [field ...]`
+fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (key, now_ms, time) = (request.key(), store.wall_ms(), integer(request.args[2])?);
+    ensure(time >= 0, "ERR invalid expire time, must be >= 0")?;
+    let (unit_ms, base_ms) = scale(request.command.id, now_ms);
+    let at_ms = time.unsigned_abs().saturating_mul(unit_ms).saturating_add(base_ms);
+    if at_ms > LAST_MS as u64 {
+        return Err(CommandError::InvalidExpireTime(request.command.name));
+    }
+    let condition: Option<fn(u64, u64) -> bool> = match &*word(request.args[3]) {
+        b"NX" => Some(|old, _| old == NEVER),
+        b"XX" => Some(|old, _| old != NEVER),
+        b"GT" => Some(|old, new| new > old),
+        b"LT" => Some(|old, new| new < old),
+        _ => None,
+    };
+    let names = names(
+        &request.args[3 + usize::from(condition.is_some())..],
+        "ERR Parameter `numFields` should be greater than 0",
+    )?;
+    for_each(store, key, names, |store, name, old| {
+        if condition.is_some_and(|holds| !holds(old.unwrap_or(NEVER), at_ms)) {
+            Ok(0)
+        } else if at_ms <= now_ms {
+            let kind = kind_of(store, key);
+            store.edit(key, kind, [(name, None)]).map(|_| 2)
+        } else {
+            set_expiry(store, key, name, Some(at_ms)).map(|()| 1)
+        }
+    })
+}
+
+const NO_COUNT: &str = "ERR Number of fields must be a positive integer";
+
+/// `HTTL`, `HPTTL`, `HEXPIRETIME`, `HPEXPIRETIME key FIELDS numfields field [field ...]`
+fn tell(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (unit_ms, base_ms) = scale(request.command.id, store.wall_ms());
+    for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |_, _, at_ms| {
+        Ok(at_ms.map_or(NO_EXPIRY, |at_ms| at_ms.saturating_sub(base_ms).div_ceil(unit_ms) as i64))
+    })
+}
+
+/// `HPERSIST key FIELDS numfields field [field ...]`
+fn persist(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |store, name, at_ms| {
+        at_ms.map_or(Ok(NO_EXPIRY), |_| set_expiry(store, request.key(), name, None).map(|()| 1))
+    })
+}

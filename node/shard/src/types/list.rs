@@ -1,0 +1,261 @@
+//! Lists: an element is a field whose name is its position.
+//!
+//! A position is an integer, with a fraction if the element was put between two neighbours. Positions have gaps and do not
+//! change, so that a command changes only the fields of its own elements.
+
+use predis_resp::{CommandId, Group, Reply, WrongArity};
+use predis_types::packed;
+
+use super::ordinal::{self, Short};
+use super::replies::{self, bulk, is_second, ranks, removal};
+use super::{Kind, Type};
+use crate::collection::{Fields, Order, Pair};
+use crate::commands::{at_least, ensure, integer, length, next, word};
+use crate::error::CommandError;
+use crate::execute::Handler;
+use crate::request::{Key, Request};
+use crate::store::Store;
+
+pub(super) const TYPE: Type = Type {
+    name: "list",
+    encodings: ["listpack", "quicklist"],
+    order: Order::Name,
+    group: Group::List,
+    level: 6,
+    handler,
+};
+
+const LIST: Kind = Kind::LIST;
+const ENDS: [&str; 2] = ["LEFT", "RIGHT"];
+
+fn handler(id: CommandId) -> Option<Handler> {
+    use CommandId::*;
+    Some(match id {
+        Lpush | Rpush | Lpushx | Rpushx => lpush,
+        Lpop | Rpop => lpop,
+        Blpop | Brpop => |store, request| {
+            replies::pop_first(store, request, (pop, 1, request.command.id == Brpop), |key, popped| {
+                [vec![key], popped].concat()
+            })
+        },
+        Lmpop | Blmpop => |store, request| replies::pop_many(store, request, pop, ENDS),
+        Lmove | Blmove | Rpoplpush | Brpoplpush => lmove,
+        Llen => |store, request| Ok(length(store.read_fields(request.key(), LIST)?.len()).into()),
+        Lindex => lindex,
+        Lset => lset,
+        Lrange => lrange,
+        Ltrim => ltrim,
+        Lrem => lrem,
+        Linsert => linsert,
+        Lpos => lpos,
+        _ => return None,
+    })
+}
+
+fn position((mut name, _): Pair<'_>) -> (i64, u128) {
+    (ordinal::take_signed(&mut name), u128::from_be_bytes(ordinal::padded(name)))
+}
+
+/// A position between those of two neighbours, unless they are too close.
+fn between(left: Pair<'_>, right: Pair<'_>) -> Option<Short> {
+    let ((whole, low), (next, high)) = (position(left), position(right));
+    let fraction = low.midpoint(if next == whole { high } else { u128::MAX });
+    let mut name = ordinal::signed(whole);
+    name.extend_from_slice(ordinal::trimmed(&fraction.to_be_bytes()));
+    (fraction != low).then_some(name)
+}
+
+/// Elements as fields, at the positions behind one, or before it.
+fn numbered<'a>(elements: impl IntoIterator<Item = &'a [u8]>, mut at: i64, step: i64) -> Vec<u8> {
+    let mut fields = Vec::new();
+    for element in elements {
+        at = at.wrapping_add(step);
+        packed::put((&ordinal::signed(at), Some(element)), &mut fields);
+    }
+    fields
+}
+
+/// The fields of a new list.
+pub(super) fn pack<'a>(elements: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
+    numbered(elements, -1, 1)
+}
+
+/// Adds elements at one end; how many the list has then.
+fn push(
+    store: &mut Store<'_>,
+    key: Key<'_>,
+    elements: &[&[u8]],
+    at_tail: bool,
+) -> Result<Reply, CommandError> {
+    let list = store.lookup_fields(key, LIST)?;
+    let len = list.len();
+    let (rank, step) = if at_tail { (len.saturating_sub(1), 1) } else { (0, -1) };
+    let end = list.at(rank).map_or(0, |(mut name, _)| ordinal::take_signed(&mut name));
+    store.edit_packed(key, LIST, &numbered(elements.iter().copied(), end, step))?;
+    Ok(length(len + elements.len()).into())
+}
+
+fn pop(store: &mut Store<'_>, key: Key<'_>, count: usize, at_tail: bool) -> Result<Vec<Reply>, CommandError> {
+    let list = store.lookup_fields(key, LIST)?;
+    let taken = list.take(0..list.len(), count, at_tail);
+    let (said, edit) = (taken.iter().map(|(_, element)| bulk(element)).collect(), removal(taken));
+    store.commit_edit(key, LIST, &edit);
+    Ok(said)
+}
+
+/// All elements from one end, a few at a time.
+fn walk(list: Fields<'_>, from_tail: bool) -> impl Iterator<Item = Pair<'_>> {
+    const STRIDE: usize = 64;
+    let len = list.len();
+    (0..len)
+        .step_by(STRIDE)
+        .flat_map(move |done| list.take(if from_tail { 0..len - done } else { done..len }, STRIDE, from_tail))
+}
+
+/// `LPUSH`, `RPUSH`, `LPUSHX`, `RPUSHX key element [element ...]`
+fn lpush(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let id = request.command.id;
+    if matches!(id, CommandId::Lpushx | CommandId::Rpushx) && store.lookup(request.key()).is_none() {
+        return Ok(Reply::Integer(0));
+    }
+    push(store, request.key(), &request.args[2..], matches!(id, CommandId::Rpush | CommandId::Rpushx))
+}
+
+/// `LPOP`, `RPOP key [count]`
+fn lpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (key, at_tail) = (request.key(), request.command.id == CommandId::Rpop);
+    match request.args[2..] {
+        [] => Ok(pop(store, key, 1, at_tail)?.pop().unwrap_or(Reply::Null)),
+        [count] => {
+            let count = replies::pop_count(count)?;
+            store.lookup(key).map_or(Ok(Reply::Null), |_| pop(store, key, count, at_tail).map(Reply::Array))
+        }
+        _ => Err(WrongArity { name: request.command.name }.into()),
+    }
+}
+
+/// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`, `RPOPLPUSH source destination`, and their blocking forms.
+fn lmove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (from, to) = (request.key(), store.key(request.args[2]));
+    let (from_tail, to_tail) = match request.args[3..] {
+        [from, to, ..] => (is_second(from, ENDS)?, is_second(to, ENDS)?),
+        _ => (true, false),
+    };
+    request.command.timeout_of(request.args).map_err(CommandError::Other)?;
+    let list = store.lookup_fields(from, LIST)?;
+    let Some(taken) = list.take(0..list.len(), 1, from_tail).pop() else { return Ok(Reply::Null) };
+    let (element, edit) = (taken.1.to_vec(), removal([taken]));
+    // Adding may be refused, removing never.
+    push(store, to, &[&element], to_tail)?;
+    store.commit_edit(from, LIST, &edit);
+    Ok(Reply::bulk(element))
+}
+
+fn at_index<'a>(list: Fields<'a>, index: &[u8]) -> Result<Option<Pair<'a>>, CommandError> {
+    integer(index).map(|index| list.range(ranks((index, index), list.len())).next())
+}
+
+/// `LINDEX key index`
+fn lindex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let list = store.read_fields(request.key(), LIST)?;
+    let found = if list.is_empty() { None } else { at_index(list, request.args[2])? };
+    Ok(found.map_or(Reply::Null, |(_, element)| bulk(element)))
+}
+
+/// `LSET key index element`
+fn lset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    store.lookup(request.key()).ok_or(CommandError::NoSuchKey)?;
+    let found = at_index(store.lookup_fields(request.key(), LIST)?, request.args[2])?;
+    let name = Short::from(found.ok_or(CommandError::Other("ERR index out of range"))?.0);
+    store.edit(request.key(), LIST, [(&name[..], Some(request.args[3]))]).map(|_| Reply::ok())
+}
+
+/// `LRANGE key start stop`
+fn lrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let ends = (integer(request.args[2])?, integer(request.args[3])?);
+    let list = store.read_fields(request.key(), LIST)?;
+    let said: Vec<Reply> = list.range(ranks(ends, list.len())).map(|(_, element)| bulk(element)).collect();
+    store.effects.worked(said.len());
+    Ok(Reply::Array(said))
+}
+
+/// `LTRIM key start stop`
+fn ltrim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let ends = (integer(request.args[2])?, integer(request.args[3])?);
+    let list = store.lookup_fields(request.key(), LIST)?;
+    let kept = ranks(ends, list.len());
+    let edit = removal(list.range(0..kept.start).chain(list.range(kept.end..usize::MAX)));
+    store.commit_edit(request.key(), LIST, &edit);
+    Ok(Reply::ok())
+}
+
+/// 0 stands for all.
+fn most(count: usize) -> usize {
+    if count == 0 { usize::MAX } else { count }
+}
+
+/// `LREM key count element`
+fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (count, mut seen) = (integer(request.args[2])?, 0);
+    let all = walk(store.lookup_fields(request.key(), LIST)?, count < 0).inspect(|_| seen += 1);
+    let edit = removal(
+        all.filter(|(_, element)| *element == request.args[3]).take(most(count.unsigned_abs() as usize)),
+    );
+    store.effects.worked(seen);
+    Ok(Reply::Integer(-store.commit_edit(request.key(), LIST, &edit)))
+}
+
+/// `LINSERT key BEFORE|AFTER pivot element`
+fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (key, is_after, new) =
+        (request.key(), is_second(request.args[2], ["BEFORE", "AFTER"])?, request.args[4]);
+    let Some(at) = store.lookup(key) else { return Ok(Reply::Integer(0)) };
+    let entry = store.keyspace.entry(at);
+    let list = entry.fields(LIST)?;
+    let (pivot, len) = (list.iter().position(|(_, element)| element == request.args[3]), list.len());
+    store.effects.worked(pivot.unwrap_or(len));
+    let Some(rank) = pivot.map(|pivot| pivot + usize::from(is_after)) else { return Ok(Reply::Integer(-1)) };
+    let Some((left, right)) = rank.checked_sub(1).and_then(|left| list.at(left)).zip(list.at(rank)) else {
+        return push(store, key, &[new], is_after);
+    };
+    if let Some(name) = between(left, right) {
+        store.edit(key, LIST, [(&name[..], Some(new))])?;
+    } else {
+        // Once in 128 insertions at one place, all get new positions.
+        let elements = |ranks| list.range(ranks).map(|(_, element)| element);
+        let fields = pack(elements(0..rank).chain([new]).chain(elements(rank..len)));
+        store.set_fields(key, LIST, &fields, entry.expire_at_ms())?;
+    }
+    Ok(length(len + 1).into())
+}
+
+/// `LPOS key element [RANK rank] [COUNT count] [MAXLEN len]`
+fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (mut options, mut rank, mut count, mut max_len) = (&request.args[3..], 1, None, 0);
+    while let Ok(option) = next(&mut options) {
+        match (&*word(option), next(&mut options)?) {
+            (b"RANK", number) => rank = integer(number)?,
+            (b"COUNT", number) => count = Some(at_least(0, number, "ERR COUNT can't be negative")?),
+            (b"MAXLEN", number) => max_len = at_least(0, number, "ERR MAXLEN can't be negative")?,
+            _ => return Err(CommandError::Syntax),
+        }
+        ensure(
+            rank != i64::MIN,
+            "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
+        )?;
+        ensure(
+            rank != 0,
+            "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
+             negative to start from the end of the list",
+        )?;
+    }
+    let list = store.read_fields(request.key(), LIST)?;
+    let (len, mut seen) = (list.len(), 0);
+    let all = walk(list, rank < 0).take(most(max_len)).inspect(|_| seen += 1).enumerate();
+    let found =
+        all.filter(|(_, (_, element))| *element == request.args[2]).skip(rank.unsigned_abs() as usize - 1);
+    let index = |(at, _)| length(if rank < 0 { len - 1 - at } else { at }).into();
+    let mut said: Vec<Reply> = found.take(count.map_or(1, most)).map(index).collect();
+    store.effects.worked(seen);
+    Ok(if count.is_some() { Reply::Array(said) } else { said.pop().unwrap_or(Reply::Null) })
+}

@@ -1,0 +1,147 @@
+//! Members of a sorted set between two ranks, scores or names.
+
+use std::ops::Range;
+
+use predis_resp::{CommandId, Reply};
+
+use super::{ZSET, pack, say, score, scored};
+use crate::collection::Fields;
+use crate::commands::{ensure, integer, length, next, word};
+use crate::error::CommandError;
+use crate::request::Request;
+use crate::store::Store;
+use crate::types::replies::{ranks, removal};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum By {
+    Rank,
+    Score,
+    Name,
+}
+
+/// Two ends. Each cuts the members in two, and says whether one that equals it comes before the cut.
+enum Span<'a> {
+    Ranks(i64, i64),
+    Scores([(f64, bool); 2]),
+    /// `None` is behind all names.
+    Names([Option<(&'a [u8], bool)>; 2]),
+}
+
+impl By {
+    fn of(id: CommandId) -> By {
+        use CommandId::*;
+        match id {
+            Zrangebyscore | Zrevrangebyscore | Zcount | Zremrangebyscore => By::Score,
+            Zrangebylex | Zrevrangebylex | Zlexcount | Zremrangebylex => By::Name,
+            _ => By::Rank,
+        }
+    }
+
+    fn span<'a>(self, min: &'a [u8], max: &'a [u8]) -> Result<Span<'a>, CommandError> {
+        let by_score = |end: &[u8], is_max: bool| {
+            let open = end.strip_prefix(b"(");
+            let text = String::from_utf8_lossy(open.unwrap_or(end));
+            let score = if text.is_empty() {
+                Some(0.0)
+            } else {
+                text.trim_start().parse().ok().filter(|score: &f64| !score.is_nan())
+            };
+            score
+                .map(|score| (score, open.is_some() != is_max))
+                .ok_or(CommandError::Other("ERR min or max is not a float"))
+        };
+        let by_name = |end: &'a [u8], is_max: bool| match end {
+            b"-" => Ok(Some((&b""[..], false))),
+            b"+" => Ok(None),
+            [b'[', name @ ..] => Ok(Some((name, is_max))),
+            [b'(', name @ ..] => Ok(Some((name, !is_max))),
+            _ => Err(CommandError::Other("ERR min or max not valid string range item")),
+        };
+        Ok(match self {
+            By::Rank => Span::Ranks(integer(min)?, integer(max)?),
+            By::Score => Span::Scores([by_score(min, false)?, by_score(max, true)?]),
+            By::Name => Span::Names([by_name(min, false)?, by_name(max, true)?]),
+        })
+    }
+}
+
+impl Span<'_> {
+    fn ranks(&self, set: Fields<'_>) -> Range<usize> {
+        fn is_before<T: PartialOrd>(one: T, (cut, with_equal): (T, bool)) -> bool {
+            if with_equal { one <= cut } else { one < cut }
+        }
+        let [start, end] = match *self {
+            Span::Ranks(start, stop) => return ranks((start, stop), set.len()),
+            Span::Scores(cuts) => cuts.map(|cut| set.rank(|(_, value)| is_before(score(value), cut))),
+            Span::Names(cuts) => {
+                cuts.map(|cut| set.rank(|(name, _)| cut.is_none_or(|cut| is_before(name, cut))))
+            }
+        };
+        start..end.max(start)
+    }
+}
+
+/// `ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`, ZRANGESTORE, and the older forms.
+pub(super) fn zrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    use CommandId::*;
+    let id = request.command.id;
+    let (stores, is_general) = (id == Zrangestore, matches!(id, Zrange | Zrangestore));
+    let (args, mut options) = request.args[1 + usize::from(stores)..].split_at(3);
+    let (mut by, mut backwards) = (By::of(id), matches!(id, Zrevrange | Zrevrangebyscore | Zrevrangebylex));
+    let (mut with_scores, mut offset, mut count) = (false, 0, -1);
+    while let Ok(option) = next(&mut options) {
+        match &*word(option) {
+            b"WITHSCORES" if !stores => with_scores = true,
+            b"LIMIT" if options.len() > 1 => {
+                (offset, count) = (integer(next(&mut options)?)?, integer(next(&mut options)?)?)
+            }
+            b"REV" if is_general && !backwards => backwards = true,
+            b"BYSCORE" if is_general && by == By::Rank => by = By::Score,
+            b"BYLEX" if is_general && by == By::Rank => by = By::Name,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    ensure(
+        count == -1 || by != By::Rank,
+        "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
+    )?;
+    ensure(
+        !with_scores || by != By::Name,
+        "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
+    )?;
+    let span = match if backwards { by.span(args[2], args[1])? } else { by.span(args[1], args[2])? } {
+        Span::Ranks(stop, start) if backwards => Span::Ranks(!stop, !start),
+        span => span,
+    };
+    let set = store.read_fields(if stores { store.key(args[0]) } else { request.key() }, ZSET)?;
+    let Range { start, end } = span.ranks(set);
+    // A negative offset passes over all, and a negative count takes all.
+    let passed = if by == By::Rank { 0 } else { (offset as usize).min(end - start) };
+    let taken = set.take(
+        if backwards { start..end - passed } else { start + passed..end },
+        count as usize,
+        backwards,
+    );
+    let len = taken.len();
+    if stores {
+        let fields = pack(taken.into_iter().map(scored));
+        return store.set_fields(request.key(), ZSET, &fields, None).map(|()| length(len).into());
+    }
+    let said = taken.into_iter().map(|field| say(scored(field), with_scores)).collect();
+    store.effects.worked(len);
+    Ok(Reply::Array(said))
+}
+
+/// `ZCOUNT`, `ZLEXCOUNT key min max`
+pub(super) fn count(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let span = By::of(request.command.id).span(request.args[2], request.args[3])?;
+    Ok(length(span.ranks(store.read_fields(request.key(), ZSET)?).len()).into())
+}
+
+/// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE`, `ZREMRANGEBYLEX key min max`
+pub(super) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let span = By::of(request.command.id).span(request.args[2], request.args[3])?;
+    let set = store.lookup_fields(request.key(), ZSET)?;
+    let edit = removal(set.range(span.ranks(set)));
+    Ok(Reply::Integer(-store.commit_edit(request.key(), ZSET, &edit)))
+}

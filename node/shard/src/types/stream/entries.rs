@@ -1,0 +1,193 @@
+//! XADD, XTRIM, XDEL, XRANGE, XREVRANGE, XSETID.
+
+use predis_resp::{CommandId, Reply, WrongArity};
+
+use super::layout::{ALL, Edit, Head, Id, id_of};
+use super::{STREAM, existing, lookup, parse_id, parse_ids, parse_range, read, say_entries, say_id};
+use crate::commands::{ensure, integer, length, next, word};
+use crate::error::CommandError;
+use crate::request::Request;
+use crate::store::Store;
+use crate::types::replies::removal;
+
+/// Trimming with `~` removes a multiple of so many entries, and a hundred times as many at most unless told.
+const BATCH: usize = 100;
+
+#[derive(Clone, Copy)]
+enum Keep {
+    Last(usize),
+    From(Id),
+}
+
+#[derive(Default)]
+struct Options {
+    keep: Option<Keep>,
+    is_rough: bool,
+    limit: Option<usize>,
+    must_exist: bool,
+}
+
+fn size(text: &[u8], rule: &'static str) -> Result<usize, CommandError> {
+    usize::try_from(integer(text)?).map_err(|_| CommandError::Other(rule))
+}
+
+impl Options {
+    /// Takes `[NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]]` from the front of arguments.
+    fn take(args: &mut &[&[u8]]) -> Result<Options, CommandError> {
+        let mut options = Options::default();
+        while let [option @ [b'A'..=b'z', ..], rest @ ..] = *args
+            && !rest.is_empty()
+        {
+            let (option, mut rest) = (&*word(option), rest);
+            match option {
+                b"MAXLEN" | b"MINID" => {
+                    ensure(
+                        options.keep.is_none(),
+                        "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
+                    )?;
+                    options.is_rough = matches!(rest, [b"~" | b"=", _, ..]) && next(&mut rest)? == b"~";
+                    options.keep = Some(match (option, next(&mut rest)?) {
+                        (b"MINID", id) => Keep::From(parse_id(id, 0)?),
+                        (_, len) => Keep::Last(size(len, "ERR The MAXLEN argument must be >= 0.")?),
+                    });
+                }
+                b"LIMIT" => {
+                    options.limit = Some(size(next(&mut rest)?, "ERR The LIMIT argument must be >= 0.")?)
+                }
+                b"NOMKSTREAM" => options.must_exist = true,
+                _ => break,
+            }
+            *args = rest;
+        }
+        if options.limit.is_some() {
+            ensure(
+                options.keep.is_some(),
+                "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
+            )?;
+            ensure(options.is_rough, "ERR syntax error, LIMIT cannot be used without the special ~ option")?;
+        }
+        Ok(options)
+    }
+
+    /// Removes the oldest entries; how many.
+    fn trim(&self, store: &mut Store<'_>, request: &Request<'_>) -> Result<i64, CommandError> {
+        let Some(keep) = self.keep else { return Ok(0) };
+        let stream = lookup(store, request)?;
+        let all = stream.entries(ALL);
+        let mut count = match keep {
+            Keep::Last(len) => all.len().saturating_sub(len),
+            Keep::From(id) => stream.entries(id..=Id::MAX).start - all.start,
+        };
+        if self.is_rough {
+            count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * BATCH)) };
+            count -= if count < all.len() { count % BATCH } else { 0 };
+        }
+        let edit = removal(stream.0.range(all).take(count));
+        Ok(-store.commit_edit(request.key(), STREAM, &edit))
+    }
+}
+
+/// `XADD key [options] *|id name value [name value ...]`
+pub(super) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let mut args = &request.args[2..];
+    let (options, arity) = (Options::take(&mut args)?, WrongArity { name: request.command.name });
+    let (least, most) = match next(&mut args).map_err(|_| arity)? {
+        b"*" => (Id::from(store.wall_ms()) << 64, Id::MAX),
+        [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => (parse_id(ms, 0)?, parse_id(ms, u64::MAX)?),
+        id => parse_id(id, 0).map(|id| (id, id))?,
+    };
+    if args.is_empty() || args.len() % 2 == 1 {
+        return Err(arity.into());
+    }
+    ensure(most > 0, "ERR The ID specified in XADD must be greater than 0-0")?;
+    let stream = lookup(store, request)?;
+    if options.must_exist && stream.0.is_empty() {
+        return Ok(Reply::Null);
+    }
+    let head = stream.head();
+    ensure(
+        head.last < Id::MAX,
+        "ERR The stream has exhausted the last possible ID, unable to add more items",
+    )?;
+    ensure(
+        head.last < most,
+        "ERR The ID specified in XADD is equal or smaller than the target stream top item",
+    )?;
+    let (id, mut edit) = (least.max(head.last + 1), Edit(Vec::with_capacity(128)));
+    edit.head(Head { last: id, added: head.added.saturating_add(1), ..head });
+    edit.entry(stream, id, args);
+    store.edit_packed(request.key(), STREAM, &edit.0)?;
+    options.trim(store, request).map(|_| say_id(id))
+}
+
+/// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
+pub(super) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let mut args = &request.args[2..];
+    let options = Options::take(&mut args)?;
+    ensure(args.is_empty() && !options.must_exist, "ERR syntax error")?;
+    options.trim(store, request).map(Reply::Integer)
+}
+
+/// `XDEL key id [id ...]`
+pub(super) fn delete(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let Ok(stream) = existing(lookup(store, request)?) else { return Ok(Reply::Integer(0)) };
+    let (mut ids, head, mut edit) = (parse_ids(&request.args[2..])?, stream.head(), Edit::default());
+    ids.retain(|id| stream.entry(*id).is_some());
+    if let Some(highest) = ids.last() {
+        edit.head(Head { max_deleted: head.max_deleted.max(*highest), ..head });
+        ids.iter().for_each(|id| edit.remove_entry(*id));
+    }
+    store.commit_edit(request.key(), STREAM, &edit.0);
+    Ok(length(ids.len()).into())
+}
+
+/// `XRANGE key start end [COUNT count]`, `XREVRANGE key end start [COUNT count]`
+pub(super) fn range(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (args, backwards) = (request.args, request.command.id == CommandId::Xrevrange);
+    let ids = if backwards { parse_range(args[3], args[2])? } else { parse_range(args[2], args[3])? };
+    let (mut options, mut count) = (&args[4..], usize::MAX);
+    while let Ok(option) = next(&mut options) {
+        let b"COUNT" = &*word(option) else { return Err(CommandError::Syntax) };
+        count = integer(next(&mut options)?)?.max(0) as usize;
+    }
+    let stream = read(store, request)?;
+    if count == 0 && !stream.0.is_empty() {
+        return Ok(Reply::Null);
+    }
+    let said = say_entries(stream, ids, count, backwards);
+    store.effects.worked(said.len());
+    Ok(Reply::Array(said))
+}
+
+/// `XSETID key id [ENTRIESADDED count] [MAXDELETEDID id]`
+pub(super) fn set_id(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let last = parse_id(request.args[2], 0)?;
+    let (mut options, mut added, mut max_deleted) = (&request.args[3..], None, 0);
+    while let Ok(option) = next(&mut options) {
+        match (&*word(option), next(&mut options)?) {
+            (b"ENTRIESADDED", count) => added = Some(size(count, "ERR entries_added must be positive")?),
+            (b"MAXDELETEDID", id) => max_deleted = parse_id(id, 0)?,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    ensure(
+        last >= max_deleted,
+        "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
+    )?;
+    let stream = existing(lookup(store, request)?)?;
+    let (head, all, mut edit) = (stream.head(), stream.entries(ALL), Edit::default());
+    ensure(
+        last >= head.max_deleted,
+        "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+    )?;
+    let top = stream.0.take(all.clone(), 1, true).pop().map_or(0, id_of);
+    ensure(last >= top, "ERR The ID specified in XSETID is smaller than the target stream top item")?;
+    ensure(
+        added.is_none_or(|added| added >= all.len()),
+        "ERR The entries_added specified in XSETID is smaller than the target stream length",
+    )?;
+    let max_deleted = if max_deleted == 0 { head.max_deleted } else { max_deleted };
+    edit.head(Head { last, max_deleted, added: added.map_or(head.added, |added| added as u64) });
+    store.commit_edit(request.key(), STREAM, &edit.0);
+    Ok(Reply::ok())
+}

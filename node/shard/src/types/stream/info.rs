@@ -1,0 +1,171 @@
+//! XINFO and XPENDING.
+
+use predis_resp::Reply;
+
+use super::groups::Counts;
+use super::layout::{ALL, Group, Stream};
+use super::{bad_options, existing, find_group, parse_range, read, say_entries, say_id};
+use crate::commands::{integer, length, word};
+use crate::error::CommandError;
+use crate::request::Request;
+use crate::store::Store;
+use crate::types::replies::bulk;
+
+type Fact = (&'static str, Reply);
+
+fn map(facts: impl IntoIterator<Item = Fact>) -> Reply {
+    Reply::Map(facts.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
+}
+
+fn number(number: u64) -> Reply {
+    Reply::Integer(number as i64)
+}
+
+fn progress(counts: &Counts, group: Group) -> [Fact; 3] {
+    [
+        ("last-delivered-id", say_id(group.last)),
+        ("entries-read", group.read.map_or(Reply::Null, number)),
+        ("lag", counts.lag(group).map_or(Reply::Null, number)),
+    ]
+}
+
+fn full_group(stream: Stream<'_>, (name, group): (&[u8], Group), count: usize) -> Reply {
+    let pending = |consumer: Option<&[u8]>| {
+        let all = stream.all_pending(name, consumer, ALL).take(count).map(|one| {
+            let owner = consumer.is_none().then(|| bulk(one.consumer));
+            Reply::Array(
+                [say_id(one.id)]
+                    .into_iter()
+                    .chain(owner)
+                    .chain([one.delivered_ms, one.deliveries].map(number))
+                    .collect(),
+            )
+        });
+        [
+            ("pel-count", length(stream.pending_count(name, consumer)).into()),
+            ("pending", Reply::Array(all.collect())),
+        ]
+    };
+    let consumers = stream.consumers(name).map(|(name, consumer)| {
+        let active = consumer.active_ms.map_or(Reply::Integer(-1), number);
+        map([("name", bulk(name)), ("seen-time", number(consumer.seen_ms)), ("active-time", active)]
+            .into_iter()
+            .chain(pending(Some(name))))
+    });
+    let facts =
+        [("name", bulk(name))].into_iter().chain(progress(&Counts::of(stream), group)).chain(pending(None));
+    map(facts.chain([("consumers", Reply::Array(consumers.collect()))]))
+}
+
+/// `XINFO STREAM key [FULL [COUNT count]]`
+pub(super) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let stream = existing(read(store, request)?)?;
+    let full = match request.args[3..] {
+        [] => None,
+        [full] if *word(full) == *b"FULL" => Some(10),
+        [full, option, count] if *word(full) == *b"FULL" && *word(option) == *b"COUNT" => {
+            Some(match integer(count)? {
+                ..0 => 10,
+                0 => usize::MAX,
+                count => count as usize,
+            })
+        }
+        _ => return Err(bad_options(request)),
+    };
+    let Counts { head, len, first } = Counts::of(stream);
+    let mut facts = vec![
+        ("length", number(len)),
+        // Clients read these by their place; there is no radix tree.
+        ("radix-tree-keys", number(0)),
+        ("radix-tree-nodes", number(0)),
+        ("last-generated-id", say_id(head.last)),
+        ("max-deleted-entry-id", say_id(head.max_deleted)),
+        ("entries-added", number(head.added)),
+        ("recorded-first-entry-id", say_id(first)),
+    ];
+    let end = |backwards| say_entries(stream, ALL, 1, backwards).pop().unwrap_or(Reply::Null);
+    match full {
+        None => facts.extend([
+            ("groups", length(stream.groups().count()).into()),
+            ("first-entry", end(false)),
+            ("last-entry", end(true)),
+        ]),
+        Some(count) => facts.extend([
+            ("entries", Reply::Array(say_entries(stream, ALL, count, false))),
+            ("groups", Reply::Array(stream.groups().map(|group| full_group(stream, group, count)).collect())),
+        ]),
+    }
+    Ok(map(facts))
+}
+
+/// `XINFO GROUPS key`
+pub(super) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let stream = existing(read(store, request)?)?;
+    let counts = Counts::of(stream);
+    let groups = stream.groups().map(|(name, group)| {
+        let (consumers, pending) =
+            (length(stream.consumers(name).count()), length(stream.pending_count(name, None)));
+        map([("name", bulk(name)), ("consumers", consumers.into()), ("pending", pending.into())]
+            .into_iter()
+            .chain(progress(&counts, group)))
+    });
+    Ok(Reply::Array(groups.collect()))
+}
+
+/// `XINFO CONSUMERS key group`
+pub(super) fn consumers(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (now_ms, stream, group) = (store.wall_ms(), existing(read(store, request)?)?, request.args[3]);
+    find_group(stream, request, request.args[2], group)?;
+    let since = |at_ms| number(now_ms.saturating_sub(at_ms));
+    let consumers = stream.consumers(group).map(|(name, consumer)| {
+        map([
+            ("name", bulk(name)),
+            ("pending", length(stream.pending_count(group, Some(name))).into()),
+            ("idle", since(consumer.seen_ms)),
+            ("inactive", consumer.active_ms.map_or(Reply::Integer(-1), since)),
+        ])
+    });
+    Ok(Reply::Array(consumers.collect()))
+}
+
+fn summary(stream: Stream<'_>, group: &[u8]) -> Reply {
+    let counts = stream.consumers(group).map(|(name, _)| (name, stream.pending_count(group, Some(name))));
+    let owners = counts
+        .filter(|(_, count)| *count > 0)
+        .map(|(name, count)| Reply::Array(vec![bulk(name), Reply::bulk(count.to_string())]));
+    let [lowest, highest] =
+        [false, true].map(|is_highest| stream.pending_end(group, is_highest).map_or(Reply::Null, say_id));
+    let count = stream.pending_count(group, None);
+    Reply::Array(vec![
+        length(count).into(),
+        lowest,
+        highest,
+        if count == 0 { Reply::NullArray } else { Reply::Array(owners.collect()) },
+    ])
+}
+
+/// `XPENDING key group [[IDLE ms] start end count [consumer]]`
+pub(super) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (least_idle_ms, args) = match &request.args[3..] {
+        [option, ms, rest @ ..] if *word(option) == *b"IDLE" && !rest.is_empty() => {
+            (integer(ms)?.max(0) as u64, rest)
+        }
+        args => (0, args),
+    };
+    let asked = match *args {
+        [] => None,
+        [start, end, count] | [start, end, count, _] => {
+            Some((integer(count)?.max(0) as usize, parse_range(start, end)?))
+        }
+        _ => return Err(CommandError::Syntax),
+    };
+    let (now_ms, stream, group) = (store.wall_ms(), read(store, request)?, request.args[2]);
+    find_group(stream, request, request.args[1], group)?;
+    let Some((count, ids)) = asked else { return Ok(summary(stream, group)) };
+    let said = stream.all_pending(group, args.get(3).copied(), ids).filter_map(|one| {
+        let idle_ms =
+            Some(now_ms.saturating_sub(one.delivered_ms)).filter(|idle_ms| *idle_ms >= least_idle_ms)?;
+        Some(Reply::Array(vec![say_id(one.id), bulk(one.consumer), number(idle_ms), number(one.deliveries)]))
+    });
+    Ok(Reply::Array(said.take(count).collect()))
+}

@@ -1,0 +1,266 @@
+//! How a stream is a map of fields, ordered by name. Numbers are [ordinals](crate::types::ordinal); a text has its length before it.
+//!
+//! ```text
+//!   0                     last id, highest deleted id, entries added
+//!   1                     the usual names: those of the first entry
+//!   2 name                a group: last delivered id, entries read + 1
+//!   3 group name          a consumer: when it was seen, when it was active + 1
+//!   4 group id            a pending entry: when it was delivered, how often, to whom
+//!   5 group consumer id   the same, found by its consumer
+//!   id                    an entry: 1 and its values if it has the usual names, else 0 and names and values in turn
+//! ```
+
+use std::ops::{Range, RangeInclusive};
+
+use predis_types::packed;
+
+use crate::collection::{Fields, Pair};
+use crate::types::ordinal::{Short, put, take};
+
+/// Milliseconds in the upper half, a sequence number in the lower.
+pub(super) type Id = u128;
+
+pub(super) const ALL: RangeInclusive<Id> = 0..=Id::MAX;
+
+const HEAD: [u8; 1] = [0];
+const NAMES: [u8; 1] = [1];
+const GROUP: u8 = 2;
+const CONSUMER: u8 = 3;
+const PENDING: u8 = 4;
+const OWNED: u8 = 5;
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Head {
+    pub(super) last: Id,
+    pub(super) max_deleted: Id,
+    pub(super) added: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Group {
+    pub(super) last: Id,
+    pub(super) read: Option<u64>,
+}
+
+/// Times are by the wall clock.
+#[derive(Clone, Copy)]
+pub(super) struct Consumer {
+    pub(super) seen_ms: u64,
+    pub(super) active_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Pending<'a> {
+    pub(super) id: Id,
+    pub(super) delivered_ms: u64,
+    pub(super) deliveries: u64,
+    pub(super) consumer: &'a [u8],
+}
+
+fn with_number(mut bytes: Short, number: u64) -> Short {
+    put(number, &mut bytes);
+    bytes
+}
+
+fn with_id(bytes: Short, id: Id) -> Short {
+    with_number(with_number(bytes, (id >> 64) as u64), id as u64)
+}
+
+fn with_rest(mut bytes: Short, rest: &[u8]) -> Short {
+    bytes.extend_from_slice(rest);
+    bytes
+}
+
+fn tagged<'t>(tag: u8, texts: impl IntoIterator<Item = &'t [u8]>) -> Short {
+    let mut bytes = Short::from_slice(&[tag]);
+    for text in texts {
+        put(text.len() as u64, &mut bytes);
+        bytes.extend_from_slice(text);
+    }
+    bytes
+}
+
+/// The other way.
+fn texts(tagged: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = tagged.get(1..).unwrap_or_default();
+    std::iter::from_fn(move || {
+        rest.first()?;
+        let len = take(&mut rest);
+        rest.split_off(..len as usize)
+    })
+}
+
+fn take_id(bytes: &mut &[u8]) -> Id {
+    Id::from(take(bytes)) << 64 | Id::from(take(bytes))
+}
+
+/// The id of an entry's field.
+pub(super) fn id_of((mut name, _): Pair<'_>) -> Id {
+    take_id(&mut name)
+}
+
+fn group_of(mut value: &[u8]) -> Group {
+    Group { last: take_id(&mut value), read: take(&mut value).checked_sub(1) }
+}
+
+fn consumer_of(mut value: &[u8]) -> Consumer {
+    Consumer { seen_ms: take(&mut value), active_ms: take(&mut value).checked_sub(1) }
+}
+
+fn pending_prefix(group: &[u8], consumer: Option<&[u8]>) -> Short {
+    consumer.map_or_else(|| tagged(PENDING, [group]), |consumer| tagged(OWNED, [group, consumer]))
+}
+
+/// A stream as it is read.
+#[derive(Clone, Copy)]
+pub(super) struct Stream<'a>(pub(super) Fields<'a>);
+
+impl<'a> Stream<'a> {
+    pub(super) fn head(self) -> Head {
+        let value = &mut self.0.at(0).unwrap_or_default().1;
+        Head { last: take_id(value), max_deleted: take_id(value), added: take(value) }
+    }
+
+    fn usual_names(self) -> Option<&'a [u8]> {
+        self.0.at(1).filter(|(name, _)| *name == NAMES).map(|(_, names)| names)
+    }
+
+    fn ranks(self, prefix: &Short, ids: RangeInclusive<Id>) -> Range<usize> {
+        let [first, last] = [ids.start(), ids.end()].map(|id| with_id(prefix.clone(), *id));
+        let start = self.0.rank(|(name, _)| *name < *first);
+        start..self.0.rank(|(name, _)| *name <= *last).max(start)
+    }
+
+    /// The fields whose names begin so, with the rest of their names.
+    fn under(self, prefix: Short) -> impl Iterator<Item = Pair<'a>> {
+        let fields = self.0.range(self.0.rank(|(name, _)| *name < *prefix)..usize::MAX);
+        fields.map_while(move |(name, value)| Some((name.strip_prefix(&prefix[..])?, value)))
+    }
+
+    /// The ranks of the entries with these ids.
+    pub(super) fn entries(self, ids: RangeInclusive<Id>) -> Range<usize> {
+        self.ranks(&Short::new(), ids)
+    }
+
+    pub(super) fn entry(self, id: Id) -> Option<&'a [u8]> {
+        self.0.get(&with_id(Short::new(), id))
+    }
+
+    /// The names and values of an entry, in turn.
+    pub(super) fn contents(self, entry: &'a [u8]) -> Vec<&'a [u8]> {
+        match self.usual_names().filter(|_| entry.first() == Some(&1)) {
+            Some(names) => texts(names).zip(texts(entry)).flat_map(<[_; 2]>::from).collect(),
+            None => texts(entry).collect(),
+        }
+    }
+
+    pub(super) fn group(self, name: &[u8]) -> Option<Group> {
+        self.0.get(&with_rest(tagged(GROUP, []), name)).map(group_of)
+    }
+
+    pub(super) fn groups(self) -> impl Iterator<Item = (&'a [u8], Group)> {
+        self.under(tagged(GROUP, [])).map(|(name, value)| (name, group_of(value)))
+    }
+
+    pub(super) fn consumer(self, group: &[u8], name: &[u8]) -> Option<Consumer> {
+        self.0.get(&with_rest(tagged(CONSUMER, [group]), name)).map(consumer_of)
+    }
+
+    pub(super) fn consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> {
+        self.under(tagged(CONSUMER, [group])).map(|(name, value)| (name, consumer_of(value)))
+    }
+
+    pub(super) fn pending(self, group: &[u8], id: Id) -> Option<Pending<'a>> {
+        let mut value = self.0.get(&with_id(pending_prefix(group, None), id))?;
+        Some(Pending { id, delivered_ms: take(&mut value), deliveries: take(&mut value), consumer: value })
+    }
+
+    /// What is pending of these ids in a group, or for one of its consumers.
+    pub(super) fn all_pending(
+        self,
+        group: &[u8],
+        consumer: Option<&[u8]>,
+        ids: RangeInclusive<Id>,
+    ) -> impl Iterator<Item = Pending<'a>> {
+        let prefix = pending_prefix(group, consumer);
+        self.0
+            .range(self.ranks(&prefix, ids))
+            .filter_map(move |(name, _)| self.pending(group, take_id(&mut name.get(prefix.len()..)?)))
+    }
+
+    pub(super) fn pending_count(self, group: &[u8], consumer: Option<&[u8]>) -> usize {
+        self.ranks(&pending_prefix(group, consumer), ALL).len()
+    }
+
+    /// The lowest id that is pending in a group, or the highest.
+    pub(super) fn pending_end(self, group: &[u8], is_highest: bool) -> Option<Id> {
+        let prefix = pending_prefix(group, None);
+        let (name, _) = self.0.take(self.ranks(&prefix, ALL), 1, is_highest).pop()?;
+        Some(take_id(&mut name.get(prefix.len()..)?))
+    }
+}
+
+/// Changes of a stream, as packed fields.
+#[derive(Default)]
+pub(super) struct Edit(pub(super) Vec<u8>);
+
+impl Edit {
+    fn put(&mut self, name: &[u8], value: Option<Short>) {
+        packed::put((name, value.as_deref()), &mut self.0);
+    }
+
+    pub(super) fn head(&mut self, Head { last, max_deleted, added }: Head) {
+        self.put(&HEAD, Some(with_number(with_id(with_id(Short::new(), last), max_deleted), added)));
+    }
+
+    /// Adds an entry of these names and values.
+    pub(super) fn entry(&mut self, stream: Stream<'_>, id: Id, contents: &[&[u8]]) {
+        let from = |first: usize| contents.iter().copied().skip(first).step_by(2);
+        let names = stream.usual_names();
+        // Every entry that is read repeats them, so they must be short.
+        let founds = names.is_none() && from(0).map(|name| name.len() + 1).sum::<usize>() <= 256;
+        if founds {
+            self.put(&NAMES, Some(tagged(0, from(0))));
+        }
+        let is_usual = founds || names.is_some_and(|names| texts(names).eq(from(0)));
+        let entry = if is_usual { tagged(1, from(1)) } else { tagged(0, contents.iter().copied()) };
+        self.put(&with_id(Short::new(), id), Some(entry));
+    }
+
+    pub(super) fn remove_entry(&mut self, id: Id) {
+        self.put(&with_id(Short::new(), id), None);
+    }
+
+    /// Sets or removes a group, without what it has.
+    pub(super) fn group(&mut self, name: &[u8], group: Option<Group>) {
+        let value = group.map(|group| {
+            with_number(with_id(Short::new(), group.last), group.read.map_or(0, |read| read.wrapping_add(1)))
+        });
+        self.put(&with_rest(tagged(GROUP, []), name), value);
+    }
+
+    /// The same of a consumer.
+    pub(super) fn consumer(&mut self, group: &[u8], name: &[u8], consumer: Option<Consumer>) {
+        let value = consumer.map(|Consumer { seen_ms, active_ms }| {
+            with_number(
+                with_number(Short::new(), seen_ms),
+                active_ms.map_or(0, |at_ms| at_ms.wrapping_add(1)),
+            )
+        });
+        self.put(&with_rest(tagged(CONSUMER, [group]), name), value);
+    }
+
+    /// Has an entry pending otherwise than it was.
+    pub(super) fn pending(&mut self, group: &[u8], old: Option<Pending<'_>>, new: Option<Pending<'_>>) {
+        let Some(Pending { id, .. }) = new.or(old) else { return };
+        let value = new.map(|new| {
+            with_rest(with_number(with_number(Short::new(), new.delivered_ms), new.deliveries), new.consumer)
+        });
+        self.put(&with_id(pending_prefix(group, None), id), value);
+        for (owned, value) in [(old, None), (new, Some(Short::new()))] {
+            if let Some(owned) = owned {
+                self.put(&with_id(pending_prefix(group, Some(owned.consumer)), id), value);
+            }
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Streams: entries by id, and the groups of consumers that read them. Here is what their commands share.
+
+mod claim;
+mod entries;
+mod groups;
+mod info;
+mod layout;
+mod rdb;
+mod read;
+
+use std::ops::RangeInclusive;
+
+use predis_resp::{CommandId, Group, Reply};
+
+use super::replies::bulk;
+use super::{Kind, Type};
+use crate::collection::Order;
+use crate::commands::length;
+use crate::error::CommandError;
+use crate::execute::Handler;
+use crate::request::Request;
+use crate::store::Store;
+use layout::{ALL, Id, Stream};
+
+pub(super) use rdb::{export, import};
+pub(crate) use read::pin_ids;
+
+pub(super) const TYPE: Type = Type {
+    name: "stream",
+    encodings: ["stream", "stream"],
+    order: Order::Name,
+    group: Group::Stream,
+    level: 6,
+    handler,
+};
+
+const STREAM: Kind = Kind::STREAM;
+
+fn handler(id: CommandId) -> Option<Handler> {
+    use CommandId::*;
+    Some(match id {
+        Xadd => entries::add,
+        Xlen => |store, request| Ok(length(read(store, request)?.entries(ALL).len()).into()),
+        Xrange | Xrevrange => entries::range,
+        Xdel => entries::delete,
+        Xtrim => entries::trim,
+        Xsetid => entries::set_id,
+        Xread | Xreadgroup => read::run,
+        XgroupCreate | XgroupSetid => groups::set,
+        XgroupDestroy | XgroupDelconsumer => groups::remove,
+        XgroupCreateconsumer => groups::create_consumer,
+        Xack => groups::acknowledge,
+        Xclaim => claim::claim,
+        Xautoclaim => claim::claim_idle,
+        Xpending => info::pending,
+        XinfoStream => info::stream,
+        XinfoGroups => info::groups,
+        XinfoConsumers => info::consumers,
+        _ => return None,
+    })
+}
+
+fn read<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Stream<'s>, CommandError> {
+    store.read_fields(request.key(), STREAM).map(Stream)
+}
+
+fn lookup<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Stream<'s>, CommandError> {
+    store.lookup_fields(request.key(), STREAM).map(Stream)
+}
+
+fn existing(stream: Stream<'_>) -> Result<Stream<'_>, CommandError> {
+    if stream.0.is_empty() { Err(CommandError::NoSuchKey) } else { Ok(stream) }
+}
+
+/// `milliseconds[-sequence]`, with the sequence number that counts where none is given.
+fn parse_id(text: &[u8], sequence: u64) -> Result<Id, CommandError> {
+    let mut parts =
+        text.splitn(2, |byte| *byte == b'-').map(|part| std::str::from_utf8(part).ok()?.parse::<u64>().ok());
+    let id = parts.next().flatten().zip(parts.next().unwrap_or(Some(sequence)));
+    id.map(|(ms, sequence)| Id::from(ms) << 64 | Id::from(sequence))
+        .ok_or(CommandError::Other("ERR Invalid stream ID specified as stream command argument"))
+}
+
+fn parse_ids(texts: &[&[u8]]) -> Result<std::collections::BTreeSet<Id>, CommandError> {
+    texts.iter().map(|text| parse_id(text, 0)).collect()
+}
+
+/// The ids between two ends: `-`, `+`, an id, or `(` and one that is left out.
+fn parse_range(start: &[u8], end: &[u8]) -> Result<RangeInclusive<Id>, CommandError> {
+    let parse = |text: &[u8], sequence, step, rule| match text {
+        b"-" => Ok(0),
+        b"+" => Ok(Id::MAX),
+        [b'(', id @ ..] => parse_id(id, sequence)?.checked_add_signed(step).ok_or(CommandError::Other(rule)),
+        id => parse_id(id, sequence),
+    };
+    Ok(parse(start, 0, 1, "ERR invalid start ID for the interval")?
+        ..=parse(end, u64::MAX, -1, "ERR invalid end ID for the interval")?)
+}
+
+fn id_text(id: Id) -> String {
+    format!("{}-{}", (id >> 64) as u64, id as u64)
+}
+
+fn say_id(id: Id) -> Reply {
+    Reply::bulk(id_text(id))
+}
+
+/// An entry, which may have been deleted.
+fn say_entry(stream: Stream<'_>, id: Id, entry: Option<&[u8]>) -> Reply {
+    let contents = entry.map(|entry| stream.contents(entry).into_iter().map(bulk).collect());
+    Reply::Array(vec![say_id(id), contents.map_or(Reply::Null, Reply::Array)])
+}
+
+fn say_entries(stream: Stream<'_>, ids: RangeInclusive<Id>, count: usize, backwards: bool) -> Vec<Reply> {
+    let taken = stream.0.take(stream.entries(ids), count, backwards);
+    taken.into_iter().map(|field| say_entry(stream, layout::id_of(field), Some(field.1))).collect()
+}
+
+/// A name as an error has it.
+fn quoted(name: &[u8]) -> std::borrow::Cow<'_, str> {
+    let name = predis_types::Database::split(name).1;
+    String::from_utf8_lossy(&name[..name.len().min(1024)])
+}
+
+/// A group that must be there, in the words that the command has for it.
+fn find_group(
+    stream: Stream<'_>,
+    request: &Request<'_>,
+    key: &[u8],
+    name: &[u8],
+) -> Result<layout::Group, CommandError> {
+    stream.group(name).ok_or_else(|| {
+        let (key, name) = (quoted(key), quoted(name));
+        CommandError::Worded(match request.command.id {
+            CommandId::Xreadgroup => format!(
+                "NOGROUP No such key '{key}' or consumer group '{name}' in XREADGROUP with GROUP option"
+            ),
+            CommandId::Xpending | CommandId::Xclaim | CommandId::Xautoclaim => {
+                format!("NOGROUP No such key '{key}' or consumer group '{name}'")
+            }
+            _ => format!("NOGROUP No such consumer group '{name}' for key name '{key}'"),
+        })
+    })
+}
+
+fn bad_options(request: &Request<'_>) -> CommandError {
+    let (name, container) = (quoted(request.args[1]), quoted(request.args[0]).to_uppercase());
+    CommandError::Worded(format!(
+        "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {container} HELP."
+    ))
+}
+
+/// Every pending entry repeats these names.
+fn ensure_short_names(group: &[u8], consumer: &[u8]) -> Result<(), CommandError> {
+    crate::commands::ensure(
+        group.len() + consumer.len() <= 1024,
+        "ERR the names of a group and its consumer may have 1024 bytes together",
+    )
+}

@@ -1,0 +1,67 @@
+//! A stream as [`predis_rdb`] has it, both ways.
+
+use predis_rdb as rdb;
+
+use super::layout::{ALL, Consumer, Edit, Group, Head, Pending, Stream, id_of};
+use crate::collection::Fields;
+use crate::error::CommandError;
+
+pub(in crate::types) fn export(fields: Fields<'_>) -> rdb::Stream {
+    let stream = Stream(fields);
+    let entries = fields
+        .range(stream.entries(ALL))
+        .map(|field| (id_of(field), stream.contents(field.1).into_iter().map(Vec::from).collect()));
+    let groups = stream.groups().map(|(group, Group { last, read })| {
+        let consumers = stream.consumers(group).map(|(name, Consumer { seen_ms, active_ms })| {
+            let pending = stream.all_pending(group, Some(name), ALL);
+            let pending = pending.map(|Pending { id, delivered_ms, deliveries, .. }| rdb::Pending {
+                id,
+                delivered_ms,
+                deliveries,
+            });
+            rdb::Consumer { name: name.to_vec(), seen_ms, active_ms, pending: pending.collect() }
+        });
+        rdb::Group { name: group.to_vec(), last_id: last, entries_read: read, consumers: consumers.collect() }
+    });
+    let Head { last, max_deleted, added } = stream.head();
+    rdb::Stream {
+        entries: entries.collect(),
+        last_id: last,
+        max_deleted_id: max_deleted,
+        entries_added: added,
+        groups: groups.collect(),
+    }
+}
+
+/// Its packed fields.
+pub(in crate::types) fn import(stream: &rdb::Stream) -> Result<Vec<u8>, CommandError> {
+    // The head and the usual names are kept apart, where the entries behind them find them.
+    let (mut first, mut edit) = (Edit::default(), Edit::default());
+    first.head(Head {
+        last: stream.last_id,
+        max_deleted: stream.max_deleted_id,
+        added: stream.entries_added,
+    });
+    for (id, contents) in &stream.entries {
+        let (so_far, begun) = (Stream(Fields::Packed(&first.0)), edit.0.len());
+        edit.entry(so_far, *id, &contents.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        if Fields::Packed(&edit.0[begun..]).len() > 1 {
+            first.0.extend(edit.0.drain(begun..));
+        }
+    }
+    for group in &stream.groups {
+        edit.group(&group.name, Some(Group { last: group.last_id, read: group.entries_read }));
+        for &rdb::Consumer { ref name, seen_ms, active_ms, ref pending } in &group.consumers {
+            super::ensure_short_names(&group.name, name)?;
+            edit.consumer(&group.name, name, Some(Consumer { seen_ms, active_ms }));
+            for &rdb::Pending { id, delivered_ms, deliveries } in pending {
+                edit.pending(
+                    &group.name,
+                    None,
+                    Some(Pending { id, delivered_ms, deliveries, consumer: name }),
+                );
+            }
+        }
+    }
+    Ok([first.0, edit.0].concat())
+}

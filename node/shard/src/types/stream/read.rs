@@ -1,0 +1,183 @@
+//! XREAD and XREADGROUP, as far as there is something to read now.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use predis_resp::{CommandId, Reply};
+
+use super::groups::{Counts, see};
+use super::layout::{ALL, Edit, Id, Pending, Stream, id_of};
+use super::{STREAM, find_group, id_text, parse_id, say_entries, say_entry};
+use crate::commands::{ensure, integer, next, word};
+use crate::error::CommandError;
+use crate::request::Request;
+use crate::store::Store;
+use crate::types::replies::key_name;
+
+/// That a consumer found nothing is noted so often at most: it is a change, and every change has those ask again that wait.
+const SEEN_MS: u64 = 50;
+
+struct Options<'a> {
+    /// The group and its consumer.
+    reader: Option<(&'a [u8], &'a [u8])>,
+    count: usize,
+    is_acknowledged: bool,
+    keys: &'a [&'a [u8]],
+    ids: &'a [&'a [u8]],
+}
+
+fn options<'a>(request: &Request<'a>) -> Result<Options<'a>, CommandError> {
+    let (args, has_group) = (&mut &request.args[1..], request.command.id == CommandId::Xreadgroup);
+    let (mut reader, mut count, mut is_acknowledged) = (None, 0, false);
+    loop {
+        match &*word(next(args)?) {
+            b"BLOCK" => next(args).and_then(|_| {
+                request.command.timeout_of(request.args).map(drop).map_err(CommandError::Other)
+            })?,
+            b"COUNT" => count = integer(next(args)?)?,
+            option @ (b"GROUP" | b"NOACK") if !has_group => {
+                let option = option.escape_ascii();
+                return Err(CommandError::Worded(format!(
+                    "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+                )));
+            }
+            b"GROUP" => reader = Some((next(args)?, next(args)?)),
+            b"NOACK" => is_acknowledged = true,
+            b"STREAMS" if !args.is_empty() => break,
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    if args.len() % 2 == 1 {
+        let (name, sign) = (request.command.name, if has_group { '>' } else { '$' });
+        return Err(CommandError::Worded(format!(
+            "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' must be specified."
+        )));
+    }
+    ensure(reader.is_some() == has_group, "ERR Missing GROUP option for XREADGROUP")?;
+    reader.map_or(Ok(()), |(group, consumer)| super::ensure_short_names(group, consumer))?;
+    let (keys, ids) = args.split_at(args.len() / 2);
+    // No other keys may be read than the request was routed by.
+    ensure(request.keys().eq(keys.iter().copied()), "ERR syntax error")?;
+    Ok(Options {
+        reader,
+        count: if count > 0 { count as usize } else { usize::MAX },
+        is_acknowledged,
+        keys,
+        ids,
+    })
+}
+
+fn behind(id: Id) -> RangeInclusive<Id> {
+    id.checked_add(1).map_or(RangeInclusive::new(1, 0), |first| first..=Id::MAX)
+}
+
+/// The id behind which is read; `None`: the group's.
+fn start(stream: Stream<'_>, id: &[u8], has_group: bool) -> Result<Option<Id>, CommandError> {
+    match (id, has_group) {
+        (b">", true) => Ok(None),
+        (b">", false) => Err(CommandError::Other(
+            "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
+        )),
+        (b"$", false) => Ok(Some(stream.head().last)),
+        (b"+", false) => {
+            Ok(Some(stream.0.take(stream.entries(ALL), 1, true).pop().map_or(0, id_of).saturating_sub(1)))
+        }
+        ([sign @ (b'$' | b'+')], true) => Err(CommandError::Worded(format!(
+            "ERR The {0} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
+             specifying a proper ID, or use the > ID to get new messages. The {0} ID would just return an empty result set.",
+            char::from(*sign)
+        ))),
+        _ => parse_id(id, 0).map(Some),
+    }
+}
+
+/// Puts ids in place of `$` and `+` among the arguments of an XREAD that is about to wait: they mean this moment.
+pub(crate) fn pin_ids(store: &mut Store<'_>, request: &Request<'_>, args: &mut [Bytes]) {
+    let Ok(Options { keys, .. }) = options(request) else { return };
+    for (key, id) in keys.iter().rev().zip(args.iter_mut().rev()) {
+        if let Ok(Some(start)) =
+            store.lookup_fields(store.key(key), STREAM).and_then(|fields| start(Stream(fields), id, false))
+        {
+            *id = id_text(start).into();
+        }
+    }
+}
+
+/// Gives a consumer new entries, or again those behind an id that are pending for it.
+fn deliver(
+    stream: Stream<'_>,
+    options: &Options<'_>,
+    start: Option<Id>,
+    now_ms: u64,
+    edit: &mut Edit,
+) -> Option<Vec<Reply>> {
+    let ((name, consumer), mut said) = (options.reader?, Vec::new());
+    if let Some(start) = start {
+        for old in stream.all_pending(name, Some(consumer), behind(start)).take(options.count) {
+            let entry = stream.entry(old.id);
+            edit.pending(
+                name,
+                None,
+                entry.map(|_| Pending {
+                    delivered_ms: now_ms,
+                    deliveries: old.deliveries.saturating_add(1),
+                    ..old
+                }),
+            );
+            said.push(say_entry(stream, old.id, entry));
+        }
+        see(stream, (name, consumer), now_ms, false, edit);
+        return Some(said);
+    }
+    let (mut group, counts) = (stream.group(name)?, Counts::of(stream));
+    for field in stream.0.range(stream.entries(behind(group.last))).take(options.count) {
+        let id = id_of(field);
+        group = counts.advance(group, id);
+        if !options.is_acknowledged {
+            edit.pending(
+                name,
+                stream.pending(name, id),
+                Some(Pending { id, delivered_ms: now_ms, deliveries: 1, consumer }),
+            );
+        }
+        said.push(say_entry(stream, id, Some(field.1)));
+    }
+    if !said.is_empty()
+        || stream.consumer(name, consumer).is_none_or(|known| known.seen_ms.abs_diff(now_ms) >= SEEN_MS)
+    {
+        edit.group(name, Some(group));
+        see(stream, (name, consumer), now_ms, !said.is_empty() && !options.is_acknowledged, edit);
+    }
+    Some(said).filter(|said| !said.is_empty())
+}
+
+/// `[GROUP group consumer] [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
+pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (options, now_ms) = (options(request)?, store.wall_ms());
+    let mut starts = Vec::with_capacity(options.keys.len());
+    for (key, id) in options.keys.iter().zip(options.ids) {
+        let stream = Stream(store.read_fields(store.key(key), STREAM)?);
+        let group = options.reader.map(|(group, _)| find_group(stream, request, key, group)).transpose()?;
+        starts.push(start(stream, id, group.is_some())?);
+    }
+    let (mut said, mut count) = (Vec::new(), 0);
+    for (key, start) in options.keys.iter().zip(starts) {
+        let (key, mut edit) = (store.key(key), Edit::default());
+        let stream = Stream(store.lookup_fields(key, STREAM)?);
+        let entries = match start.filter(|_| options.reader.is_none()) {
+            Some(start) => {
+                Some(say_entries(stream, behind(start), options.count, false)).filter(|said| !said.is_empty())
+            }
+            None => deliver(stream, &options, start, now_ms, &mut edit),
+        };
+        store.edit_packed(key, STREAM, &edit.0)?;
+        count += entries.as_ref().map_or(0, Vec::len);
+        said.extend(entries.map(|entries| (key_name(key.bytes), Reply::Array(entries))));
+        // One stream may be named many times; what is left is read by the next request.
+        if count > crate::collection::MAX_FIELDS {
+            break;
+        }
+    }
+    store.effects.worked(count);
+    Ok(if said.is_empty() { Reply::Null } else { Reply::Map(said) })
+}

@@ -1,0 +1,106 @@
+//! Requests that take a turn of their own: blocking commands and scripts. At the proxy endpoint, what this node does not serve is
+//! sent on.
+
+use super::connection::Connection;
+use super::error::Error;
+use super::round::over_quota;
+use super::session::Door;
+use super::transaction::{Place, Whole};
+use crate::shards::{Call, Refused};
+use predis_resp::Reply;
+use predis_types::Slot;
+use std::{io, time::Duration};
+
+impl Connection {
+    pub(super) async fn execute_alone(
+        &mut self,
+        call: Call,
+        slot: Option<Slot>,
+        since_us: &mut u64,
+    ) -> io::Result<()> {
+        let (spec, place) = (call.spec, slot.map_or_else(|| self.any_place(), |slot| self.place(slot)));
+        if let Ok(Some(patience)) = spec.timeout_of(&call.args) {
+            return Box::pin(self.block(call, place, patience, since_us)).await;
+        }
+        self.carry_out_whole(
+            spec,
+            Whole { place, watched: Vec::new(), calls: vec![call], others: Vec::new() },
+            since_us,
+        )
+        .await
+    }
+
+    /// Whether what is asked of a place is tried here, and not sent on. Then the proxy endpoint counts so many commands.
+    pub(super) fn tries_here(&self, place: Place, calls: &[Call], now_us: u64) -> Result<bool, Error> {
+        if self.session.door == Door::Resp || self.elsewhere(place).is_some() {
+            return Ok(self.session.door == Door::Resp);
+        }
+        calls
+            .iter()
+            .find_map(|call| over_quota(call.spec, self.session.identity().as_deref(), now_us))
+            .map_or(Ok(true), Err)
+    }
+
+    /// Whether what was refused here is sent on.
+    pub(super) fn sends_on(&self, refused: Refused) -> bool {
+        self.session.door == Door::Proxy && !refused.is_final() && refused != Refused::Withheld
+    }
+
+    async fn block(
+        &mut self,
+        mut call: Call,
+        place: Place,
+        patience: Duration,
+        since_us: &mut u64,
+    ) -> io::Result<()> {
+        let (front, session, spec) = (self.front.clone(), self.session.clone(), call.spec);
+        let (caller, deadline) = (session.caller(), tokio::time::Instant::now() + patience);
+        session.note_commands(spec.id, 0);
+        session.end_exception();
+        self.observe(1, 0, |_| Some((spec, &call.args[..], &[][..])));
+        let mut done = self
+            .tries_here(place, std::slice::from_ref(&call), *since_us)
+            .map(|is_here| is_here.then_some(Reply::NullArray));
+        if let Ok(Some(unserved)) = &mut done {
+            let over = async {
+                tokio::select! {
+                    biased;
+                    Ok(reply) = session.block() => *unserved = reply,
+                    () = tokio::time::sleep_until(deadline) => {}
+                    () = session.stops() => {}
+                }
+            };
+            let served = self
+                .while_there(front.serving.shards.serving.block(caller, place.partition, &mut call, over))
+                .await?;
+            session.note_writes(spec.may_write().then_some(place.partition).into_iter());
+            done = match served {
+                Ok(None) if session.is_stopping() => return Err(io::ErrorKind::ConnectionAborted.into()),
+                Ok(None) => done,
+                Ok(reply) => Ok(reply),
+                Err(refused) if self.sends_on(refused) => Ok(None),
+                Err(refused) => Err(self.refused(refused, place)),
+            };
+        }
+        let done = match done.transpose().ok_or_else(|| front.proxy.upstream(&session)) {
+            Ok(done) => done,
+            Err(Err(error)) => Err(error),
+            Err(Ok(upstream)) => {
+                self.forwarded(&call, caller.reader);
+                let answered = async {
+                    tokio::select! {
+                        biased;
+                        reply = upstream.block(&call.args) => Some(reply),
+                        Ok(reply) = session.block() => Some(reply),
+                        () = session.stops() => None,
+                    }
+                };
+                Ok(self.while_there(answered).await?.ok_or(io::ErrorKind::ConnectionAborted)?)
+            }
+        };
+        // Waiting is no work.
+        *since_us = self.now_us();
+        self.finish(spec, done.map(|reply| spec.shape(call.args.len(), reply, caller.protocol)), since_us)
+            .await
+    }
+}

@@ -1,0 +1,165 @@
+//! Connections that are not served as usual: subscribers, those that want no replies, and those of a tenant that is paused. Their
+//! requests are carried out one at a time.
+
+use super::Front;
+use super::commands::pubsub::subscription;
+use super::connection::Connection;
+use super::error::Error;
+use super::round::Requests;
+use super::session::Door;
+use crate::shards::Call;
+use predis_resp::{CommandId, Reply, lookup};
+use predis_types::TenantId;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// CLIENT REPLY.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Replies {
+    #[default]
+    On,
+    Off,
+    Skip,
+}
+
+/// CLIENT PAUSE.
+#[derive(Default)]
+pub(super) struct Pauses {
+    /// Until when a tenant's reads are held, and its writes, in microseconds of the monotonic clock.
+    until_us: watch::Sender<BTreeMap<TenantId, [u64; 2]>>,
+    is_any: AtomicBool,
+}
+
+impl Front {
+    pub(super) fn pause(&self, tenant: TenantId, ms: u64, holds_reads: bool) {
+        let until_us = self.serving.clock.mono_us().saturating_add(ms.saturating_mul(1000));
+        self.change_pauses(|all| {
+            all.entry(tenant).or_default()[usize::from(!holds_reads)..]
+                .iter_mut()
+                .for_each(|end| *end = until_us.max(*end))
+        });
+    }
+
+    pub(super) fn unpause(&self, tenant: TenantId) {
+        self.change_pauses(|all| all.retain(|paused, _| *paused != tenant));
+    }
+
+    /// Forgets those that are over, too.
+    pub(super) fn change_pauses(&self, change: impl FnOnce(&mut BTreeMap<TenantId, [u64; 2]>)) {
+        self.pauses.until_us.send_modify(|all| {
+            change(all);
+            all.retain(|_, [_, end]| *end > self.serving.clock.mono_us());
+            self.pauses.is_any.store(!all.is_empty(), Relaxed);
+        });
+    }
+}
+
+impl Connection {
+    /// Executes requests in order and adds their replies to the output; stops behind one that ends the connection.
+    pub(super) async fn execute(&mut self, requests: &Requests<'_>) -> io::Result<()> {
+        let mut next = 0;
+        while next < requests.len() && !self.session.is_closing() {
+            next = if self.is_particular() {
+                Box::pin(self.execute_one(requests, next)).await?
+            } else {
+                self.execute_some(requests, next..requests.len()).await?
+            };
+        }
+        Ok(())
+    }
+
+    /// Whether its requests need a look of their own.
+    pub(super) fn is_particular(&self) -> bool {
+        self.replies != Replies::On || self.session.only_listens() || self.front.pauses.is_any.load(Relaxed)
+    }
+
+    /// Executes these until the connection is closing or particular; which is next.
+    async fn execute_some(&mut self, requests: &Requests<'_>, some: Range<usize>) -> io::Result<usize> {
+        if self.output.capacity() == 0 {
+            self.output = super::buffers::take();
+        }
+        match self.session.door {
+            Door::Resp => self.execute_round(requests, some).await,
+            Door::Proxy => Box::pin(self.execute_through(requests, some)).await,
+        }
+    }
+
+    async fn execute_one(&mut self, requests: &Requests<'_>, at: usize) -> io::Result<usize> {
+        use CommandId::*;
+        let spec = lookup(requests.get(at)).ok();
+        let subscribes = spec.is_some_and(|spec| subscription(spec.id).is_some());
+        if let Some(spec) = spec {
+            if self.session.only_listens() && !subscribes && !matches!(spec.id, Ping | Quit | Reset) {
+                return self.refuse(Some(spec), Error::OnlyListens(spec.name)).await.map(|()| at + 1);
+            }
+            if spec.id != ClientUnpause {
+                self.wait_out_pause(
+                    spec.may_write()
+                        || matches!(spec.id, Publish | Spublish | Pfcount | PartitionExec)
+                        || spec.id == Exec && self.begun.writes(),
+                )
+                .await?;
+            }
+        }
+        let before = self.replies;
+        if before == Replies::Skip {
+            self.replies = Replies::On;
+        }
+        if before == Replies::On
+            || subscribes
+            || spec.is_some_and(|spec| matches!(spec.id, ClientReply | Reset))
+        {
+            return self.execute_some(requests, at..at + 1).await;
+        }
+        self.flush().await?;
+        let was_deaf = std::mem::replace(&mut self.deaf, true);
+        let next = self.execute_some(requests, at..at + 1).await?;
+        self.flush().await?;
+        self.deaf = was_deaf;
+        Ok(next)
+    }
+
+    async fn wait_out_pause(&mut self, writes: bool) -> io::Result<()> {
+        let (mut pauses, mut blocked) = (self.front.pauses.until_us.subscribe(), None);
+        loop {
+            let until_us = pauses
+                .borrow_and_update()
+                .get(&self.session.tenant())
+                .map_or(0, |ends| ends[usize::from(writes)]);
+            let Some(left_us @ 1..) = until_us.checked_sub(self.now_us()) else { return Ok(()) };
+            blocked.get_or_insert_with(|| self.session.block());
+            // Either way it is time to look again.
+            let _ = self
+                .while_there(tokio::time::timeout(Duration::from_micros(left_us), pauses.changed()))
+                .await?;
+        }
+    }
+
+    /// Carries out a command that does not have one reply; `None` for any other.
+    pub(super) fn execute_unanswered(
+        &mut self,
+        Call { spec, args }: &Call,
+    ) -> Option<Result<Option<Reply>, Error>> {
+        if spec.id == CommandId::ClientReply {
+            self.replies = match &args[2].to_ascii_uppercase()[..] {
+                b"ON" => Replies::On,
+                b"SKIP" if self.replies != Replies::Off => Replies::Skip,
+                b"OFF" | b"SKIP" => Replies::Off,
+                _ => return Some(Err(Error::Syntax)),
+            };
+            return Some(Ok((self.replies == Replies::On).then(Reply::ok)));
+        }
+        let (channels, (source, subscribes)) = (&self.front.serving.channels, subscription(spec.id)?);
+        if !subscribes {
+            channels.unsubscribe(&self.session, source, &args[1..], true);
+        } else if let Err(error) = channels.subscribe(&self.session, source, &args[1..]) {
+            return Some(Err(error));
+        }
+        self.session.take_pushes(&mut self.output);
+        Some(Ok(None))
+    }
+}

@@ -1,0 +1,118 @@
+//! Saved keys as files of the data directory.
+//!
+//! ```text
+//!   keys          the index, JSON: which copies there are, and the CRC-32 of each segment
+//!   keys-S-N      a segment of about 8 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
+//! ```
+//! There are two sets of segments, S, used in turn, and the index is written last: a save that is cut off leaves the one before.
+
+use crate::shards::Saved;
+use bytes::{Buf, Bytes};
+use crc::{CRC_32_ISO_HDLC, Crc, Table};
+use predis_raft::Disk;
+use predis_types::PartitionId;
+use serde::{Deserialize, Serialize};
+use std::io;
+
+const INDEX: &str = "keys";
+const FORMAT: u32 = 1;
+const SEGMENT_BYTES: usize = 8 << 20;
+static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Index {
+    format: u32,
+    /// Whether the node has served nothing since it stopped as planned.
+    pub(super) has_stopped: bool,
+    pub(super) copies: Vec<(PartitionId, Saved)>,
+    set: u8,
+    checksums: Vec<u32>,
+}
+
+impl Index {
+    /// That of a directory, if it has one.
+    pub(super) fn read(disk: &dyn Disk) -> io::Result<Index> {
+        let Some(text) = disk.get_file(INDEX)? else { return Ok(Index::default()) };
+        let index = serde_json::from_slice(&text).ok().filter(|index: &Index| index.format == FORMAT);
+        index.ok_or_else(|| io::Error::other(format!("file {INDEX} is damaged, or not of format {FORMAT}")))
+    }
+
+    pub(super) async fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        disk.put_file(INDEX, serde_json::to_vec(self)?).await
+    }
+
+    pub(super) fn segments(&self) -> usize {
+        self.checksums.len()
+    }
+
+    fn name(&self, segment: usize) -> String {
+        format!("{INDEX}-{}-{segment}", self.set)
+    }
+
+    /// The changes of a segment.
+    pub(super) fn changes(&self, disk: &dyn Disk, segment: usize) -> io::Result<Vec<(PartitionId, Bytes)>> {
+        let bytes = disk
+            .get_file(&self.name(segment))?
+            .filter(|bytes| CRC.checksum(bytes) == self.checksums[segment]);
+        let mut rest =
+            Bytes::from(bytes.ok_or_else(|| {
+                io::Error::other(format!("file {} is missing or damaged", self.name(segment)))
+            })?);
+        let next = || {
+            let (id, len) = (rest.try_get_u16().ok()?, rest.try_get_u32().ok()? as usize);
+            Some((PartitionId(id), rest.split_to(len.min(rest.len()))))
+        };
+        Ok(std::iter::from_fn(next).collect())
+    }
+
+    /// Empties its segments.
+    pub(super) async fn erase(&self, disk: &dyn Disk) -> io::Result<()> {
+        for segment in 0..self.segments() {
+            disk.put_file(&self.name(segment), Vec::new()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A save that is being written.
+pub(super) struct Writer<'d> {
+    disk: &'d dyn Disk,
+    pub(super) index: Index,
+    segment: Vec<u8>,
+}
+
+impl<'d> Writer<'d> {
+    pub(super) fn after(before: &Index, disk: &'d dyn Disk) -> Writer<'d> {
+        Writer {
+            disk,
+            index: Index { format: FORMAT, set: before.set ^ 1, ..Index::default() },
+            segment: Vec::new(),
+        }
+    }
+
+    pub(super) async fn add(&mut self, id: PartitionId, change: &[u8]) -> io::Result<()> {
+        if !change.is_empty() {
+            self.segment.extend(id.0.to_be_bytes().into_iter().chain((change.len() as u32).to_be_bytes()));
+            self.segment.extend_from_slice(change);
+        }
+        if self.segment.len() < SEGMENT_BYTES { Ok(()) } else { self.flush().await }
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        let name = self.index.name(self.index.segments());
+        self.index.checksums.push(CRC.checksum(&self.segment));
+        self.disk.put_file(&name, std::mem::take(&mut self.segment)).await
+    }
+
+    /// Takes the place of the save before, if all was written; else leaves nothing behind, as the log needs the room.
+    pub(super) async fn finish(mut self, mut written: io::Result<()>, before: &mut Index) -> io::Result<()> {
+        if written.is_ok() && !self.segment.is_empty() {
+            written = self.flush().await;
+        }
+        if written.is_ok() {
+            self.index.write(self.disk).await?;
+            std::mem::swap(before, &mut self.index);
+        }
+        written.and(self.index.erase(self.disk).await)
+    }
+}

@@ -1,0 +1,38 @@
+//! For whom commands are carried out.
+
+use predis_resp::{Protocol, Role};
+use predis_types::{Database, TenantId};
+
+/// What a partition has to know of a client.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller {
+    /// Whose keys it means.
+    pub tenant: TenantId,
+    /// In which of its databases.
+    pub database: Database,
+    /// How it is answered.
+    pub protocol: Protocol,
+    /// What its scripts may do.
+    pub role: Role,
+    /// Whether all keys of its tenant are in one partition.
+    pub is_colocated: bool,
+    /// By which it is known, if it keeps copies of keys.
+    pub tracker: Option<u64>,
+    /// The same, if it keeps copies of what it reads now.
+    pub reader: Option<u64>,
+}
+
+impl Caller {
+    /// A client that has chosen nothing but its protocol.
+    pub fn new(tenant: TenantId, protocol: Protocol) -> Caller {
+        Caller {
+            tenant,
+            database: Database::FIRST,
+            protocol,
+            role: Role::ReadWrite,
+            is_colocated: false,
+            tracker: None,
+            reader: None,
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Blocking commands. One that finds nothing waits with its partition, and is carried out within the step that brings something:
+//! so nobody comes between, and replicas get both as one change.
+
+use super::{
+    asked::{Call, Refused},
+    serve::Serving,
+    step::{Step, borrowed},
+    turn::Turn,
+};
+use crate::shards::partitions::{Caller, Partition, Waiter};
+use predis_resp::Reply;
+use predis_types::{Epoch, PartitionId};
+use std::{pin::pin, time::Duration};
+use tokio::sync::oneshot;
+
+/// How often a command that waits looks whether the node still has its lease.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// A place among a partition's waiters, given up when dropped.
+struct Waiting<'a> {
+    partition: &'a Partition,
+    id: u64,
+    epoch: Epoch,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.partition.lock().waiters.remove(self.id);
+    }
+}
+
+impl Serving {
+    /// Carries out a command, once it finds something; `None` if `over` comes first. Ids that mean "now" are replaced in `call`, so
+    /// that it can be made again.
+    ///
+    /// # Errors
+    /// See [`Refused`].
+    pub async fn block(
+        &self,
+        caller: Caller,
+        id: PartitionId,
+        call: &mut Call,
+        over: impl Future<Output = ()>,
+    ) -> Result<Option<Reply>, Refused> {
+        let (partition, writes, mut over) =
+            (self.partitions.get(id).ok_or(Refused::ClusterDown)?, call.spec.may_write(), pin!(over));
+        loop {
+            let mut entered = None;
+            let attempt = |turn: &mut Turn<'_>| {
+                let step = |step: &mut Step<'_>| {
+                    let reply = step.reply(&caller, &step.shard.request(call.spec, &borrowed(&call.args)));
+                    entered = (reply == Reply::Null).then(|| enter(step, partition, caller, call));
+                    Ok(reply)
+                };
+                turn.serve(id, writes, step, || 0)
+            };
+            let reply = self.once(caller, id, attempt).await?;
+            let Some((waiting, mut answer)) = entered else { return Ok(Some(reply)) };
+            let (epoch, mut is_over) = (waiting.epoch, false);
+            let served = tokio::select! {
+                biased;
+                served = &mut answer => served.ok(),
+                () = self.lease_lost() => None,
+                () = &mut over => {
+                    is_over = true;
+                    None
+                }
+            };
+            // Nobody serves it from here on; somebody may have until now.
+            drop(waiting);
+            match served.or_else(|| answer.try_recv().ok()) {
+                Some(reply) => {
+                    return self
+                        .may_tell(caller.tenant, partition, epoch, writes)
+                        .await
+                        .map(|()| Some(reply));
+                }
+                None if is_over => return Ok(None),
+                None => {}
+            }
+        }
+    }
+
+    async fn lease_lost(&self) {
+        while self.partitions.lease.is_valid() {
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+}
+
+fn enter<'p>(
+    step: &mut Step<'_>,
+    partition: &'p Partition,
+    caller: Caller,
+    call: &mut Call,
+) -> (Waiting<'p>, oneshot::Receiver<Reply>) {
+    let (spec, given) = (call.spec, call.args.clone());
+    let args =
+        step.serving.in_database(caller.database, &step.shard.request(spec, &borrowed(&given)), |request| {
+            step.shard.pinned(&step.cx, request, step.ledger)
+        });
+    let ids = spec.keys_of(&args).last().map_or(0, |last| last + 1)..;
+    call.args[ids.clone()].clone_from_slice(&args[ids]);
+    let (answer, answered) = oneshot::channel();
+    (
+        Waiting { partition, id: step.waiters.add(Waiter { caller, spec, args, answer }), epoch: step.epoch },
+        answered,
+    )
+}

@@ -1,0 +1,273 @@
+//! A script on a partition: its machine is driven, and what it calls is checked as a client's commands are.
+
+use super::{
+    asked::{Call, NO_ROOM},
+    serve::Serving,
+    step::{Step, borrowed},
+    work::Work,
+};
+use crate::shards::partitions::{Caller, LongScript};
+use bytes::Bytes;
+use predis_resp::{CommandId, Flag, Reply, lookup};
+use predis_script::{Flags, Input, Job, Machine, Script};
+use predis_shard::Shard;
+use predis_types::{ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, mix64};
+use std::sync::{Arc, PoisonError, atomic::Ordering::Relaxed};
+
+/// For so long a script keeps its thread and its lock at a time, in microseconds.
+const SLICE_US: u64 = 1_000;
+
+/// After so long a script is ended, whatever it has written.
+pub const SCRIPT_LIMIT_US: u64 = 30_000_000;
+
+/// So many machines are kept for scripts to come.
+const MACHINES: usize = 16;
+
+/// How far beyond the budget, and a quarter of it, a step may get.
+const OVERSHOOT_BYTES: u64 = 1 << 20;
+
+/// What a command gets in a step that has written or read as much as it may.
+pub(super) const TOO_MUCH: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
+
+/// What EVAL or FCALL names.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// The script, or the library.
+    pub script: Arc<Script>,
+    /// The function's place in the library.
+    pub function: Option<usize>,
+    /// What it says of itself.
+    pub flags: Option<Flags>,
+}
+
+/// A script that has begun.
+pub(super) struct Run<'a> {
+    machine: Machine,
+    next: Input,
+    call: &'a Call,
+    caller: Caller,
+    /// That of the keys it was given.
+    slot: Option<Slot>,
+    may_write: bool,
+    /// Whether its first write is refused without room.
+    needs_room: bool,
+    has_written: bool,
+    since_us: u64,
+    long: Option<Arc<LongScript>>,
+}
+
+impl Serving {
+    /// A machine that has run no other tenant's scripts.
+    ///
+    /// # Errors
+    /// As [`Machine::new`].
+    pub fn machine(&self, tenant: TenantId) -> Result<Machine, String> {
+        let mut idle = self.machines.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.iter().rposition(|(of, _)| *of == tenant).map_or_else(Machine::new, |at| Ok(idle.remove(at).1))
+    }
+
+    /// Keeps a machine that is done.
+    pub fn keep(&self, tenant: TenantId, machine: Machine) {
+        let mut idle = self.machines.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.push((tenant, machine));
+        if idle.len() > MACHINES {
+            idle.remove(0);
+        }
+    }
+
+    /// A tenant's scripts that run long here.
+    pub fn long_scripts(&self, tenant: TenantId) -> Vec<Arc<LongScript>> {
+        self.partitions
+            .all()
+            .iter()
+            .filter_map(|partition| partition.lock().script.clone())
+            .filter(|script| script.tenant == tenant)
+            .collect()
+    }
+
+    /// Kills those of them that have not written; how many, and how many have.
+    pub fn kill_scripts(&self, tenant: TenantId) -> [u64; 2] {
+        let mut counts = [0; 2];
+        for partition in self.partitions.all() {
+            if let Some(script) = partition.lock().script.as_ref().filter(|script| script.tenant == tenant) {
+                let has_written = script.has_written.load(Relaxed);
+                script.is_killed.store(!has_written, Relaxed);
+                counts[usize::from(has_written)] += 1;
+            }
+        }
+        counts
+    }
+}
+
+impl Step<'_> {
+    /// Why one more write is refused in a step of many, if it is. Room is made afterwards, and replicas get it in one message.
+    pub(super) fn excess(&self) -> Option<Reply> {
+        let budget = self.cx.pool.budget();
+        let is_far_over = self.cx.pool.used() > budget.saturating_add(budget / 4 + OVERSHOOT_BYTES);
+        (self.ledger.size_bytes() > MAX_BULK_BYTES)
+            .then_some(TOO_MUCH)
+            .or(is_far_over.then_some(NO_ROOM))
+            .map(Reply::error)
+    }
+
+    /// Carries out a command without keys for a script or a transaction.
+    pub(super) fn keyless(
+        &mut self,
+        caller: &mut Caller,
+        id: CommandId,
+        args: &[Bytes],
+    ) -> Result<Reply, Reply> {
+        if let Some(work) = Work::of(id, args) {
+            if !caller.is_colocated {
+                return Err(Reply::error(format!(
+                    "ERR '{}' is allowed from a script only where the tenant is colocated",
+                    id.name()
+                )));
+            }
+            let (answer, _) = work?.on(self, caller.database).map_err(|_| Reply::error(NO_ROOM))?;
+            return Ok(
+                answer.into_reply(|position| ScanCursor { partition: self.partition, position }.number())
+            );
+        }
+        Ok(match (id, &args[1..]) {
+            (CommandId::Select, [number]) => {
+                caller.database =
+                    self.serving.database(number).map_err(|rule| Reply::error(format!("ERR {rule}")))?;
+                Reply::ok()
+            }
+            (CommandId::Publish | CommandId::Spublish, [channel, message]) => {
+                let sink = self.serving.streams.sink();
+                Reply::Integer(sink.map_or(0, |sink| {
+                    sink.publish(caller.tenant, id == CommandId::Spublish, channel, message)
+                }) as i64)
+            }
+            (CommandId::Time, _) => time_reply(self.serving.partitions.clock.wall_us()),
+            (CommandId::Ping, []) => Reply::simple("PONG"),
+            (CommandId::Ping | CommandId::Echo, [message]) => Reply::Bulk(message.clone()),
+            (CommandId::Wait, _) => Reply::Integer(0),
+            _ => Reply::error("ERR This Redis command is not allowed from script"),
+        })
+    }
+}
+
+/// What TIME answers: seconds and microseconds since the Unix epoch.
+pub fn time_reply(now_us: u64) -> Reply {
+    Reply::Array([now_us / 1_000_000, now_us % 1_000_000].map(|part| Reply::bulk(part.to_string())).into())
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn begin(
+        step: &mut Step<'_>,
+        caller: Caller,
+        call: &'a Call,
+        program: &Program,
+    ) -> Result<Run<'a>, Reply> {
+        let Program { script, function, flags } = program.clone();
+        if flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
+            && step.cx.pool.over()
+            && !step.cx.pool.has_victims()
+        {
+            return Err(Reply::error(NO_ROOM));
+        }
+        let keys = call.spec.keys_of(&call.args).len();
+        Ok(Run {
+            machine: step.serving.machine(caller.tenant).map_err(Reply::error)?,
+            next: Input::Start(Job::Run {
+                script,
+                function,
+                args: call.args[3..].to_vec(),
+                keys,
+                seed: step.cx.rng,
+            }),
+            call,
+            caller,
+            slot: (keys > 0).then(|| key_slot(&call.args[3])),
+            may_write: call.spec.may_write() && flags.is_none_or(Flags::writes),
+            needs_room: flags.is_none(),
+            has_written: false,
+            since_us: step.serving.partitions.clock.mono_us(),
+            long: None,
+        })
+    }
+
+    /// Goes on until it has its reply, or until a slice has passed since the partition was locked.
+    pub(super) fn go_on(&mut self, step: &mut Step<'_>, locked_us: u64) -> Result<Reply, Arc<LongScript>> {
+        if self.long.as_ref().is_some_and(|long| long.is_killed.load(Relaxed)) {
+            self.next = Input::Kill("ERR Script killed by user with SCRIPT KILL...");
+        } else if locked_us > self.since_us + SCRIPT_LIMIT_US {
+            self.next = Input::Kill("ERR a script may run for 30 seconds at most; what it has written stays");
+        }
+        loop {
+            self.next = match self.machine.resume(std::mem::replace(&mut self.next, Input::GoOn)) {
+                predis_script::Step::Done(reply) => return Ok(reply),
+                predis_script::Step::Call(args, protocol) => {
+                    self.caller.protocol = protocol;
+                    Input::Reply(self.carry_out(step, &args).unwrap_or_else(|error| error))
+                }
+                predis_script::Step::MayCall(args) => Input::Reply(match lookup(&args) {
+                    Ok(spec) => Reply::Boolean(spec.role <= self.caller.role),
+                    Err(_) => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
+                }),
+                _ => Input::GoOn,
+            };
+            if step.serving.partitions.clock.mono_us() > locked_us + SLICE_US {
+                break;
+            }
+        }
+        let long = self.long.get_or_insert_with(|| {
+            let (tenant, args) = (self.caller.tenant, self.call.args.clone());
+            Arc::new(LongScript {
+                tenant,
+                args,
+                since_us: self.since_us,
+                has_written: false.into(),
+                is_killed: false.into(),
+            })
+        });
+        long.has_written.store(self.has_written, Relaxed);
+        Err(long.clone())
+    }
+
+    pub(super) fn end(self, serving: &Serving) {
+        serving.keep(self.caller.tenant, self.machine);
+    }
+
+    fn carry_out(&mut self, step: &mut Step<'_>, args: &[Bytes]) -> Result<Reply, Reply> {
+        let ensure = |holds: bool, rule: &'static str| holds.then_some(()).ok_or(Reply::error(rule));
+        let spec = lookup(args).map_err(|_| Reply::error("ERR Unknown Redis command called from script"))?;
+        let writes = spec.flags.contains(Flag::Write);
+        ensure(
+            spec.check_arity(args.len()).is_ok(),
+            "ERR Wrong number of args calling Redis command from script",
+        )?;
+        if spec.role > self.caller.role {
+            return Err(Reply::error(format!(
+                "ERR ACL failure in script: the user has no permissions to run the '{}' command",
+                spec.name
+            )));
+        }
+        let affects_others = writes || matches!(spec.id, CommandId::Publish | CommandId::Spublish);
+        ensure(
+            self.may_write || !affects_others,
+            "ERR Write commands are not allowed from read-only scripts.",
+        )?;
+        step.cx.rng = mix64(step.cx.rng);
+        if !Shard::executes(spec.id) {
+            self.has_written |= writes;
+            return step.keyless(&mut self.caller, spec.id, args);
+        }
+        let args = borrowed(args);
+        let request = step.shard.request(spec, &args);
+        let is_local = self.caller.is_colocated || request.keys().all(|key| Some(key_slot(key)) == self.slot);
+        ensure(
+            is_local,
+            "ERR Script attempted to access keys that do not hash to the same slot as its KEYS",
+        )?;
+        if writes {
+            step.excess().filter(|_| self.has_written).map_or(Ok(()), Err)?;
+            ensure(self.has_written || !self.needs_room || step.admits(&request), NO_ROOM)?;
+            self.has_written = true;
+        }
+        Ok(spec.shape(args.len(), step.reply(&self.caller, &request), self.caller.protocol))
+    }
+}

@@ -1,0 +1,157 @@
+//! What is done while a partition is locked: commands in a caller's database, with what others have to hear of them.
+
+use super::{gaps::Gaps, serve::Serving};
+use crate::shards::{
+    partitions::{Caller, Waiters},
+    streams::Ledger,
+};
+use bytes::{Bytes, BytesMut};
+use predis_resp::{CommandId, Flag, Reply};
+use predis_shard::{Context, Event, Kind, Long, Out, Request, Shard, ensure_patterns_in_slot, events};
+use predis_types::{Database, Epoch, PartitionId};
+use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
+
+/// Where replies go: their bytes, the long strings between those, and what [`Serving::fill`] is still to put in.
+pub(super) type Output<'o> = (&'o mut BytesMut, &'o mut Vec<Long>, &'o mut Gaps);
+
+/// A locked partition that this node serves. All that is done to it is one change.
+pub(super) struct Step<'a> {
+    pub(super) serving: &'a Serving,
+    pub(super) partition: PartitionId,
+    pub(super) epoch: Epoch,
+    pub(super) shard: &'a mut Shard,
+    pub(super) cx: Context<'a>,
+    pub(super) ledger: &'a mut Ledger,
+    pub(super) waiters: &'a mut Waiters,
+}
+
+pub(super) fn borrowed(args: &[Bytes]) -> smallvec::SmallVec<[&[u8]; 8]> {
+    args.iter().map(|arg| &arg[..]).collect()
+}
+
+impl Serving {
+    /// Has something done with a request whose keys are as a database stores them.
+    pub(super) fn in_database<R>(
+        &self,
+        database: Database,
+        request: &Request<'_>,
+        work: impl FnOnce(&Request<'_>) -> R,
+    ) -> R {
+        if database == Database::FIRST {
+            return work(request);
+        }
+        let keys: Vec<Cow<'_, [u8]>> = request.keys().map(|key| database.stored(key)).collect();
+        let mut args = request.args.to_vec();
+        request.command.keys_of(request.args).zip(&keys).for_each(|(at, key)| args[at] = key);
+        work(&Request { args: &args, hash: self.partitions.hash_of(request.command, &args), ..*request })
+    }
+}
+
+impl Step<'_> {
+    /// Whether there is room for what a command adds.
+    #[inline]
+    pub(super) fn admits(&mut self, request: &Request<'_>) -> bool {
+        !request.command.flags.contains(Flag::Write) || self.shard.admits(&self.cx, request, self.ledger)
+    }
+
+    /// Carries out a command and writes its reply.
+    #[inline]
+    pub(super) fn answer(&mut self, caller: &Caller, request: &Request<'_>, (bytes, long, gaps): Output<'_>) {
+        let (start, protocol) = (bytes.len(), caller.protocol);
+        let out = Out { protocol, bytes, long, gaps: &mut gaps.left };
+        let is_plain = caller.database == Database::FIRST
+            && caller.reader.is_none()
+            && self.ledger.heard.is_none()
+            && !request.command.flags.contains(Flag::Movablekeys)
+            && self.serving.level.load(Relaxed) >= Kind::LEVEL;
+        if is_plain {
+            self.shard.answer(&self.cx, request, self.ledger, out);
+        } else if let Err(error) = self
+            .checked(caller, request, |step, request| step.shard.answer(&step.cx, request, step.ledger, out))
+        {
+            error.encode(protocol, bytes);
+        }
+        if !gaps.is_empty()
+            && let Some(device) = self.serving.partitions.device()
+        {
+            gaps.fetch(device, start, (bytes, long));
+        }
+    }
+
+    /// Carries out a command; its reply, as RESP3 has it.
+    pub(super) fn reply(&mut self, caller: &Caller, request: &Request<'_>) -> Reply {
+        self.checked(caller, request, |step, request| step.shard.reply(&step.cx, request, step.ledger))
+            .unwrap_or_else(|error| error)
+    }
+
+    /// Has a command carried out in its database, if it may be, and tells the sink what it read and did.
+    #[inline(never)]
+    fn checked<R>(
+        &mut self,
+        caller: &Caller,
+        request: &Request<'_>,
+        carry_out: impl FnOnce(&mut Self, &Request<'_>) -> R,
+    ) -> Result<R, Reply> {
+        let (serving, tenant, command) = (self.serving, caller.tenant, request.command);
+        let is_confined = matches!(command.id, CommandId::Sort | CommandId::SortRo) && !caller.is_colocated;
+        let allowed = if is_confined { ensure_patterns_in_slot(request) } else { Ok(()) };
+        allowed
+            .and(Kind::ensure_writable(command, serving.level.load(Relaxed)))
+            .map_err(|rule| Reply::error(format!("ERR {rule}")))?;
+        Ok(serving.in_database(caller.database, request, |request| {
+            let Some(sink) = serving.streams.sink() else { return carry_out(self, request) };
+            let reads = command.flags.contains(Flag::Readonly);
+            if let Some(reader) = caller.reader.filter(|_| reads) {
+                request.keys().for_each(|key| sink.read(self.partition, tenant, key, reader));
+            }
+            if self.ledger.heard.is_none() || !sink.is_notified(tenant) {
+                return carry_out(self, request);
+            }
+            let mut absent: Vec<&[u8]> = request.keys().filter(|key| !self.shard.has(tenant, key)).collect();
+            let done = carry_out(self, request);
+            absent.retain(|key| reads || self.shard.has(tenant, key));
+            let (class, name) = if reads { (b'm', "keymiss") } else { (b'n', "new") };
+            let effects = self.ledger.heard_from(self.ledger.named);
+            let all: Vec<Event<'_>> = absent
+                .into_iter()
+                .map(|key| Event { class, name, key })
+                .chain(events(Some(request), effects))
+                .collect();
+            sink.events(tenant, &all);
+            self.ledger.named += effects.len();
+            done
+        }))
+    }
+
+    /// Serves those who wait for keys that the step has changed, and those who wait for what that changes in turn.
+    #[inline(never)]
+    pub(super) fn wake(&mut self) {
+        let (tenant, mut seen) = (self.cx.tenant, 0);
+        while let changed @ [_, ..] = self.ledger.heard_from(seen) {
+            seen += changed.len();
+            let keys: Option<Vec<Bytes>> = changed.iter().map(|effect| effect.key().cloned()).collect();
+            let mut keys = keys.unwrap_or_else(|| self.waiters.keys(tenant));
+            keys.dedup();
+            keys.iter().for_each(|key| self.wake_for(key));
+        }
+    }
+
+    fn wake_for(&mut self, key: &Bytes) {
+        let mut after = 0;
+        while let Some((id, waiter)) = self.waiters.next(self.cx.tenant, key, after) {
+            after = id;
+            if waiter.answer.is_closed() || !self.shard.wakes(self.cx.tenant, key, waiter.spec) {
+                continue;
+            }
+            let (caller, spec, args) =
+                (Caller { database: Database::FIRST, ..waiter.caller }, waiter.spec, waiter.args.clone());
+            let reply = self.reply(&caller, &self.shard.request(spec, &borrowed(&args)));
+            if reply != Reply::Null
+                && let Some(waiter) = self.waiters.remove(id)
+            {
+                // A client that has left this very moment loses it, as one does that leaves a moment later.
+                let _ = waiter.answer.send(reply);
+            }
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Commands and scripts that are carried out as one step: nobody sees some of them done and others not.
+//!
+//! A step that runs a script lets go of its thread and its lock every millisecond, and keeps the partition meanwhile.
+
+use super::{
+    asked::{Call, Refused, Replied, Version},
+    gaps::Gaps,
+    rests::Withheld,
+    script::{Program, Run, TOO_MUCH},
+    serve::Serving,
+    step::{Step, borrowed},
+    turn::Turn,
+};
+use crate::shards::partitions::{Caller, LongScript};
+use bytes::Bytes;
+use predis_resp::Reply;
+use predis_shard::{Request, Shard};
+use predis_types::{
+    PartitionId, mix64,
+    planted::{self, Bug},
+};
+use std::sync::Arc;
+
+/// How much the replies may come to before the next command is refused: all of them are made at once.
+const REPLY_BYTES: usize = 256 << 20;
+
+/// Over how many fields of collections it goes under one lock before the next command is refused.
+const FIELDS: usize = 1 << 22;
+const TOO_LONG: &str = "ERR a transaction may go over at most 4194304 elements of collections";
+
+/// One command of a transaction.
+pub struct Task<'a> {
+    /// The command.
+    pub call: &'a Call,
+    /// What it runs, or the error that it gets for naming nothing, if it runs a script.
+    pub program: Option<Result<Program, Reply>>,
+}
+
+/// Commands that are carried out as one.
+pub struct Transaction<'a> {
+    /// Where all their keys are.
+    pub partition: PartitionId,
+    /// Keys, as they are stored, that must not have changed since the version at which each was watched.
+    pub watched: &'a [(Bytes, Version)],
+    /// The commands.
+    pub tasks: &'a [Task<'a>],
+}
+
+/// How far a transaction is.
+struct Progress<'a> {
+    transaction: &'a Transaction<'a>,
+    caller: Caller,
+    replied: Replied,
+    gaps: Gaps,
+    /// Where the reply of each task begins that has begun.
+    starts: Vec<usize>,
+    run: Option<Run<'a>>,
+}
+
+/// A turn whose step is ended when it is dropped, should it have paused.
+struct Pausing<'a>(Turn<'a>, PartitionId);
+
+impl Drop for Pausing<'_> {
+    fn drop(&mut self) {
+        if self.0.paused.is_some() {
+            // It fails only where nothing is left to end.
+            let _ = self.0.serve(self.1, false, |_| Ok(()), || 0);
+        }
+    }
+}
+
+impl Serving {
+    /// Carries out commands as one: their replies, and where each begins. `None`, and nothing is done, if a watched key has changed.
+    ///
+    /// # Errors
+    /// See [`Refused`].
+    pub async fn transact(
+        &self,
+        caller: Caller,
+        transaction: &Transaction<'_>,
+    ) -> Result<Option<(Replied, Vec<usize>)>, Refused> {
+        let &Transaction { partition, tasks, .. } = transaction;
+        let writes = tasks.iter().any(|task| task.call.spec.may_write());
+        let size_bytes = || tasks.iter().flat_map(|task| &task.call.args).map(Bytes::len).sum();
+        let mut progress = Progress {
+            transaction,
+            caller,
+            replied: Replied::default(),
+            gaps: Gaps::default(),
+            starts: Vec::new(),
+            run: None,
+        };
+        let since_us = self.partitions.clock.mono_us();
+        let mut turn = Pausing(self.turn(caller, since_us), partition);
+        let is_done = loop {
+            match turn.0.serve_on(partition, writes, |step| progress.go_on(step), size_bytes) {
+                _ if turn.0.paused.is_some() => tokio::task::yield_now().await,
+                Err(Refused::Held) => {
+                    self.let_go(partition, since_us).await?;
+                    turn.0 = self.turn(caller, self.partitions.clock.mono_us());
+                }
+                done => break done?,
+            }
+        };
+        let Progress { mut replied, gaps, starts, .. } = progress;
+        let may_tell = self.withheld(turn.0.end()).await.0 == Withheld::Nothing
+            && self.fill(gaps, (&mut replied.bytes, &mut replied.long)).await;
+        may_tell.then(|| is_done.then_some((replied, starts))).ok_or(Refused::Withheld)
+    }
+}
+
+impl Progress<'_> {
+    /// Whether it is carried out, and the script in which it pauses.
+    fn go_on(&mut self, step: &mut Step<'_>) -> (Result<bool, Refused>, Option<Arc<LongScript>>) {
+        let begun = if self.starts.is_empty() { self.begin(step) } else { Ok(true) };
+        (begun, if begun == Ok(true) { self.carry_on(step).err() } else { None })
+    }
+
+    fn begin(&self, step: &mut Step<'_>) -> Result<bool, Refused> {
+        if self.transaction.tasks.iter().any(|task| task.program.is_some()) {
+            // A replica may come while it pauses.
+            step.ledger.draft.get_or_insert_default();
+        }
+        let is_unchanged = |(key, version): &(Bytes, Version)| {
+            version.epoch == step.epoch && step.shard.is_unchanged(&step.cx, key, version.number, step.ledger)
+                || planted::active(Bug::WatchIgnored)
+        };
+        if !self.transaction.watched.iter().all(is_unchanged) {
+            return Ok(false);
+        }
+        let admits = |Task { call, program }: &Task<'_>| {
+            program.is_some() || step.admits(&step.shard.request(call.spec, &borrowed(&call.args)))
+        };
+        self.transaction.tasks.iter().all(admits).then_some(true).ok_or(Refused::NoRoom)
+    }
+
+    fn carry_on(&mut self, step: &mut Step<'_>) -> Result<(), Arc<LongScript>> {
+        let (locked_us, worked) = (step.serving.partitions.clock.mono_us(), step.ledger.work);
+        loop {
+            let Replied { bytes, long } = &mut self.replied;
+            if let Some(run) = &mut self.run {
+                run.go_on(step, locked_us)?.encode(self.caller.protocol, bytes);
+                self.run.take().into_iter().for_each(|run| run.end(step.serving));
+            }
+            let Some(Task { call, program }) = self.transaction.tasks.get(self.starts.len()) else {
+                return Ok(());
+            };
+            self.starts.push(bytes.len());
+            step.cx.rng = mix64(step.cx.rng);
+            let excess = step.excess().filter(|_| call.spec.may_write() && !step.ledger.is_empty());
+            let reply = match program {
+                _ if bytes.len() > REPLY_BYTES => Some(Reply::error(TOO_MUCH)),
+                _ if step.ledger.work - worked > FIELDS => Some(Reply::error(TOO_LONG)),
+                _ if excess.is_some() => excess,
+                Some(Ok(program)) => {
+                    Run::begin(step, self.caller, call, program).map(|run| self.run = Some(run)).err()
+                }
+                Some(Err(error)) => Some(error.clone()),
+                None if Shard::executes(call.spec.id) => {
+                    let args = borrowed(&call.args);
+                    let request = Request { owned: &call.args, ..step.shard.request(call.spec, &args) };
+                    step.answer(&self.caller, &request, (bytes, long, &mut self.gaps));
+                    None
+                }
+                None => Some(
+                    step.keyless(&mut self.caller, call.spec.id, &call.args).unwrap_or_else(|error| error),
+                ),
+            };
+            reply.iter().for_each(|reply| reply.encode(self.caller.protocol, bytes));
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Reads an RDB file record by record, holding one at a time. Does not know where the bytes come from.
+
+use crate::{
+    error::{Error, ensure, shown},
+    foreign,
+    format::{CRC, REDIS_VERSIONS, VALKEY_VERSION, mark},
+    input::Input,
+    object::Object,
+    read,
+};
+use crc::{Digest, Table};
+use std::io::{self, Read};
+
+/// The first version whose files end with a checksum.
+const SUMMED_VERSION: u16 = 5;
+
+/// What a file holds.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Record {
+    /// A key.
+    Entry(Entry),
+    /// The source of a library of functions.
+    Library(Vec<u8>),
+    /// A fact about the file or its writer.
+    Aux {
+        /// Such as `redis-ver`.
+        name: Vec<u8>,
+        /// Its value.
+        value: Vec<u8>,
+    },
+    /// What a module keeps beside keys was stepped over; the name of its type.
+    ModuleData(String),
+}
+
+/// A key in a file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    /// The number of its database.
+    pub database: u64,
+    /// Its name.
+    pub key: Vec<u8>,
+    /// When it expires, in Unix time; that may have passed.
+    pub expire_at_ms: Option<u64>,
+    /// Its value, or why that was stepped over: [`Error::Foreign`] or [`Error::Empty`].
+    pub object: Result<Object, Error>,
+    /// In words, what it had that an object has no place for.
+    pub left_out: Option<&'static str>,
+}
+
+/// Counts and sums what is read.
+struct Summed<R> {
+    source: R,
+    sum: Digest<'static, u64, Table<16>>,
+    count: u64,
+}
+
+impl<R: Read> Read for Summed<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.source.read(buffer)?;
+        self.sum.update(&buffer[..count]);
+        self.count += count as u64;
+        Ok(count)
+    }
+}
+
+/// The records of a file; none follows an error. The checksum is checked after the last. Reads few bytes at a time, and
+/// none behind the file's end.
+pub struct Reader<R> {
+    input: Input<Summed<R>>,
+    database: u64,
+    ended: bool,
+}
+
+impl<R: Read> Reader<R> {
+    /// Reads the head of a file.
+    ///
+    /// # Errors
+    /// When it is no RDB file, or of a version that is not known.
+    pub fn open(source: R) -> Result<Reader<R>, Error> {
+        let mut input = Input::new(Summed { source, sum: CRC.digest(), count: 0 }, 0);
+        let head: [u8; 9] = input.array()?;
+        let behind = |name: &str| std::str::from_utf8(&head).ok()?.strip_prefix(name)?.parse::<u16>().ok();
+        input.version = match (behind("REDIS"), behind("VALKEY")) {
+            (Some(version), _) if REDIS_VERSIONS.contains(&version) => version,
+            (_, Some(VALKEY_VERSION)) => VALKEY_VERSION,
+            _ => {
+                let rule = "must be that of an RDB file: REDIS0001 to REDIS0014, or VALKEY080";
+                return Err(Error::invalid("the beginning", shown(&head), rule));
+            }
+        };
+        Ok(Reader { input, database: 0, ended: false })
+    }
+
+    /// How many bytes were read.
+    pub fn position(&self) -> u64 {
+        self.input.source.count
+    }
+
+    fn record(&mut self) -> Result<Option<Record>, Error> {
+        let mut expire_at_ms = None;
+        self.input.renew();
+        loop {
+            let input = &mut self.input;
+            match input.byte()? {
+                mark::END => return self.check_sum().map(|()| None),
+                mark::AUX => return Ok(Some(Record::Aux { name: input.string()?, value: input.string()? })),
+                mark::LIBRARY => return Ok(Some(Record::Library(input.string()?))),
+                mark::MODULE_DATA => return Ok(Some(Record::ModuleData(foreign::module(input)?))),
+                mark::DATABASE => self.database = input.number()?,
+                mark::EXPIRY_MS => expire_at_ms = Some(input.time()?.unwrap_or(0)),
+                mark::EXPIRY_SECONDS => {
+                    expire_at_ms = Some(u64::from(u32::from_le_bytes(input.array()?)) * 1000)
+                }
+                mark::FREQUENCY => input.byte().map(drop)?,
+                mark::IDLE => input.skip_numbers(1)?,
+                mark::SIZES => input.skip_numbers(2)?,
+                mark::SLOT_SIZES => input.skip_numbers(3)?,
+                mark::VALKEY_SLOT_IMPORT if input.is_valkey() => {
+                    // A name, and ranges of slots.
+                    input.blob()?;
+                    let ranges = input.number()?;
+                    input.skip_numbers(ranges.saturating_mul(2))?;
+                }
+                mark::KEY_METADATA => foreign::key_metadata(input)?,
+                code => return Ok(Some(Record::Entry(self.entry(code, expire_at_ms)?))),
+            }
+        }
+    }
+
+    fn entry(&mut self, code: u8, expire_at_ms: Option<u64>) -> Result<Entry, Error> {
+        let key = self.input.blob()?;
+        let object = match read::object(&mut self.input, code) {
+            Ok(object) => Ok(object),
+            Err(passed @ (Error::Foreign { .. } | Error::Empty { .. })) => Err(passed),
+            Err(cause) => return Err(Error::Key { key: shown(&key), cause: Box::new(cause) }),
+        };
+        Ok(Entry { database: self.database, key, expire_at_ms, object, left_out: self.input.left_out.take() })
+    }
+
+    fn check_sum(&mut self) -> Result<(), Error> {
+        if self.input.version < SUMMED_VERSION {
+            return Ok(());
+        }
+        let found = std::mem::replace(&mut self.input.source.sum, CRC.digest()).finalize();
+        let stated = u64::from_le_bytes(self.input.array()?);
+        // A server that is told to make none writes 0.
+        ensure(
+            stated == found || stated == 0,
+            "checksum",
+            format!("{stated:016x}"),
+            "must be that of the file",
+        )
+    }
+}
+
+impl<R: Read> Iterator for Reader<R> {
+    type Item = Result<Record, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.ended {
+            return None;
+        }
+        let record = self.record().transpose();
+        self.ended = !matches!(record, Some(Ok(_)));
+        record
+    }
+}

@@ -1,0 +1,68 @@
+//! Steps over what Predis has no place for, so that what follows can be read. Understands none of it.
+
+use crate::{error::Error, input::Input};
+use std::io::Read;
+
+const NAME_DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// Steps over what a module wrote; the name of its type.
+pub(crate) fn module<R: Read>(input: &mut Input<R>) -> Result<String, Error> {
+    // Nine digits of six bits, then ten bits of a version.
+    let id = input.number()?;
+    tagged(input)?;
+    Ok((0..9_u32).map(|digit| char::from(NAME_DIGITS[(id >> (58 - 6 * digit)) as usize & 63])).collect())
+}
+
+fn tagged<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
+    loop {
+        match input.number()? {
+            0 => return Ok(()),
+            1 | 2 => input.skip_numbers(1)?,
+            3 => input.array::<4>().map(drop)?,
+            4 => input.array::<8>().map(drop)?,
+            5 => input.blob().map(drop)?,
+            tag => return Err(Error::invalid("tag in a module's data", tag, "must be 0 to 5")),
+        }
+    }
+}
+
+/// Steps over what modules attached to a key.
+pub(crate) fn key_metadata<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
+    for _ in 0..input.number()? {
+        input.array::<4>()?;
+        tagged(input)?;
+        input.left_out = Some("what modules attached to it");
+    }
+    Ok(())
+}
+
+/// Steps over an array of Redis 8.8.
+pub(crate) fn array<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
+    let count = input.number()?;
+    let has_cursor = input.number()? != 0;
+    input.skip_numbers(has_cursor.into())?;
+    for _ in 0..count {
+        // The index.
+        input.skip_numbers(1)?;
+        match input.number()? {
+            0 | 3 => input.blob().map(drop)?,
+            1 | 2 => input.array::<8>().map(drop)?,
+            tag => return Err(Error::invalid("tag in an array", tag, "must be 0 to 3")),
+        }
+    }
+    Ok(())
+}
+
+/// Steps over what a stream remembers of its producers: two settings, their messages, two counters.
+pub(crate) fn producers<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
+    input.skip_numbers(2)?;
+    for _ in 0..input.number()? {
+        input.blob()?;
+        for _ in 0..input.number()? {
+            input.blob()?;
+            input.skip_numbers(2)?;
+            input.left_out = Some("the ids by which XADD IDMP knows repeated messages");
+        }
+    }
+    input.skip_numbers(2)
+}

@@ -1,0 +1,149 @@
+//! Lengths, strings and times as the format has them, and how much one object may still take. Knows no type of value.
+
+use crate::{error::Error, format::VALKEY_VERSION, lzf, packed::Item};
+use std::io::Read;
+
+/// The most bytes that the strings of one object expand to.
+pub const MAX_BYTES: usize = predis_types::limits::MAX_BULK_BYTES;
+
+/// The most elements of one object. A name with its value or score is one.
+pub const MAX_ELEMENTS: usize = 1 << 22;
+
+/// How many bytes are allocated on the word of a length alone.
+const TRUSTED_BYTES: usize = 64 << 10;
+
+const TOO_MANY_BYTES: Error = Error::TooLarge { unit: "bytes", limit: MAX_BYTES };
+const TOO_MANY_ELEMENTS: Error = Error::TooLarge { unit: "elements", limit: MAX_ELEMENTS };
+
+/// Bytes of a known version.
+pub(crate) struct Input<R> {
+    pub(crate) source: R,
+    pub(crate) version: u16,
+    /// What the object had that an `Object` has no place for.
+    pub(crate) left_out: Option<&'static str>,
+    bytes_left: usize,
+    elements_left: usize,
+}
+
+impl<R: Read> Input<R> {
+    pub(crate) fn new(source: R, version: u16) -> Self {
+        Input { source, version, left_out: None, bytes_left: MAX_BYTES, elements_left: MAX_ELEMENTS }
+    }
+
+    /// Another object begins.
+    pub(crate) fn renew(&mut self) {
+        (self.bytes_left, self.elements_left) = (MAX_BYTES, MAX_ELEMENTS);
+    }
+
+    pub(crate) fn is_valkey(&self) -> bool {
+        self.version == VALKEY_VERSION
+    }
+
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        let mut bytes = [0; N];
+        self.source.read_exact(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    pub(crate) fn byte(&mut self) -> Result<u8, Error> {
+        self.array().map(u8::from_le_bytes)
+    }
+
+    /// Milliseconds; a negative number is no time.
+    pub(crate) fn time(&mut self) -> Result<Option<u64>, Error> {
+        Ok(u64::try_from(i64::from_le_bytes(self.array()?)).ok())
+    }
+
+    /// A number of one to nine bytes.
+    pub(crate) fn number(&mut self) -> Result<u64, Error> {
+        let first = self.byte()?;
+        self.number_from(first)
+    }
+
+    fn number_from(&mut self, first: u8) -> Result<u64, Error> {
+        Ok(match first {
+            0x00..=0x3f => first.into(),
+            0x40..=0x7f => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
+            0x80 => u32::from_be_bytes(self.array()?).into(),
+            0x81 => u64::from_be_bytes(self.array()?),
+            _ => return Err(Error::invalid("byte", first, "must begin a length")),
+        })
+    }
+
+    pub(crate) fn skip_numbers(&mut self, count: u64) -> Result<(), Error> {
+        (0..count).try_for_each(|_| self.number().map(drop))
+    }
+
+    /// So many bytes; memory grows as they arrive.
+    pub(crate) fn bytes(&mut self, length: usize) -> Result<Vec<u8>, Error> {
+        let mut bytes = Vec::new();
+        while bytes.len() < length {
+            let had = bytes.len();
+            let more = (length - had).min(had.max(TRUSTED_BYTES));
+            bytes.reserve_exact(more);
+            bytes.resize(had + more, 0);
+            self.source.read_exact(&mut bytes[had..])?;
+        }
+        Ok(bytes)
+    }
+
+    fn fitting(&self, length: u64) -> Result<usize, Error> {
+        usize::try_from(length).ok().filter(|length| *length <= self.bytes_left).ok_or(TOO_MANY_BYTES)
+    }
+
+    /// A string that is not kept.
+    pub(crate) fn blob(&mut self) -> Result<Vec<u8>, Error> {
+        let integer: i32 = match self.byte()? {
+            0xc0 => i8::from_le_bytes(self.array()?).into(),
+            0xc1 => i16::from_le_bytes(self.array()?).into(),
+            0xc2 => i32::from_le_bytes(self.array()?),
+            0xc3 => {
+                let (packed, plain) = (self.number()?, self.number()?);
+                let (packed, plain) = (self.fitting(packed)?, self.fitting(plain)?);
+                return lzf::expand(&self.bytes(packed)?, plain);
+            }
+            first => {
+                let length = self.number_from(first)?;
+                let length = self.fitting(length)?;
+                return self.bytes(length);
+            }
+        };
+        Ok(integer.to_string().into_bytes())
+    }
+
+    /// A string that becomes part of the object.
+    pub(crate) fn string(&mut self) -> Result<Vec<u8>, Error> {
+        let string = self.blob()?;
+        self.charge_bytes(string.len())?;
+        Ok(string)
+    }
+
+    /// An item that becomes part of the object.
+    pub(crate) fn keep(&mut self, item: Item<'_>) -> Result<Vec<u8>, Error> {
+        let text = item.text();
+        self.charge_bytes(text.len())?;
+        Ok(text.into_owned())
+    }
+
+    fn charge_bytes(&mut self, count: usize) -> Result<(), Error> {
+        self.bytes_left = self.bytes_left.checked_sub(count).ok_or(TOO_MANY_BYTES)?;
+        Ok(())
+    }
+
+    /// Counts elements before they are made.
+    pub(crate) fn charge(&mut self, count: u64) -> Result<(), Error> {
+        let left = usize::try_from(count).ok().and_then(|count| self.elements_left.checked_sub(count));
+        self.elements_left = left.ok_or(TOO_MANY_ELEMENTS)?;
+        Ok(())
+    }
+
+    /// A count, and so many elements.
+    pub(crate) fn many<T>(
+        &mut self,
+        mut one: impl FnMut(&mut Self) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let count = self.number()?;
+        self.charge(count)?;
+        (0..count).map(|_| one(self)).collect()
+    }
+}

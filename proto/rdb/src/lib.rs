@@ -1,0 +1,32 @@
+//! Redis's serialisation: what DUMP answers and RESTORE takes, and RDB files.
+//!
+//! ```text
+//! payload: type | value | version, 2 bytes | CRC-64             dump, undump
+//! file:    REDIS0012 or VALKEY080 | records ... | ff | CRC-64   Reader
+//! ```
+//!
+//! Reads every encoding of Redis 4 to 8 and Valkey 7 to 9, trusting none of it, and writes the plainest. Deliberately knows
+//! nothing of how Predis stores a value, nor what time it is: what has expired is given like the rest.
+
+mod error;
+mod file;
+mod foreign;
+mod format;
+mod input;
+mod listpack;
+mod lzf;
+mod object;
+mod packed;
+mod payload;
+mod read;
+mod read_stream;
+mod write;
+
+#[cfg(test)]
+mod tests;
+
+pub use error::Error;
+pub use file::{Entry, Reader, Record};
+pub use input::{MAX_BYTES, MAX_ELEMENTS};
+pub use object::{Consumer, Group, HashField, Object, Pending, Stream};
+pub use payload::{dump, dump_functions, undump, undump_functions, undump_noting};

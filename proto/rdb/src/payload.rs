@@ -1,0 +1,91 @@
+//! Payloads of DUMP and FUNCTION DUMP: a body, its version, and the checksum of both.
+
+use crate::{
+    error::{Error, ensure},
+    foreign,
+    format::{CRC, REDIS_VERSIONS, VALKEY_VERSION, mark},
+    input::Input,
+    object::Object,
+    read,
+    write::{Output, plainest},
+};
+
+/// The first version with functions.
+const FUNCTIONS_VERSION: u16 = 10;
+
+/// The payload of an object, for as many servers as can hold it. Fields with expiry are written as Redis 7.4 does, which
+/// Valkey does not read.
+pub fn dump(object: &Object) -> Vec<u8> {
+    let (code, version) = plainest(object);
+    let mut out = Output::default();
+    out.object(code, object);
+    seal(out.0, version)
+}
+
+/// The object in a payload.
+///
+/// # Errors
+/// [`Error::Envelope`] for a wrong version or checksum, others for what is inside.
+pub fn undump(payload: &[u8]) -> Result<Object, Error> {
+    undump_noting(payload).map(|(object, _)| object)
+}
+
+/// The same, and in words what the payload has that an object has no place for.
+///
+/// # Errors
+/// As [`undump`].
+pub fn undump_noting(payload: &[u8]) -> Result<(Object, Option<&'static str>), Error> {
+    let mut input = open(payload)?;
+    let mut code = input.byte()?;
+    if code == mark::KEY_METADATA && !input.is_valkey() {
+        foreign::key_metadata(&mut input)?;
+        code = input.byte()?;
+    }
+    let object = read::object(&mut input, code)?;
+    ensure(input.source.is_empty(), "count of bytes behind the value", input.source.len(), "must be 0")?;
+    Ok((object, input.left_out))
+}
+
+/// The payload of libraries, each given by its source.
+pub fn dump_functions(libraries: &[&[u8]]) -> Vec<u8> {
+    let mut out = Output::default();
+    for library in libraries {
+        out.0.push(mark::LIBRARY);
+        out.string(library);
+    }
+    seal(out.0, FUNCTIONS_VERSION)
+}
+
+/// The sources of the libraries in a payload.
+///
+/// # Errors
+/// As [`undump`].
+pub fn undump_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+    let mut input = open(payload)?;
+    let mut libraries = Vec::new();
+    while !input.source.is_empty() {
+        let code = input.byte()?;
+        ensure(code == mark::LIBRARY, "type", code, "must be that of a library")?;
+        input.charge(1)?;
+        libraries.push(input.string()?);
+    }
+    Ok(libraries)
+}
+
+pub(crate) fn seal(mut body: Vec<u8>, version: u16) -> Vec<u8> {
+    body.extend(version.to_le_bytes());
+    let sum = CRC.checksum(&body);
+    body.extend(sum.to_le_bytes());
+    body
+}
+
+fn open(payload: &[u8]) -> Result<Input<&[u8]>, Error> {
+    let (summed, sum) = payload.split_last_chunk::<8>().ok_or(Error::Envelope)?;
+    let (body, version) = summed.split_last_chunk::<2>().ok_or(Error::Envelope)?;
+    let version = u16::from_le_bytes(*version);
+    let known = REDIS_VERSIONS.contains(&version) || version == VALKEY_VERSION;
+    if !known || CRC.checksum(summed) != u64::from_le_bytes(*sum) {
+        return Err(Error::Envelope);
+    }
+    Ok(Input::new(body, version))
+}

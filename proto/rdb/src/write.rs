@@ -1,0 +1,191 @@
+//! Writes an object as the oldest type that holds all of it. Compresses nothing and checks nothing.
+
+use crate::{
+    format::{flag, integer_of, kind},
+    listpack::Listpack,
+    object::{Group, HashField, Object, Pending, Stream},
+};
+
+/// How many entries, and about how many bytes, a node of a stream has: Redis keeps the nodes that it is given.
+const NODE_ENTRIES: usize = 100;
+const NODE_BYTES: usize = 4096;
+
+type Entries = [(u128, Vec<Vec<u8>>)];
+
+/// Bytes in the making.
+#[derive(Default)]
+pub(crate) struct Output(pub(crate) Vec<u8>);
+
+/// The type that an object is written as, and the first version with DUMP that has it.
+pub(crate) fn plainest(object: &Object) -> (u8, u16) {
+    match object {
+        Object::String(_) => (kind::STRING, 6),
+        Object::List(_) => (kind::LIST, 6),
+        Object::Set(_) => (kind::SET, 6),
+        Object::SortedSet(_) => (kind::SORTED, 8),
+        Object::Hash(fields) if fields.iter().all(|field| field.expire_at_ms.is_none()) => (kind::HASH, 6),
+        Object::Hash(_) => (kind::EXPIRING, 12),
+        Object::Stream(stream) => {
+            let mut consumers = stream.groups.iter().flat_map(|group| &group.consumers);
+            if consumers.any(|consumer| consumer.active_ms != Some(consumer.seen_ms)) {
+                return (kind::STREAM_ACTIVE, 11);
+            }
+            let presumed = stream.max_deleted_id == 0
+                && stream.entries_added == stream.entries.len() as u64
+                && stream
+                    .groups
+                    .iter()
+                    .all(|group| group.entries_read == stream.presumed_read(group.last_id));
+            if presumed { (kind::STREAM, 9) } else { (kind::STREAM_COUNTERS, 10) }
+        }
+    }
+}
+
+impl Output {
+    /// Writes the type that [`plainest`] chose, and the value.
+    pub(crate) fn object(&mut self, code: u8, object: &Object) {
+        self.0.push(code);
+        match object {
+            Object::String(string) => self.string(string),
+            Object::List(strings) | Object::Set(strings) => {
+                self.many(strings, |out, string| out.string(string))
+            }
+            Object::SortedSet(members) => self.many(members, |out, (member, score)| {
+                out.string(member);
+                out.0.extend(score.to_le_bytes());
+            }),
+            Object::Hash(fields) => self.hash(fields),
+            Object::Stream(stream) => self.stream(code, stream),
+        }
+    }
+
+    fn headed(&mut self, head: u8, rest: &[u8]) {
+        self.0.push(head);
+        self.0.extend_from_slice(rest);
+    }
+
+    fn number(&mut self, number: u64) {
+        let bytes = number.to_be_bytes();
+        match number {
+            0..0x40 => self.0.push(bytes[7]),
+            0x40..0x4000 => self.headed(0x40 | bytes[6], &bytes[7..]),
+            0x4000..0x1_0000_0000 => self.headed(0x80, &bytes[4..]),
+            _ => self.headed(0x81, &bytes),
+        }
+    }
+
+    pub(crate) fn string(&mut self, string: &[u8]) {
+        match integer_of(string).and_then(|integer| i32::try_from(integer).ok()) {
+            Some(small) if i8::try_from(small).is_ok() => self.headed(0xc0, &small.to_le_bytes()[..1]),
+            Some(small) if i16::try_from(small).is_ok() => self.headed(0xc1, &small.to_le_bytes()[..2]),
+            Some(integer) => self.headed(0xc2, &integer.to_le_bytes()),
+            None => {
+                // With room for the length and a payload's end, so that a long string is not moved again.
+                self.0.reserve(string.len() + 20);
+                self.number(string.len() as u64);
+                self.0.extend_from_slice(string);
+            }
+        }
+    }
+
+    fn many<T>(&mut self, elements: &[T], one: impl Fn(&mut Output, &T)) {
+        self.number(elements.len() as u64);
+        for element in elements {
+            one(self, element);
+        }
+    }
+
+    fn hash(&mut self, fields: &[HashField]) {
+        let earliest = fields.iter().filter_map(|field| field.expire_at_ms).min();
+        if let Some(earliest) = earliest {
+            self.0.extend(earliest.to_le_bytes());
+        }
+        self.many(fields, |out, field| {
+            if let Some(earliest) = earliest {
+                out.number(field.expire_at_ms.map_or(0, |at| (at - earliest).saturating_add(1)));
+            }
+            out.string(&field.name);
+            out.string(&field.value);
+        });
+    }
+
+    fn id(&mut self, id: u128) {
+        self.number((id >> 64) as u64);
+        self.number(id as u64);
+    }
+
+    fn stream(&mut self, code: u8, stream: &Stream) {
+        self.many(&nodes(&stream.entries), |out, entries| out.node(entries));
+        self.number(stream.entries.len() as u64);
+        self.id(stream.last_id);
+        if code >= kind::STREAM_COUNTERS {
+            self.id(stream.first_id());
+            self.id(stream.max_deleted_id);
+            self.number(stream.entries_added);
+        }
+        self.many(&stream.groups, |out, group| out.group(code, group));
+    }
+
+    fn node(&mut self, entries: &Entries) {
+        let Some((base, first)) = entries.first() else { return };
+        let mut pack = Listpack::default();
+        for count in [entries.len(), 0, first.len() / 2] {
+            pack.integer(count as i64);
+        }
+        first.iter().step_by(2).for_each(|name| pack.text(name));
+        pack.integer(0);
+        for (id, fields) in entries {
+            let began = pack.count;
+            let same = fields.iter().step_by(2).eq(first.iter().step_by(2));
+            pack.integer(if same { flag::SAME_NAMES } else { 0 });
+            pack.integer((id >> 64).wrapping_sub(base >> 64) as i64);
+            pack.integer(id.wrapping_sub(*base) as i64);
+            if same {
+                fields.iter().skip(1).step_by(2).for_each(|value| pack.text(value));
+            } else {
+                pack.integer((fields.len() / 2) as i64);
+                fields.iter().for_each(|text| pack.text(text));
+            }
+            pack.integer((pack.count - began) as i64);
+        }
+        self.string(&base.to_be_bytes());
+        self.string(&pack.finish());
+    }
+
+    fn group(&mut self, code: u8, group: &Group) {
+        self.string(&group.name);
+        self.id(group.last_id);
+        if code >= kind::STREAM_COUNTERS {
+            self.number(group.entries_read.unwrap_or(u64::MAX));
+        }
+        let mut all: Vec<&Pending> = group.consumers.iter().flat_map(|consumer| &consumer.pending).collect();
+        all.sort_unstable_by_key(|pending| pending.id);
+        self.many(&all, |out, pending| {
+            out.0.extend(pending.id.to_be_bytes());
+            out.0.extend(pending.delivered_ms.to_le_bytes());
+            out.number(pending.deliveries);
+        });
+        self.many(&group.consumers, |out, consumer| {
+            out.string(&consumer.name);
+            out.0.extend(consumer.seen_ms.to_le_bytes());
+            if code >= kind::STREAM_ACTIVE {
+                out.0.extend(consumer.active_ms.unwrap_or(u64::MAX).to_le_bytes());
+            }
+            out.many(&consumer.pending, |out, pending| out.0.extend(pending.id.to_be_bytes()));
+        });
+    }
+}
+
+/// Cuts entries into nodes, none empty.
+fn nodes(entries: &Entries) -> Vec<&Entries> {
+    let (mut nodes, mut from, mut bytes) = (Vec::new(), 0, 0);
+    for (index, (_, fields)) in entries.iter().enumerate() {
+        bytes += fields.iter().map(Vec::len).sum::<usize>();
+        let to = index + 1;
+        if bytes >= NODE_BYTES || to - from == NODE_ENTRIES || to == entries.len() {
+            nodes.push(&entries[from..to]);
+            (from, bytes) = (to, 0);
+        }
+    }
+    nodes
+}

@@ -1,0 +1,91 @@
+//! Which arguments of a request are keys.
+
+use crate::{CommandSpec, parse_integer};
+use std::ops::Range;
+
+/// Where keys are that have no fixed place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Movable {
+    /// Behind this argument, which says how many there are.
+    Counted(usize),
+    /// In the first half of what follows STREAMS; options begin at this argument.
+    Streams(usize),
+    /// Behind the last STORE or STOREDIST; options begin at this argument.
+    Stored(usize),
+}
+
+impl Movable {
+    /// Arguments that are wrong have no keys: whoever carries the command out says why.
+    #[inline(never)]
+    fn find<A: AsRef<[u8]>>(self, args: &[A]) -> Option<Range<usize>> {
+        let is = |at: usize, word: &str| args[at].as_ref().eq_ignore_ascii_case(word.as_bytes());
+        match self {
+            Movable::Counted(at) => {
+                let count = usize::try_from(parse_integer(args.get(at)?.as_ref())?).ok()?;
+                (count < args.len() - at).then(|| at + 1..at + 1 + count)
+            }
+            Movable::Streams(from) => {
+                let is_name = |at: usize| (at.saturating_sub(2)..at).any(|before| is(before, "GROUP"));
+                let first =
+                    (from..args.len()).find(|at| is(*at, "STREAMS") && (*at == from || !is_name(*at)))? + 1;
+                Some(first..first + (args.len() - first) / 2)
+            }
+            Movable::Stored(mut at) => {
+                let mut found = None;
+                while at + 1 < args.len() {
+                    let stores = is(at, "STORE") || is(at, "STOREDIST");
+                    found = if stores { Some(at + 1..at + 2) } else { found };
+                    at += if stores || is(at, "BY") || is(at, "GET") { 2 } else { 1 };
+                }
+                found
+            }
+        }
+    }
+}
+
+/// The indexes of a request's keys.
+#[derive(Clone, Debug)]
+pub struct KeyIndexes {
+    fixed: Range<usize>,
+    step: usize,
+    movable: Range<usize>,
+}
+
+impl Iterator for KeyIndexes {
+    type Item = usize;
+
+    #[inline]
+    fn next(&mut self) -> Option<usize> {
+        if self.fixed.is_empty() {
+            return self.movable.next();
+        }
+        self.fixed.start += self.step;
+        Some(self.fixed.start - self.step)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        let count = self.fixed.len().div_ceil(self.step.max(1)) + self.movable.len();
+        (count, Some(count))
+    }
+}
+
+impl ExactSizeIterator for KeyIndexes {}
+
+impl CommandSpec {
+    /// Whether some of its arguments may be keys.
+    pub fn has_keys(&self) -> bool {
+        self.keys.first > 0 || self.movable.is_some()
+    }
+
+    /// The indexes of the keys among `args`, ascending, all of them within `args`.
+    #[inline]
+    pub fn keys_of<A: AsRef<[u8]>>(&self, args: &[A]) -> KeyIndexes {
+        let end = match usize::try_from(self.keys.last) {
+            Ok(0) => 0,
+            Ok(last) => (last + 1).min(args.len()),
+            Err(_) => (args.len() + 1).saturating_sub(self.keys.last.unsigned_abs()),
+        };
+        let movable = self.movable.and_then(|movable| movable.find(args)).unwrap_or_default();
+        KeyIndexes { fixed: self.keys.first..end, step: self.keys.step, movable }
+    }
+}

@@ -1,0 +1,72 @@
+//! Commands on the bits of strings, and on HyperLogLogs. Knows nothing of what they do.
+
+use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Retry};
+
+/// The rows of this family.
+pub(super) static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::new(CommandId::Setbit, 4, Group::Bitmap, "2.2.0")
+        .summary("Sets or clears a bit")
+        .complexity("O(1)")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::Bitmap])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
+        .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::Getbit, 3, Group::Bitmap, "2.2.0")
+        .summary("Answers a bit")
+        .complexity("O(1)")
+        .flags(&[Flag::Readonly, Flag::Fast])
+        .categories(&[Category::Bitmap])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Bitcount, -2, Group::Bitmap, "2.6.0")
+        .summary("Counts the bits that are set")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Readonly])
+        .categories(&[Category::Bitmap])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Bitpos, -3, Group::Bitmap, "2.8.7")
+        .summary("Finds the first bit that is set, or clear")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Readonly])
+        .categories(&[Category::Bitmap])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Bitop, -4, Group::Bitmap, "2.6.0")
+        .summary("Stores AND, OR, XOR or NOT of strings")
+        .complexity("O(N), N being the bytes")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::Bitmap])
+        .key(2, &[KeyFlag::Ow, KeyFlag::Update])
+        .keys_between(3, -1, &[KeyFlag::Ro, KeyFlag::Access])
+        .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::Bitfield, -2, Group::Bitmap, "3.2.0")
+        .summary("Reads and changes integers of any width in a string")
+        .complexity("O(1) for each element")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::Bitmap])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update, KeyFlag::VariableFlags])
+        .retry(Retry::Ambiguous),
+    CommandSpec::new(CommandId::BitfieldRo, -2, Group::Bitmap, "6.0.0")
+        .summary("Reads integers of any width in a string")
+        .complexity("O(1) for each element")
+        .flags(&[Flag::Readonly, Flag::Fast])
+        .categories(&[Category::Bitmap])
+        .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Pfadd, -2, Group::Hyperloglog, "2.8.9")
+        .summary("Notes elements in a HyperLogLog")
+        .complexity("O(1) for each element")
+        .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
+        .categories(&[Category::Hyperloglog])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Insert]),
+    CommandSpec::new(CommandId::Pfcount, -2, Group::Hyperloglog, "2.8.9")
+        .summary("Estimates how many different elements were noted")
+        .complexity("O(1) for each key")
+        .flags(&[Flag::Readonly])
+        .categories(&[Category::Hyperloglog])
+        .keys_between(1, -1, &[KeyFlag::Rw, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Pfmerge, -2, Group::Hyperloglog, "2.8.9")
+        .summary("Notes in one HyperLogLog all that others have")
+        .complexity("O(1) for each key")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::Hyperloglog])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Insert])
+        .keys_between(2, -1, &[KeyFlag::Ro, KeyFlag::Access]),
+];
