@@ -18,6 +18,7 @@ mod models;
 mod no_lost_data;
 mod one_acknowledger;
 mod one_lease_holder;
+mod queue;
 mod recovered;
 mod rollouts;
 mod staleness;
@@ -83,6 +84,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(isolated::IsolatedIsSilent::default()),
         Box::new(recovered::Recovered::default()),
         Box::new(transactions::Transactions::default()),
+        Box::new(queue::Queue::default()),
         Box::new(models::OneSplit::default()),
         Box::new(models::OnlyCheckedModels::default()),
         Box::new(models::NoModelWithoutLease::default()),

@@ -132,6 +132,24 @@ pub enum Observed {
         /// Their values, if there were any.
         values: [Option<String>; 2],
     },
+    /// A number was added to the queue or taken from it, and that was acknowledged.
+    Queued {
+        /// When it was begun.
+        started: Duration,
+        /// Which.
+        number: i64,
+        /// Whether it was taken.
+        is_taken: bool,
+    },
+    /// The queue was read whole.
+    QueueRead {
+        /// When that was begun.
+        started: Duration,
+        /// What is still in it.
+        waiting: Vec<i64>,
+        /// What was taken.
+        taken: Vec<i64>,
+    },
     /// A counter was given its next number, and that was acknowledged.
     Counted {
         /// When it was begun.

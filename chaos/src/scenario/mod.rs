@@ -3,6 +3,7 @@
 //! A script is drawn from the seed before it is played; only whom a fault hits may depend on the run (the leader,
 //! say). A long run plays several scripts of its scenario, one after the other.
 
+mod all_stop;
 mod back_within_lease;
 mod clock_jumps;
 mod clocks_far_off;
@@ -89,6 +90,7 @@ pub const ALL: &[Scenario] = &[
     lossy_network::SCENARIO,
     slow_then_cut::SCENARIO,
     power_loss::SCENARIO,
+    all_stop::SCENARIO,
     back_within_lease::SCENARIO,
     join_during_failure::SCENARIO,
     pause_primary::SCENARIO,

@@ -8,9 +8,10 @@
 //!         8, 9   copies: keys read from replicas too   tenant q, quorum    staleness, committed-copies, recovered
 //!         10     cache: keys written once, evicted     tenant c, quorum    durable
 //!         11, 12 pairs: keys written in transactions   tenant q, quorum    transactions
+//!         13, 14 queue: one adds, one waits and takes  tenant q, quorum    queue
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
-//! Clients 2, 5 and 12 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
+//! Clients 2, 5, 12 and 14 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory.
 
 mod copies;
@@ -20,12 +21,14 @@ mod keys;
 mod metadata;
 mod models;
 mod pairs;
+mod queue;
 mod registers;
 mod session;
 mod settings;
 mod tenant;
 
 pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
+pub use queue::QUEUE;
 
 use crate::{
     oracle::{Oracle, lock},
@@ -41,7 +44,7 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    (0..13).filter(move |client| match client {
+    (0..15).filter(move |client| match client {
         8 | 9 => has_regions,
         10 => has_cache,
         _ => true,
@@ -67,7 +70,7 @@ async fn read_back<K: AsRef<str>>(
 /// What a client does, until told to be quiet and done with its last reads.
 pub(crate) async fn client(client: u64, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let who = 1000 + client;
-    let proxied = matches!(client, 2 | 5 | 12);
+    let proxied = matches!(client, 2 | 5 | 12 | 14);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
         0..3 => None,
@@ -80,6 +83,8 @@ pub(crate) async fn client(client: u64, names: Names, seed: u64, oracle: Arc<Mut
         6 => journal::journal(who, session, journal::KEPT, seed, oracle).await,
         10 => journal::journal(who, session, journal::EVICTED, seed, oracle).await,
         7 => deadlines::deadlines(who, session, seed, oracle).await,
+        13 => queue::add(who, session, seed, oracle).await,
+        14 => queue::take(who, session, oracle).await,
         11 | 12 => pairs::pairs(who, session, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,

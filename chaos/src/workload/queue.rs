@@ -1,0 +1,70 @@
+//! A queue under `quorum`. One client adds numbers, some by a script; the other waits for each and takes it to a
+//! second list. At rest both lists are read.
+
+use super::{
+    read_back,
+    session::{Ending, Session},
+};
+use crate::oracle::{Observed, Oracle, lock};
+use predis_resp::{Reply, parse_integer};
+use predis_types::{Rng, SplitMix64};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// The key of what waits; what was taken is in its slot.
+pub const QUEUE: &str = "queue";
+const TAKEN: &str = "{queue}taken";
+
+fn numbers(reply: &Reply) -> Vec<i64> {
+    match reply {
+        Reply::Bulk(text) => parse_integer(text).into_iter().collect(),
+        Reply::Array(items) => items.iter().flat_map(numbers).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Runs until told to be quiet.
+pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
+    let mut rng = SplitMix64::new(seed);
+    for number in (0..).take_while(|_| !lock(&oracle).is_quiet()) {
+        tokio::time::sleep(Duration::from_millis(1 + rng.below(50))).await;
+        let (text, started) = (number.to_string(), turmoil::sim_elapsed().unwrap_or_default());
+        let script = "return redis.call('RPUSH', KEYS[1], ARGV[1])";
+        let command: &[&str] =
+            if number % 4 == 0 { &["EVAL", script, "1", QUEUE, &text] } else { &["RPUSH", QUEUE, &text] };
+        if let Ending::Answer(_) = session.request(QUEUE, command).await {
+            lock(&oracle).observe(who, Observed::Queued { started, number, is_taken: false });
+        }
+    }
+}
+
+/// Runs until told to be quiet, and reads what is left.
+pub(super) async fn take(who: u64, mut session: Session, oracle: Arc<Mutex<Oracle>>) {
+    while !lock(&oracle).is_quiet() {
+        tokio::time::sleep(Duration::from_millis(15)).await;
+        let started = turmoil::sim_elapsed().unwrap_or_default();
+        if let Ending::Answer(reply) =
+            session.request(QUEUE, &["BLMOVE", QUEUE, TAKEN, "LEFT", "RIGHT", "0.2"]).await
+        {
+            numbers(&reply).into_iter().for_each(|number| {
+                lock(&oracle).observe(who, Observed::Queued { started, number, is_taken: true })
+            });
+        }
+    }
+    let commands: [&[&str]; 4] =
+        [&["MULTI"], &["LRANGE", QUEUE, "0", "-1"], &["LRANGE", TAKEN, "0", "-1"], &["EXEC"]];
+    read_back(&oracle, [QUEUE], async |key| {
+        let started = turmoil::sim_elapsed().unwrap_or_default();
+        let Ending::Answer(Reply::Array(lists)) = session.together(key, &commands, true).await else {
+            return false;
+        };
+        lock(&oracle).observe(
+            who,
+            Observed::QueueRead { started, waiting: numbers(&lists[0]), taken: numbers(&lists[1]) },
+        );
+        true
+    })
+    .await;
+}
