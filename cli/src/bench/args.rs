@@ -1,6 +1,6 @@
 //! The arguments of `predis bench`. Does not know what is done with them.
 
-use super::plan::{Distribution, Mix};
+use super::plan::{Distribution, Mix, ValueType};
 use clap::Args;
 use predis_types::limits::MAX_BULK_BYTES;
 
@@ -30,6 +30,9 @@ pub(crate) struct BenchArgs {
     /// How many keys there are.
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000_000))]
     pub(super) keys: u32,
+    /// What the keys hold.
+    #[arg(long = "type", value_name = "TYPE", default_value = "string", ignore_case = true)]
+    pub(super) value_type: ValueType,
     /// How long each value is.
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = value_size)]
     pub(super) value_size: usize,

@@ -83,7 +83,7 @@ async fn bench(args: &BenchArgs, dialer: &Dialer) -> Result<Report, Failure> {
             wires.push(dialer.connect(node).await.map_err(Failure::failed)?);
         }
     }
-    let encoder = Arc::new(Encoder::new(args.value_size, args.seed));
+    let encoder = Arc::new(Encoder::new(args.value_type, args.value_size, args.seed));
     for work in before(args) {
         wires = phase(work, wires, &map, &encoder).await?.wires;
     }

@@ -131,6 +131,23 @@ pub(super) fn draw(
     drawn.map(op).collect()
 }
 
+/// What keys hold, which says what stands for GET and SET.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum ValueType {
+    /// GET and SET.
+    String,
+    /// HGET and HSET of one field.
+    Hash,
+    /// LPOP and RPUSH.
+    List,
+    /// SRANDMEMBER and SADD.
+    Set,
+    /// ZSCORE and ZINCRBY.
+    Zset,
+    /// XREVRANGE of one entry, and XADD that keeps 100.
+    Stream,
+}
+
 /// The bytes of requests.
 #[derive(Clone, Debug)]
 pub(super) struct Encoder {
@@ -142,11 +159,19 @@ pub(super) struct Encoder {
 
 impl Encoder {
     /// For values of this many bytes, printable and not all the same.
-    pub(super) fn new(value_size: usize, seed: u64) -> Encoder {
+    pub(super) fn new(value_type: ValueType, value_size: usize, seed: u64) -> Encoder {
         let mut rng = SplitMix64::new(!seed);
         let value: Vec<u8> = (0..value_size).map(|_| b'!' + rng.below(94) as u8).collect();
-        let (get, get_digits) = template(b"GET", None);
-        let (set, set_digits) = template(b"SET", Some(&value));
+        let (get, set) = match value_type {
+            ValueType::String => ("GET key", "SET key value"),
+            ValueType::Hash => ("HGET key field", "HSET key field value"),
+            ValueType::List => ("LPOP key", "RPUSH key value"),
+            ValueType::Set => ("SRANDMEMBER key", "SADD key value"),
+            ValueType::Zset => ("ZSCORE key value", "ZINCRBY key 1 value"),
+            ValueType::Stream => ("XREVRANGE key + - COUNT 1", "XADD key MAXLEN 100 * field value"),
+        };
+        let (get, get_digits) = template(get, &value);
+        let (set, set_digits) = template(set, &value);
         Encoder { get, get_digits, set, set_digits }
     }
 
@@ -161,9 +186,16 @@ impl Encoder {
 }
 
 /// A command with a key of zeros, and where its digits are.
-fn template(name: &[u8], value: Option<&[u8]>) -> (Vec<u8>, usize) {
+fn template(line: &str, value: &[u8]) -> (Vec<u8>, usize) {
     let key = key(0);
-    let args: Vec<&[u8]> = [name, &key].into_iter().chain(value).collect();
+    let args: Vec<&[u8]> = line
+        .split(' ')
+        .map(|word| match word {
+            "key" => &key[..],
+            "value" => value,
+            _ => word.as_bytes(),
+        })
+        .collect();
     let mut out = BytesMut::new();
     encode_command(&args, &mut out);
     let at = out.windows(PREFIX.len()).position(|bytes| bytes == PREFIX);

@@ -34,7 +34,7 @@ impl Tally {
             }
             _ if is_set => self.sets.record(latency),
             reply => {
-                let hit = !matches!(reply, Reply::Null);
+                let hit = *reply != Reply::Null && *reply != Reply::Array(Vec::new());
                 self.hits += u64::from(hit);
                 self.misses += u64::from(!hit);
                 self.gets.record(latency);

@@ -47,7 +47,7 @@ fn commands_and_keys_come_as_often_as_asked() {
 
 #[test]
 fn requests_are_whole_commands() {
-    let encoder = Encoder::new(5, 1);
+    let encoder = Encoder::new(ValueType::String, 5, 1);
     let mut out = BytesMut::new();
     encoder.encode(Op(123_456_789), &mut out);
     encoder.encode(Op::set(42), &mut out);
