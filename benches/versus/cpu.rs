@@ -34,6 +34,20 @@ const STEPS: [Step; 7] = [
     (Operation::Mget, 1, 20_000),
 ];
 
+/// What servers hold, and who asks for it.
+#[derive(Clone, Copy)]
+struct Data {
+    keys: usize,
+    value_bytes: usize,
+    connections: usize,
+}
+
+const SMALL: Data = Data { keys: KEYS, value_bytes: VALUE_BYTES, connections: CONNECTIONS };
+const LONG: [Data; 2] = [
+    Data { keys: 1_000, value_bytes: 256 << 10, connections: 8 },
+    Data { keys: 30, value_bytes: 8 << 20, connections: 8 },
+];
+
 /// What a server took in one round.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
@@ -47,10 +61,10 @@ pub(crate) fn fill(
     clients: &mut Clients,
     protocol: Protocol,
     keys: Keys,
-    count: usize,
+    (count, value_bytes): (usize, usize),
 ) -> anyhow::Result<()> {
     for first in (0..count).step_by(FILL) {
-        let pairs = (first..count.min(first + FILL)).map(|number| (keys.key(number), VALUE_BYTES));
+        let pairs = (first..count.min(first + FILL)).map(|number| (keys.key(number), value_bytes));
         let mut requests = Requests::sets(protocol, pairs, None);
         let count = requests.len();
         clients.run(&mut requests, count, FILL_DEPTH)?;
@@ -61,24 +75,24 @@ pub(crate) fn fill(
 /// What every step takes of every server, in rounds in which the servers take turns: by step, server and round.
 fn measure(
     servers: &[Server],
-    steps: &[Step],
+    (data, steps): (Data, &[Step]),
     arguments: &Arguments,
 ) -> anyhow::Result<Vec<Vec<Vec<Sample>>>> {
-    let keys = KEYS / arguments.part;
+    let keys = data.keys / arguments.part;
     let mut clients = Vec::new();
     let mut requests = BTreeMap::new();
     for server in servers {
         eprintln!("  filling {}", server.kind.name());
         let protocol = Protocol::of(server.kind);
-        let mut connected = Clients::connect(server.port, CONNECTIONS)?;
-        fill(&mut connected, protocol, Keys::Spread, keys)?;
+        let mut connected = Clients::connect(server.port, data.connections)?;
+        fill(&mut connected, protocol, Keys::Spread, (keys, data.value_bytes))?;
         if steps.iter().any(|step| step.0 == Operation::Mget) {
-            fill(&mut connected, protocol, Keys::Together, keys)?;
+            fill(&mut connected, protocol, Keys::Together, (keys, data.value_bytes))?;
         }
         clients.push(connected);
         for &(operation, ..) in steps {
             let drawn = if operation == Operation::Mget { DRAWN_MGET } else { DRAWN } / arguments.part;
-            let make = || Requests::drawn(protocol, operation, drawn, keys, VALUE_BYTES);
+            let make = || Requests::drawn(protocol, operation, drawn.min(keys), keys, data.value_bytes);
             requests.entry((protocol, operation)).or_insert_with(make);
         }
     }
@@ -117,26 +131,47 @@ fn cells(samples: &[Sample], other: Option<&Vec<Sample>>) -> [Cell; 4] {
     ]
 }
 
+/// Predis's figure in parts of that of Redis or Valkey, whichever took less processor time: the median over the rounds.
+fn of_faster_peer(servers: &[Server], samples: &[Vec<Sample>]) -> [Cell; 2] {
+    let of = |kind: Kind| servers.iter().position(|server| server.kind == kind).map(|at| &samples[at]);
+    let cpu_us = |samples: &[Sample]| median(samples.iter().map(|sample| sample.cpu_us));
+    let peer =
+        [Kind::Redis, Kind::Valkey].into_iter().filter_map(of).min_by(|a, b| cpu_us(a).total_cmp(&cpu_us(b)));
+    of(Kind::Predis).map_or([Cell::Nothing, Cell::Nothing], |own| {
+        let [_, cpu, _, rate] = cells(own, peer);
+        [cpu, rate]
+    })
+}
+
 /// Every server on one core.
-pub(crate) fn against_redis(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Table> {
-    let servers = setup.start_all()?;
-    let samples = measure(&servers, &STEPS, arguments)?;
-    let redis = servers.iter().position(|server| server.kind == Kind::Redis);
+pub(crate) fn against_peers(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Table> {
+    let long = LONG.map(|data| {
+        (data, [Operation::Get, Operation::Set].map(|operation| (operation, 1, 8 * data.keys)).to_vec())
+    });
     let mut rows = Vec::new();
-    for ((operation, depth, _), samples) in STEPS.iter().zip(&samples) {
-        for (server, of_server) in servers.iter().zip(samples) {
-            let mut row = vec![operation.name().into(), (*depth).into(), server.kind.name().into()];
-            row.extend(cells(of_server, redis.map(|redis| &samples[redis])));
+    for (data, steps) in [(SMALL, STEPS.to_vec())].into_iter().chain(long) {
+        let servers = setup.start_all()?;
+        for ((operation, depth, _), samples) in
+            steps.iter().zip(measure(&servers, (data, &steps), arguments)?)
+        {
+            let mut row = vec![operation.name().into(), data.value_bytes.into(), (*depth).into()];
+            row.extend(of_faster_peer(&servers, &samples));
+            row.extend(
+                samples
+                    .iter()
+                    .map(|samples| Cell::Number(median(samples.iter().map(|sample| sample.cpu_us)), 2)),
+            );
             rows.push(row);
         }
     }
     let about = format!(
-        "Processor time of a server for each operation: {} keys of 16 bytes, values of {VALUE_BYTES}, \
-         {CONNECTIONS} connections, medians of {} rounds. The keys of MGET have a hash tag in common, on every server.",
+        "Predis in parts of the faster of Redis and Valkey, then each server's processor time for an operation in \
+         microseconds: {} keys and {CONNECTIONS} connections, fewer with long values; medians of {} rounds.",
         KEYS / arguments.part,
         arguments.rounds,
     );
-    let columns = vec!["operation", "depth", "server", "CPU us", "of redis", "ops/s", "of redis's ops/s"];
+    let mut columns = vec!["operation", "value bytes", "depth", "CPU of peer's", "ops/s of peer's"];
+    columns.extend(setup.programs.iter().map(|(kind, _)| kind.name()));
     Ok(Table { about, columns, rows })
 }
 
@@ -148,7 +183,7 @@ pub(crate) fn two_threads(setup: &Setup, arguments: &Arguments) -> anyhow::Resul
         servers.push(setup.start(program, 2)?);
     }
     let steps = &STEPS[..4];
-    let samples = measure(&servers, steps, arguments)?;
+    let samples = measure(&servers, (SMALL, steps), arguments)?;
     let mut rows = Vec::new();
     for ((operation, depth, _), samples) in steps.iter().zip(&samples) {
         for (at, (server, of_server)) in servers.iter().zip(samples).enumerate() {

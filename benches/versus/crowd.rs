@@ -37,7 +37,7 @@ pub(crate) fn beyond_the_limit(setup: &Setup, arguments: &Arguments) -> anyhow::
         let option = if program.0 == Kind::Predis { "--max-clients" } else { "--maxclients" };
         let server = setup.start_with(program, 1, &[option, &limit])?;
         let mut clients = Clients::connect(server.port, CONNECTIONS)?;
-        fill(&mut clients, Protocol::Resp, Keys::Spread, KEYS)?;
+        fill(&mut clients, Protocol::Resp, Keys::Spread, (KEYS, VALUE_BYTES))?;
         let mut requests = Requests::drawn(Protocol::Resp, Operation::Get, KEYS, KEYS, VALUE_BYTES);
         let mut samples = Vec::new();
         let came = AtomicUsize::new(0);

@@ -28,7 +28,7 @@ pub(crate) fn at_fixed_rate(setup: &Setup, arguments: &Arguments) -> anyhow::Res
     for server in &servers {
         eprintln!("  filling {}", server.kind.name());
         let mut connected = Clients::connect(server.port, CONNECTIONS)?;
-        fill(&mut connected, Protocol::of(server.kind), Keys::Spread, keys)?;
+        fill(&mut connected, Protocol::of(server.kind), Keys::Spread, (keys, VALUE_BYTES))?;
         clients.push(connected);
     }
     let first = servers.iter().position(|server| server.kind == Kind::Redis).unwrap_or_default();

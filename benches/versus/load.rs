@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How much of replies a connection has room for.
+/// How much of replies a connection has room for at least.
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// How long nothing may come.
@@ -112,7 +112,7 @@ impl Clients {
     }
 }
 
-/// One client's. It blocks: what is written fits into the socket, and it is read when there is something.
+/// One client's. It blocks: servers read whatever is written, and it is read when there is something.
 struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -133,13 +133,16 @@ impl Connection {
 
     /// Reads once; how many replies are complete by that.
     fn receive(&mut self, reply: &Reply) -> anyhow::Result<usize> {
+        self.buffer.resize(self.buffer.len().max(reply.len), 0);
         let got = self.stream.read(&mut self.buffer[self.filled..]).context("cannot receive")?;
         ensure!(got > 0, "the server has closed a connection");
         self.filled += got;
         let (mut replies, mut begin) = (0, 0);
         while begin < self.filled {
             let one = &self.buffer[begin..self.filled.min(begin + reply.len)];
-            if !reply.matches(one) || replies == self.waiting {
+            // A long reply is compared when it begins and when it is whole.
+            let is_compared = one.len() <= got || one.len() == reply.len;
+            if is_compared && !reply.matches(one) || replies == self.waiting {
                 let rest = String::from_utf8_lossy(&self.buffer[begin..self.filled]);
                 bail!("not the reply that was expected: {}", rest.lines().next().unwrap_or_default());
             }
@@ -149,7 +152,9 @@ impl Connection {
             begin += reply.len;
             replies += 1;
         }
-        self.buffer.copy_within(begin..self.filled, 0);
+        if begin > 0 {
+            self.buffer.copy_within(begin..self.filled, 0);
+        }
         self.filled -= begin;
         self.waiting -= replies;
         Ok(replies)

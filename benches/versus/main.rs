@@ -42,7 +42,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     for table in &arguments.tables {
         eprintln!("{}:", table.name());
         let made = match table {
-            Table::Cpu => cpu::against_redis(&setup, arguments)?,
+            Table::Cpu => cpu::against_peers(&setup, arguments)?,
             Table::Latency => latency::at_fixed_rate(&setup, arguments)?,
             Table::Memory => memory::per_key(&setup, arguments)?,
             Table::Connections => memory::per_connection(&setup, arguments)?,

@@ -217,7 +217,7 @@ fn command(kind: Kind, path: &Path, ports: [u16; 3], threads: usize) -> Command 
         // The user matters to root alone, whom memcached refuses.
         Kind::Memcached => {
             command.args(["-l", "127.0.0.1", "-p", &port, "-t", &threads, "-u", "nobody"]);
-            command.args(["-m", "65536", "-c", "10000"]);
+            command.args(["-m", "65536", "-c", "10000", "-I", "16m"]);
         }
         Kind::Predis => {
             let [listen, grpc, metrics] = ports.map(|port| format!("127.0.0.1:{port}"));

@@ -44,6 +44,7 @@ pub const CASES: &[Case] = &[
     case(Bug::UncommittedShown, "home-torn", &["committed-copies"], 3),
     case(Bug::RecoveryForgotten, "region-lost", &["recovered"], 1),
     case(Bug::ChangeTorn, "leader-crash", &["transactions"], 1),
+    case(Bug::ChangeTorn, "leader-crash", &["queue"], 1),
     case(Bug::WatchIgnored, "leader-crash", &["transactions"], 2),
     case(Bug::LeaseIgnored, "home-cut-off", &["isolated-is-silent"], 1),
     case(Bug::ShareNotFollowed, "models-under-faults", &["one-split"], 1),

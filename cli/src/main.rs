@@ -1,6 +1,7 @@
 //! The `predis` command: reads the arguments, runs the subcommand, and turns what went wrong into an exit
 //! status. Does not know what any subcommand does.
 
+mod allocator;
 mod bench;
 mod cache;
 mod certs;
@@ -35,11 +36,6 @@ mod zipf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use mimalloc::MiMalloc;
-
-/// Keys, and what is told of them, are many small pieces that come and go on all threads.
-#[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
     let cli = commands::Cli::parse();

@@ -3,7 +3,7 @@
 //! Of Tokio's workers the one that has waited for sockets and timers takes on what came, and tells no other unless there is
 //! more to do. Until it is through with that, nobody waits for them. A large value is copied for half a second: renewals of
 //! leases, the leader's messages and all other clients would stand still as long. So another worker is woken now and then,
-//! and there always is another one. Does not know what runs on them.
+//! and there always is another one.
 
 use crate::failure::Failure;
 use anyhow::Context;
@@ -20,6 +20,9 @@ use tokio::runtime::{Builder, Runtime};
 /// How long sockets and timers go without anybody at most.
 const UNATTENDED: Duration = Duration::from_millis(20);
 
+/// The shortest sleep, which Linux draws out by its timer slack: to 50 microseconds.
+const NAP: Duration = Duration::from_nanos(1);
+
 /// Starts threads of this name, which end with the runtime: one a core, but two at least, or as many as `TOKIO_WORKER_THREADS`
 /// says.
 pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
@@ -28,6 +31,11 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     if one_core && env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(2);
     }
+    builder.on_thread_park(|| {
+        if predis_node::front::expects_company() {
+            thread::sleep(NAP);
+        }
+    });
     let runtime = builder.thread_name(name).enable_all().build().context("cannot start threads")?;
     let (there, gone) = mpsc::channel::<Infallible>();
     // It is dropped with the runtime.

@@ -134,8 +134,8 @@ const CONTROLS: [Control; 13] = [
     Control {
         name: "Stored data is unreadable",
         clauses: ["Art. 32(1)(a)", "164.312(a)(2)(iv)", "CC6.1", "3.5.1"],
-        look: |_| (None, "Predis encrypts neither memory nor backups".to_owned()),
-        remedy: "encrypt sensitive values in the application, and swap and backups on their disks",
+        look: |_| (None, "Predis encrypts neither memory, saved keys nor backups".to_owned()),
+        remedy: "encrypt sensitive values in the application, and swap, data directories and backups on their disks",
     },
     Control {
         name: "Data stays where it may",

@@ -87,6 +87,18 @@ impl Status {
         self.node
     }
 
+    /// What the keys of all tenants take, copies included.
+    pub fn used_bytes(&self) -> u64 {
+        let Some(running) = self.running() else { return 0 };
+        let memory = &running.serving.shards.memory;
+        memory
+            .tenants()
+            .into_iter()
+            .filter_map(|tenant| memory.budget(tenant))
+            .map(|budget| budget.used_bytes + budget.replica_bytes)
+            .sum()
+    }
+
     /// The agreed metadata.
     pub fn meta(&self) -> &MetaRaft {
         &self.meta

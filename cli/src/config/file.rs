@@ -64,7 +64,7 @@ pub(crate) struct File {
     /// The same for metrics.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) advertise_metrics: Option<String>,
-    /// Where the node keeps who it is and the cluster's metadata; cached data is only in memory. Empty, missing, or
+    /// Where the node keeps who it is, the cluster's metadata and saved keys. Empty, missing, or
     /// this node's own.
     #[schemars(length(min = 1), extend("x-value" = "DIR", "x-change" = "restart", "x-rule" = "a path"))]
     pub(crate) data_dir: PathBuf,

@@ -78,6 +78,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         };
         let addrs = node.addresses();
         tracing::info!(resp = addrs.resp, grpc = addrs.grpc, metrics = addrs.metrics, "listening");
+        tokio::spawn(crate::allocator::give_back(node.status().clone()));
         tokio::spawn(founding::compare(&node, &resolved));
         let drain_limit = Duration::from_secs(resolved.file.drain_timeout.into());
         serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit).await

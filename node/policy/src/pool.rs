@@ -6,6 +6,7 @@
 //! again under its shard's lock. Does not know entries, keys or what a policy's classes mean.
 
 mod learning;
+mod tails;
 mod warmth;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -18,12 +19,10 @@ use crate::learned::{self, Learning};
 use crate::policy::CLASSES;
 use crate::seen::{Sample, Seen};
 use crate::window::GhostWindow;
+use tails::{EMPTY, Tails};
 
 /// How many ghost lists a policy may have.
 const GHOSTS: usize = 2;
-
-/// In the table of tails: nothing to evict here.
-const EMPTY: u64 = u64::MAX;
 
 /// How much of a budget is used, by class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,9 +73,7 @@ pub struct Pool {
     evicted: AtomicBool,
     /// The partition that is asked first for the next victim.
     turn: AtomicUsize,
-    /// `tails[class * partitions + partition]`: one contiguous run of `u64` per class, so that the search for
-    /// the smallest reads 2 KiB in order for 256 partitions.
-    tails: Box<[AtomicU64]>,
+    tails: [Tails; CLASSES],
 }
 
 impl Pool {
@@ -114,7 +111,7 @@ impl Pool {
             is_of_copies: false,
             turn: AtomicUsize::new(0),
             evicted: AtomicBool::new(false),
-            tails: (0..CLASSES * partitions).map(|_| AtomicU64::new(EMPTY)).collect(),
+            tails: std::array::from_fn(|_| Tails::new(partitions)),
             sample: Sample::default(),
             shadowed: AtomicU64::new(0),
             spare: Mutex::default(),
@@ -223,7 +220,7 @@ impl Pool {
     /// Where who is worth least was seen, or where to look at more.
     fn least(&self, learning: &Learning) -> Option<(usize, usize)> {
         let mut sweep = learning.sweep();
-        let has_entries = |partition: usize| self.tails[partition].load(Relaxed) != EMPTY;
+        let has_entries = |partition: usize| self.tails[0].get(partition) != EMPTY;
         let arms = learning.over(&self.usage());
         match sweep.next(&learning.places(), arms).filter(|partition| has_entries(*partition)) {
             Some(partition) => Some((partition, learned::KNOWN)),
@@ -233,21 +230,9 @@ impl Pool {
 
     /// The partition whose next one ranks lowest in `class`; of several that rank alike, each has its turn.
     fn lowest(&self, class: usize) -> Option<usize> {
-        let row = &self.tails[class * self.partitions..(class + 1) * self.partitions];
-        let turn = self.turn.load(Relaxed).min(self.partitions);
-        let mut best = EMPTY;
-        let mut found = None;
-        for partition in (turn..self.partitions).chain(0..turn) {
-            let tail = row[partition].load(Relaxed);
-            if tail < best {
-                best = tail;
-                found = Some(partition);
-            }
-        }
-        if let Some(partition) = found {
-            self.turn.store(partition + 1, Relaxed);
-        }
-        found
+        self.tails[class]
+            .lowest(self.turn.load(Relaxed))
+            .inspect(|partition| self.turn.store(partition + 1, Relaxed))
     }
 
     /// Whether anything could be evicted.
@@ -267,23 +252,19 @@ impl Pool {
         }
         for class in 0..CLASSES {
             let stamp = evictor.floor(class).unwrap_or(EMPTY);
-            let cell = &self.tails[class * self.partitions + partition];
-            // Most changes leave the tail alone: reading first keeps the line shared between cores.
-            if cell.load(Relaxed) != stamp {
-                cell.store(stamp, Relaxed);
-                if let Some(learning) = self.learning.as_ref().filter(|_| stamp == EMPTY) {
-                    learning.sweep().withdraw(partition);
-                }
+            if self.tails[class].set(partition, stamp)
+                && stamp == EMPTY
+                && let Some(learning) = &self.learning
+            {
+                learning.sweep().withdraw(partition);
             }
         }
     }
 
     /// Takes a partition that has no entries any more out of the table.
     pub fn withdraw(&self, partition: usize) {
-        for class in 0..CLASSES {
-            if let Some(cell) = self.tails.get(class * self.partitions + partition) {
-                cell.store(EMPTY, Relaxed);
-            }
+        for tails in self.tails.iter().filter(|_| partition < self.partitions) {
+            tails.set(partition, EMPTY);
         }
         if let Some(learning) = &self.learning {
             learning.sweep().withdraw(partition);

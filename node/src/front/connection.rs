@@ -7,26 +7,28 @@
 //! What a client sends meanwhile is kept (see [`output`]). Knows nothing of commands.
 
 mod output;
+mod socket;
 
 use super::Front;
-use super::buffers::{self, BUFFER_BYTES};
+use super::buffers;
 use super::clients::Entered;
 use super::collector::Countdown;
 use super::round::Requests;
 use super::session::{Call, Session};
 use super::transaction::Begun;
 use crate::shards::Gaps;
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use predis_raft::BoxedStream;
 use predis_resp::{Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder};
 use predis_shard::Long;
+use socket::Socket;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
-use std::task::{Context, Poll, ready};
+use std::task::{Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::task::yield_now;
 
 /// The most commands executed before their replies are written.
@@ -58,10 +60,8 @@ pub(super) struct Connection {
     pub(super) replies: super::manners::Replies,
     pub(super) begun: Begun,
     pub(super) countdown: Countdown,
-    stream: BoxedStream,
+    socket: Socket,
     input: BytesMut,
-    /// What has come of a long argument and is not in the input any more.
-    gathered_bytes: usize,
     decoder: RequestDecoder,
     _entered: Entered,
 }
@@ -88,9 +88,8 @@ impl Connection {
             replies: Default::default(),
             begun: Begun::default(),
             countdown: Countdown::new(entered.session.id),
-            stream,
+            socket: Socket::new(stream),
             input: BytesMut::new(),
-            gathered_bytes: 0,
             decoder: RequestDecoder::new(Limits::before_authentication()),
             _entered: entered,
         }
@@ -102,7 +101,7 @@ impl Connection {
         self.front.serving.tracking.leave(&self.session);
         self.front.serving.channels.leave(&self.session);
         if let End::Said = end {
-            linger(self.stream).await;
+            Box::pin(linger(self.socket)).await;
         }
     }
 
@@ -167,15 +166,13 @@ impl Connection {
         if stopped == Ok(Read::Owned) && count == 0 {
             match self.decoder.decode(&mut input) {
                 Ok(Some(args)) => {
-                    executed = self.execute(&Requests::one(&args)).await;
+                    executed = Box::pin(self.execute(&Requests::one(&args))).await;
                     count = 1;
                 }
                 Ok(None) => {}
                 Err(error) => breach = Some(error),
             }
         }
-        // Behind it lies what was sent while a command waited.
-        input.extend_from_slice(&self.input);
         self.input = input;
         (executed.map(|()| count), breach)
     }
@@ -191,35 +188,35 @@ impl Connection {
 
     /// Waits for what the next requests need: more bytes, or all of a long argument.
     async fn read_on(&mut self) -> Option<()> {
-        let Some(len) = self.decoder.take_out(&mut self.input) else { return self.read().await.map(drop) };
-        let mut pieces = Vec::new();
-        // With the line end behind it.
-        while self.gathered_bytes + self.input.len() < len + 2 {
-            if self.input.capacity() - self.input.len() < BUFFER_BYTES {
-                self.gathered_bytes += self.input.len();
-                pieces.push(std::mem::replace(&mut self.input, BytesMut::with_capacity(PIECE_BYTES)));
+        let Some(len) = self.decoder.take_out(&mut self.input) else { return self.read(None).await };
+        // Pages are taken only as bytes come: who announces much and sends nothing takes addresses alone.
+        let mut whole = Vec::new();
+        whole.try_reserve_exact(len).ok()?;
+        whole.put((&mut self.input).take(len));
+        while whole.len() < len {
+            let pieces = whole.len() / PIECE_BYTES;
+            let missing = len - whole.len();
+            self.read(Some((&mut whole, missing.min(PIECE_BYTES)))).await?;
+            if whole.len() < len && whole.len() / PIECE_BYTES > pieces {
                 yield_now().await;
             }
-            self.read().await?;
         }
-        pieces.push(self.input.split_to(len + 2 - std::mem::take(&mut self.gathered_bytes)));
-        // Put together as long as it is, and a piece at a time.
-        let mut whole = Vec::with_capacity(len);
-        for piece in pieces {
-            whole.extend_from_slice(&piece[..piece.len().min(len - whole.len())]);
-            drop(piece);
-            yield_now().await;
+        // The line end behind it.
+        while self.input.len() < 2 {
+            self.read(None).await?;
         }
+        self.input.advance(2);
         self.decoder.put_in(whole.into());
         Some(())
     }
 
-    /// Waits for more bytes, and tells the client meanwhile what it is to be told; `None` when the connection is to
-    /// end instead.
-    async fn read(&mut self) -> Option<usize> {
+    /// Waits for more input, or for at most so many bytes of a long argument, and tells the client meanwhile what it is to be
+    /// told; `None` when the connection is to end instead.
+    async fn read(&mut self, mut long: Option<(&mut Vec<u8>, usize)>) -> Option<()> {
         let held = &self.session.held;
         let room = self.input.capacity() - self.input.len();
-        let query = self.gathered_bytes + self.input.len();
+        let query =
+            long.as_ref().map_or(0, |(long, _)| long.len()) + self.input.len() + self.socket.ahead_bytes();
         held.query.store(query as u64, Relaxed);
         held.query_free.store(if query == 0 { 0 } else { room as u64 }, Relaxed);
         let is_idle = query == 0 && self.decoder.is_between();
@@ -227,23 +224,28 @@ impl Connection {
             // In the middle of a request.
             self.session.stall(self.now_us());
         }
-        let (session, stream, input) = (&self.session, &mut self.stream, &mut self.input);
+        let (session, socket, input) = (&self.session, &mut self.socket, &mut self.input);
         let read = poll_fn(|cx| match session.poll_call(cx) {
             Poll::Ready(Call::Killed | Call::Stop) => Poll::Ready(None),
             Poll::Ready(Call::Push) => Poll::Ready(Some(0)),
             Poll::Pending => {
-                let read = ready!(poll_fill(stream, input, is_idle, cx));
+                let read = ready!(match &mut long {
+                    Some((long, most)) => socket.poll_read(&mut long.limit(*most), cx),
+                    None => socket.poll_fill(input, is_idle, cx),
+                });
                 Poll::Ready(read.ok().filter(|bytes| *bytes > 0))
             }
         });
         let read = read.await?;
         self.session.go_on();
         if read == 0 {
-            return self.write().await.ok().map(|()| 0);
+            return self.write().await.ok();
         }
         held.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
-        self.came_us = Some(self.note_read(read));
-        Some(read)
+        let now_us = self.note_read(read);
+        self.came_us = Some(now_us);
+        super::company::note_read(self.session.id, now_us);
+        Some(())
     }
 
     /// Counts bytes that came; when that was, in microseconds of the monotonic clock.
@@ -266,8 +268,7 @@ impl Connection {
         }
         self.flush().await?;
         self.session.note_waiting();
-        let before = self.input.len();
-        let (session, stream, input) = (&self.session, &mut self.stream, &mut self.input);
+        let (session, socket) = (&self.session, &mut self.socket);
         let answer: io::Result<T> = poll_fn(|cx| {
             if let Poll::Ready(answer) = answer.as_mut().poll(cx) {
                 return Poll::Ready(Ok(answer));
@@ -275,36 +276,17 @@ impl Connection {
             if session.poll_killed(cx) {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
-            while input.len() < PIECE_BYTES {
-                if ready!(poll_fill(stream, input, true, cx))? == 0 {
-                    return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
-                }
+            if socket.read_ahead(PIECE_BYTES, cx) {
+                Poll::Pending
+            } else {
+                Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             }
-            Poll::Pending
         })
         .await;
-        self.note_read(self.input.len() - before);
+        // The client was not idle meanwhile.
+        self.note_read(0);
         answer
     }
-}
-
-/// Reads what there is behind what was read before. While an idle connection waits, it has no buffer.
-fn poll_fill(
-    stream: &mut BoxedStream,
-    input: &mut BytesMut,
-    is_idle: bool,
-    cx: &mut Context<'_>,
-) -> Poll<io::Result<usize>> {
-    if input.is_empty() && input.capacity() < BUFFER_BYTES {
-        *input = buffers::take();
-    } else if input.capacity() - input.len() < BUFFER_BYTES / 4 {
-        input.reserve(BUFFER_BYTES);
-    }
-    let polled = pin!(stream.read_buf(input)).poll(cx);
-    if polled.is_pending() && input.is_empty() && is_idle {
-        buffers::give(std::mem::take(input));
-    }
-    polled
 }
 
 /// Tells a client why it is not served.
@@ -312,22 +294,22 @@ pub(super) async fn refuse(mut stream: BoxedStream, error: String) {
     let mut said = BytesMut::new();
     Reply::error(error).encode(Protocol::Resp2, &mut said);
     if let Ok(Ok(())) = tokio::time::timeout(LINGER, stream.write_all(&said)).await {
-        linger(stream).await;
+        linger(Socket::new(stream)).await;
     }
 }
 
 /// Closes a connection so that what was said arrives: closing with unread bytes would make the kernel reset it,
 /// and the client might lose the reply that it was about to read.
-async fn linger(mut stream: BoxedStream) {
+async fn linger(mut socket: Socket) {
     let drain = async {
         let mut scratch = BytesMut::new();
-        let mut left = LINGER_BYTES;
-        if stream.shutdown().await.is_err() {
+        let mut left = LINGER_BYTES + socket.ahead_bytes();
+        if socket.stream.shutdown().await.is_err() {
             return;
         }
         while left > 0 {
             scratch.clear();
-            match poll_fn(|cx| poll_fill(&mut stream, &mut scratch, true, cx)).await {
+            match poll_fn(|cx| socket.poll_fill(&mut scratch, true, cx)).await {
                 Ok(read) if read > 0 => left = left.saturating_sub(read),
                 _ => return,
             }

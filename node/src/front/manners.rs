@@ -82,10 +82,10 @@ impl Connection {
         if self.output.capacity() == 0 {
             self.output = super::buffers::take();
         }
-        match self.session.door {
-            Door::Resp => self.execute_round(requests, some).await,
-            Door::Proxy => Box::pin(self.execute_through(requests, some)).await,
+        if self.session.door == Door::Proxy && self.begun.is_open() {
+            return Box::pin(self.execute_through(requests, some)).await;
         }
+        self.execute_round(requests, some).await
     }
 
     async fn execute_one(&mut self, requests: &Requests<'_>, at: usize) -> io::Result<usize> {

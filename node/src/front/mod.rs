@@ -17,6 +17,7 @@ mod channels;
 mod clients;
 mod collector;
 mod commands;
+mod company;
 mod connection;
 mod dispatch;
 mod error;
@@ -43,6 +44,7 @@ mod tests;
 
 pub use audience::Audience;
 pub use channels::Channels;
+pub use company::expects_company;
 pub use refusing::refuse_all;
 pub use session::Door;
 pub use tracking::Tracking;

@@ -17,7 +17,7 @@ use super::dispatch::{Plan, plan};
 use super::error::{Error, refusal};
 use super::session::Door;
 use crate::access::Identity;
-use crate::shards::{Asked, Refused, Replied, Rests, Turn};
+use crate::shards::{Asked, Refused, Replied, Rests, Turn, Withheld};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
 use predis_shard::{Lines, Long, Shard};
@@ -101,9 +101,11 @@ enum Stop {
     End,
     /// There are very many bytes of replies or of what was written, or it took long.
     Full,
-    /// A hand-over holds the next request.
+    /// The next request is one too many.
+    OverQuota(&'static CommandSpec, Error),
+    /// A hand-over holds the next request; at the proxy endpoint: it was refused for any reason.
     Held(PartitionId),
-    /// The next request is not for a shard.
+    /// The next request is not for a shard, or at the proxy endpoint not for one of this node.
     Other(Plan),
 }
 
@@ -152,6 +154,15 @@ impl Connection {
             }
             let (stop, rests) = self.turn((requests, some.end), &mut next, &mut said, now_us);
             let (withheld, until_us) = self.withheld(rests).await;
+            let is_proxy = self.session.door == Door::Proxy;
+            if is_proxy
+                && withheld != Withheld::Nothing
+                && let Some(first) = said.first()
+            {
+                self.output.truncate(first.start);
+                self.long.retain(|long| long.at < first.start);
+                return Box::pin(self.ask_again(requests, next - said.len()..next)).await.map(|()| next);
+            }
             self.settle((requests, next), &mut said, &withheld, (&mut since_us, until_us));
             match stop {
                 Stop::End => return Ok(next),
@@ -159,6 +170,12 @@ impl Connection {
                     self.relieve().await?;
                     yield_now().await;
                 }
+                Stop::OverQuota(spec, error) => {
+                    self.session.end_exception();
+                    self.refuse(Some(spec), error).await?;
+                    next += 1;
+                }
+                _ if is_proxy => return Box::pin(self.execute_through(requests, next..some.end)).await,
                 Stop::Held(partition) => {
                     let (request, begun_us) = *held.get_or_insert((next, since_us));
                     let begun_us = if request == next { begun_us } else { since_us };
@@ -176,6 +193,7 @@ impl Connection {
                     }
                 }
                 Stop::Other(planned) => {
+                    let planned = admit(planned, self.session.identity().as_deref(), now_us);
                     Box::pin(self.execute_other(planned, requests.to_owned(next), &mut since_us)).await?;
                     next += 1;
                     if next == some.end || self.session.is_closing() || self.is_particular() {
@@ -202,10 +220,23 @@ impl Connection {
         let home = identity.as_ref().and_then(|identity| identity.gate.colocated);
         let is_readonly = self.session.is_readonly();
         let mut turn = shards.serving.turn(self.session.caller_as(identity.as_deref()), now_us);
+        // Under quorum the proxy waits for all nodes at once, its own among them.
+        let proxied = (self.session.door == Door::Proxy).then(|| front.serving.topology.load());
+        let is_own = |turn: &Turn<'_>, partition| {
+            proxied.as_ref().is_none_or(|topology| {
+                !turn.is_quorum()
+                    && topology
+                        .owner(partition)
+                        .is_some_and(|owner| owner.primary == Some(front.serving.node()))
+            })
+        };
         let look = |turn: &Turn<'_>, args: &[&[u8]]| {
             let planned = plan(Door::Resp, identity.as_deref(), args);
             let Plan::Keys(spec, slot) = planned else { return Err(planned) };
             let partition = home.unwrap_or_else(|| partitions.partition_of(slot));
+            if !is_own(turn, partition) {
+                return Err(planned);
+            }
             let hash = turn.hash_of(spec, args);
             Ok(Planned { spec, slot, partition, hash })
         };
@@ -223,7 +254,7 @@ impl Connection {
             if let Some(index) = step.checked_sub(2 * ahead) {
                 let Some(one) = planned.get(index) else { break };
                 if let Some(error) = over_quota(one.spec, identity.as_deref(), now_us) {
-                    return (Stop::Other(Plan::Refused { spec: Some(one.spec), error }), turn.end());
+                    return (Stop::OverQuota(one.spec, error), turn.end());
                 }
                 let start = self.output.len();
                 let args = (requests.get(*next), requests.owned);
@@ -243,13 +274,11 @@ impl Connection {
                 record.into_iter().for_each(Lines::fetch);
             }
         }
-        let stop =
-            other.map_or(Stop::End, |planned| Stop::Other(admit(planned, identity.as_deref(), now_us)));
-        (stop, turn.end())
+        (other.map_or(Stop::End, Stop::Other), turn.end())
     }
 
     /// Carries out a command on keys and adds its reply to the output; whether it was carried out and not refused, `None`
-    /// if a hand-over holds it.
+    /// for [`Stop::Held`].
     fn carry_out(
         &mut self,
         turn: &mut Turn<'_>,
@@ -265,7 +294,7 @@ impl Connection {
         let request = predis_shard::Request { command: spec, args, owned, hash };
         let asked = Asked { partition, request, reader, from_copy };
         let done = turn.command(&asked, (&mut self.output, &mut self.long, &mut self.gaps));
-        if done == Err(Refused::Held) {
+        if done.is_err_and(|refused| refused == Refused::Held || self.session.door == Door::Proxy) {
             return None;
         }
         self.session.end_exception();

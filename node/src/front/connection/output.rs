@@ -6,16 +6,13 @@
 //! Many clients send all that they have to say before they read an answer: one that is not read meanwhile would wait for
 //! ever.
 
-use super::{Connection, PIECE_BYTES, poll_fill};
+use super::{Connection, PIECE_BYTES};
 use crate::front::buffers;
-use predis_raft::BoxedStream;
 use predis_shard::Long;
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll, ready};
-use tokio::io::AsyncWrite;
+use std::task::Poll;
 use tokio::task::yield_now;
 
 /// Replies are written before the round's end when there are more bytes of them than this.
@@ -60,16 +57,21 @@ impl Connection {
     async fn send_all(&mut self, output: &[u8], long: Vec<Long>) -> io::Result<()> {
         let bytes = output.len() + long.iter().map(|long| long.bytes.len()).sum::<usize>();
         self.session.held.output.store(bytes as u64, Relaxed);
-        let mut from = 0;
-        for Long { at, bytes } in long {
-            self.send(&output[from..at]).await?;
-            for piece in bytes.chunks(PIECE_BYTES) {
-                self.send(piece).await?;
+        let mut head = &output[..long.first().map_or(output.len(), |long| long.at)];
+        if long.is_empty() {
+            self.send([head, &[], &[]]).await?;
+        }
+        for (index, Long { at, bytes }) in long.iter().enumerate() {
+            let tail = &output[*at..long.get(index + 1).map_or(output.len(), |next| next.at)];
+            let mut rest = &bytes[..];
+            while rest.len() > PIECE_BYTES {
+                self.send([std::mem::take(&mut head), &rest[..PIECE_BYTES], &[]]).await?;
+                rest = &rest[PIECE_BYTES..];
                 yield_now().await;
             }
-            from = at;
+            self.send([std::mem::take(&mut head), rest, tail]).await?;
+            yield_now().await;
         }
-        self.send(&output[from..]).await?;
         self.session.held.output.store(0, Relaxed);
         self.session.note_written(bytes);
         let stripe = self.front.stats.stripe(self.session.id);
@@ -79,21 +81,22 @@ impl Connection {
     }
 
     /// Writes some bytes, as [`Connection::write`] says.
-    async fn send(&mut self, mut left: &[u8]) -> io::Result<()> {
-        let before = self.input.len();
-        let known = self.session.identity().is_some();
-        let most = if known { self.front.serving.tunables.query_buffer_bytes() } else { PIECE_BYTES };
-        let (front, session) = (&self.front, &self.session);
-        let (stream, input) = (&mut self.stream, &mut self.input);
+    async fn send(&mut self, mut left: [&[u8]; 3]) -> io::Result<()> {
+        let before = self.socket.ahead_bytes();
+        let (front, session, socket) = (&self.front, &self.session, &mut self.socket);
         let sent = poll_fn(|cx| {
-            let moved = (left.len(), input.len());
-            let polled = poll_write_all(stream, &mut left, cx);
+            let moved = (left.map(<[u8]>::len), socket.ahead_bytes());
+            let polled = socket.poll_write_all(&mut left, cx);
             if polled.is_pending() {
-                keep_what_comes(stream, input, most, cx);
-                if moved != (left.len(), input.len()) || !session.is_stalled() {
+                let known = session.identity().is_some();
+                let most = if known { front.serving.tunables.query_buffer_bytes() } else { PIECE_BYTES };
+                // That the client has left shows when it is written to.
+                socket.read_ahead(most, cx);
+                session.held.query.store(socket.ahead_bytes() as u64, Relaxed);
+                if moved != (left.map(<[u8]>::len), socket.ahead_bytes()) || !session.is_stalled() {
                     session.stall(front.serving.clock.mono_us());
                 }
-                if input.len() > most {
+                if socket.ahead_bytes() > most {
                     front.cut_off(session, most);
                 }
                 // Whatever else it is called for has to wait until this is said.
@@ -105,31 +108,9 @@ impl Connection {
         })
         .await;
         self.session.go_on();
-        if self.input.len() > before {
-            self.note_read(self.input.len() - before);
-            self.session.held.query.store(self.input.len() as u64, Relaxed);
+        if self.socket.ahead_bytes() > before {
+            self.note_read(0);
         }
         sent
-    }
-}
-
-/// Writes all of it and sees to it that it goes out; what is left is kept in `bytes`.
-fn poll_write_all(stream: &mut BoxedStream, bytes: &mut &[u8], cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-    while !bytes.is_empty() {
-        match ready!(Pin::new(&mut *stream).poll_write(cx, bytes))? {
-            0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-            written => *bytes = &bytes[written..],
-        }
-    }
-    Pin::new(stream).poll_flush(cx)
-}
-
-/// Reads what there is, and a little more than `most` at most. That the client has left shows when it is written to.
-fn keep_what_comes(stream: &mut BoxedStream, input: &mut bytes::BytesMut, most: usize, cx: &mut Context<'_>) {
-    while input.len() <= most {
-        match poll_fill(stream, input, true, cx) {
-            Poll::Ready(Ok(read)) if read > 0 => {}
-            _ => return,
-        }
     }
 }

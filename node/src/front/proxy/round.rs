@@ -4,7 +4,7 @@
 //! GET a  SET b  GET a | DBSIZE | GET c      a and b at once where they are in different partitions, then DBSIZE, ...
 //! ```
 //! Requests on one partition are carried out one after the other, so those on one key keep their order. Whatever is
-//! not on the keys of one partition is a barrier.
+//! not on the keys of one partition is a barrier. Requests on the node's own keys that lead a round take a plain turn instead.
 
 use super::Upstream;
 use crate::access::Identity;
@@ -107,6 +107,24 @@ impl Connection {
             }
         }
         self.finish_segment(&mut segment, &mut since_us).await.map(|()| some.end)
+    }
+
+    /// Answers requests that were carried out here and whose answers were withheld: what may be repeated is sent elsewhere.
+    pub(in crate::front) async fn ask_again(
+        &mut self,
+        requests: &Requests<'_>,
+        some: std::ops::Range<usize>,
+    ) -> io::Result<()> {
+        for args in some.map(|at| requests.to_owned(at)) {
+            let spec = predis_resp::lookup(&args).ok();
+            match (spec.map(|spec| Call { spec, args }), self.front.proxy.upstream(&self.session)) {
+                (Some(call), Ok(upstream)) if upstream.may_repeat(&call) => {
+                    self.gather(call, &mut self.now_us()).await?
+                }
+                _ => self.refuse(spec, Error::Withheld).await?,
+            }
+        }
+        Ok(())
     }
 
     pub(in crate::front) async fn gather(&mut self, call: Call, since_us: &mut u64) -> io::Result<()> {

@@ -70,6 +70,11 @@ impl Serving {
 }
 
 impl Turn<'_> {
+    /// Whether its answers wait for replicas.
+    pub fn is_quorum(&self) -> bool {
+        self.quorum
+    }
+
     /// The hash of a key.
     #[inline]
     pub fn hash(&self, key: &[u8]) -> u64 {

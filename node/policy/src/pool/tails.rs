@@ -1,0 +1,98 @@
+//! The stamp of each partition's next victim in one class, and finding the lowest without reading them all.
+//!
+//! Partitions are in groups of about the root of their number. A group's floor is at most its lowest stamp: who lowers a stamp
+//! lowers the floor, and who seeks raises one that has fallen behind.
+
+use std::sync::atomic::{
+    AtomicU64,
+    Ordering::{Relaxed, SeqCst},
+};
+
+/// Nothing to evict here.
+pub(super) const EMPTY: u64 = u64::MAX;
+
+#[derive(Debug)]
+pub(super) struct Tails {
+    stamps: Box<[AtomicU64]>,
+    floors: Box<[AtomicU64]>,
+    group_len: usize,
+}
+
+impl Tails {
+    pub(super) fn new(partitions: usize) -> Tails {
+        let empty = |len: usize| (0..len).map(|_| AtomicU64::new(EMPTY)).collect();
+        let group_len = partitions.isqrt().max(1);
+        Tails { stamps: empty(partitions), floors: empty(partitions.div_ceil(group_len)), group_len }
+    }
+
+    pub(super) fn get(&self, partition: usize) -> u64 {
+        self.stamps[partition].load(Relaxed)
+    }
+
+    /// Whether it was another before. One thread at a time sets a partition's.
+    #[inline]
+    pub(super) fn set(&self, partition: usize, stamp: u64) -> bool {
+        // Most changes leave the tail alone: reading first keeps the line shared between cores.
+        let before = self.get(partition);
+        if stamp == before {
+            return false;
+        }
+        self.stamps[partition].store(stamp, Relaxed);
+        if stamp < before {
+            self.floors[partition / self.group_len].fetch_min(stamp, SeqCst);
+        }
+        true
+    }
+
+    /// The partition with the lowest stamp; of several the first from `turn` on, going round.
+    pub(super) fn lowest(&self, turn: usize) -> Option<usize> {
+        let group =
+            |index: usize| index * self.group_len..self.stamps.len().min((index + 1) * self.group_len);
+        let least = |cells: &[AtomicU64]| cells.iter().map(|cell| cell.load(Relaxed)).min().unwrap_or(EMPTY);
+        loop {
+            let lowest = Some(least(&self.floors)).filter(|floor| *floor != EMPTY)?;
+            let (first, mut passed) = (turn / self.group_len, None);
+            for index in (first..self.floors.len())
+                .chain(0..first)
+                .filter(|index| self.floors[*index].load(Relaxed) == lowest)
+            {
+                let mut alike = group(index).filter(|partition| self.get(*partition) <= lowest).peekable();
+                if let Some(&partition) = alike.peek() {
+                    passed = Some(partition);
+                    if let found @ Some(_) = alike.find(|partition| index != first || *partition >= turn) {
+                        return found;
+                    }
+                } else {
+                    // The second look finds a stamp that was lowered during the first.
+                    self.floors[index].swap(least(&self.stamps[group(index)]), SeqCst);
+                    self.floors[index].fetch_min(least(&self.stamps[group(index)]), SeqCst);
+                }
+            }
+            if passed.is_some() {
+                return passed;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::{Rng, SplitMix64};
+
+    #[test]
+    fn the_lowest_is_the_one_that_reading_all_finds() {
+        let mut rng = SplitMix64::new(1);
+        for partitions in [1, 2, 7, 16, 50] {
+            let tails = Tails::new(partitions);
+            for _ in 0..5_000 {
+                let [partition, turn, stamp] =
+                    [partitions, partitions + 1, 20].map(|end| rng.below(end as u64) as usize);
+                tails.set(partition, if stamp < 12 { stamp as u64 } else { EMPTY });
+                let all =
+                    (turn..partitions).chain(0..turn).filter(|partition| tails.get(*partition) != EMPTY);
+                assert_eq!(tails.lowest(turn), all.min_by_key(|partition| tails.get(*partition)));
+            }
+        }
+    }
+}
