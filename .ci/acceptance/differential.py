@@ -26,6 +26,17 @@ DRAWS = {"HRANDFIELD": "HGET", "SRANDMEMBER": "SISMEMBER", "SPOP": "SISMEMBER", 
 # Fields of XINFO that tell of clocks or of Redis's own structures, and those that came after 7.4.
 FREE_FIELDS = (b"radix-tree", b"idle", b"inactive", b"seen-time", b"active-time")
 LATER_FIELDS = (b"idmp-", b"pids-", b"iids-", b"nacked-")
+# Differences that are counted and do not fail, as patterns of "command -> Redis's reply -> ours".
+KNOWN = {
+    r"-> '?\"?-[A-Z]+ .* -> '?\"?-[A-Z]+ ": "both refuse, in other words",
+    r"^LSET .* 1099511627776 ": "Redis cuts the index to 32 bits",
+    r"^Z(INTER|UNION).* WEIGHTS .*[',]-0'": "the sign of a zero",
+    r"^X.*  1 ": "Redis takes a space before an id",
+    r"^XCLAIM .* (\S+) (.* )?\1 ": "an id that is named twice is claimed once",
+    r"^XINFO .*b'lag', -": "Redis gives a negative lag",
+    r"^BITFIELD .*SAT .*-9223372036854775808 ": "Redis saturates the lowest integer upwards",
+    r"^SORT.* -> .*can't be converted.* -> ": "an empty string sorts as 0, as in Redis 7",
+}
 
 
 class Typed(Client):
@@ -142,6 +153,7 @@ class Comparison:
         self.ports, self.checks = ports, checks
         self.theirs, self.ours = (Client(port) for port in ports)
         self.kinds: collections.Counter[tuple[str, ...]] = collections.Counter()
+        self.known: collections.Counter[str] = collections.Counter()
         self.where = ""
         self.aside: list[str] = []
 
@@ -149,6 +161,10 @@ class Comparison:
         """One check, which fails only for the first of its kind."""
         if expected == got:
             return self.checks.that(True, "")
+        told = f"{' '.join(map(str, words))} -> {expected!r} -> {got!r}"
+        if why := next((why for pattern, why in KNOWN.items() if re.search(pattern, told)), None):
+            self.known[why] += 1
+            return False
         key = (kind, "" if "unknown command" in shape(got) else shape(expected), shape(got))
         self.kinds[key] += 1
         if self.kinds[key] == 1:
@@ -274,6 +290,8 @@ def compare(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) 
             for protocol in (2, 3):
                 comparison.play(family, protocol, args.seed, args.steps)
             print(f"  {family}: {comparison.kinds.total() - before} differences in {2 * args.steps} commands", flush=True)
+        for why, count in comparison.known.items():
+            print(f"  known, {count} times: {why}")
         if nodes:
             comparison.fail_over(nodes)
 

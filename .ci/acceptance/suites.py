@@ -7,8 +7,9 @@ tcl         --redis-source CHECKOUT of Redis 7.2, in external mode: 97 % of Redi
 redis-py    --redis-py CHECKOUT, the tests that speak to one plain server: 97 % of Redis's passes in all
 benchmarks  --redis-benchmark PATH and --memtier PATH run to their end
 
-A part is skipped without what it needs. Every unit has a new server: one node with one partition, by its proxy endpoint,
-or three nodes for cluster mode. Only tests that pass on Redis count; --redis-server should be a 7.2, with its redis-cli beside it.
+A part is skipped without what it needs. Every unit has a new server: one node with one partition and Redis's default
+policy, by its proxy endpoint, or three nodes for cluster mode. Only tests that pass on Redis count;
+--redis-server should be a 7.2, with its redis-cli beside it.
 """
 
 import argparse
@@ -114,7 +115,7 @@ class Suites:
             with types_lab.cluster(args, self.folder, 3, ["--partitions", "16"]) as nodes:
                 yield nodes[0].resp
         else:
-            with types_lab.single(args, self.folder) as one:
+            with types_lab.single(args, self.folder, "--policy", "noeviction") as one:
                 yield one.port if args.endpoint == "proxy" else one.process.resp
 
     def play(self, runner: Runner, unit: str, redis: str | None) -> Outcome:

@@ -130,7 +130,9 @@ impl Session {
         let mut replies = exchange_all(stream, commands).await?;
         let is_refusal = |reply: &Reply| matches!(reply, Reply::Error(text) if matches!(error(text.clone()), Ending::Refused));
         let refused = replies.iter().position(|reply| is_refusal(reply) || is_moved(reply));
-        Ok(replies.swap_remove(refused.unwrap_or(replies.len() - 1)))
+        // A WATCH that failed in another way watches nothing either.
+        let failed = refused.or_else(|| replies.iter().position(|reply| matches!(reply, Reply::Error(_))));
+        Ok(replies.swap_remove(failed.unwrap_or(replies.len() - 1)))
     }
 }
 

@@ -38,6 +38,21 @@ impl Machine {
         step.unwrap_or_else(|| Step::Done(Reply::error("ERR the interpreter has ended")))
     }
 
+    /// Compiles a script.
+    ///
+    /// # Errors
+    /// Redis's line.
+    pub fn compile(&mut self, script: Arc<Script>) -> Result<(), String> {
+        let mut input = Input::Start(Job::Compile(script));
+        loop {
+            input = match self.resume(input) {
+                Step::Done(Reply::Error(line)) => return Err(line.into_owned()),
+                Step::Done(_) => return Ok(()),
+                _ => Input::GoOn,
+            };
+        }
+    }
+
     /// Reads a library by running it.
     ///
     /// # Errors

@@ -88,6 +88,7 @@ end
 -- Lua's own functions, within bounds
 
 function globals.unpack(list, first, last)
+    if not (first or last) and type(list) == 'table' and #list < 8000 then return unpack(list) end
     first, last = tonumber(first) or 1, tonumber(last) or type(list) == 'table' and #list or 0
     if first > last then return unpack(list, 1, 0) end
     if not (last - first < 8000 and first > -2^31 and last < 2^31 - 1) then error('too many results to unpack', 2) end

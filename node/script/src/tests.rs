@@ -137,3 +137,13 @@ fn a_library_registers_functions_and_does_nothing_else() {
         assert!(load(body).unwrap_err().contains(words), "{body}");
     }
 }
+
+#[test]
+fn compiling_leaves_nothing_behind_wherever_a_pause_falls() {
+    let mut machine = Machine::new().unwrap();
+    for number in 0..900 {
+        let text = format!("for _ = 1, {number} do end return '{number}'");
+        machine.compile(Script::new(text.as_bytes()).unwrap().into()).unwrap();
+        assert_eq!(run(&mut machine, &text), number.to_string());
+    }
+}

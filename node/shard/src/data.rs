@@ -127,7 +127,7 @@ impl Data {
         let mut found = None;
         let place = self.index.find(hash, |place| {
             let record = self.arena.record(Place::from_bits(place));
-            let same = record.key() == key;
+            let same = crate::same::same(record.key(), key);
             if same {
                 found = Some(record);
             }

@@ -34,6 +34,7 @@ mod out;
 mod page;
 mod record;
 mod request;
+mod same;
 mod shard;
 mod signposts;
 mod slab;

@@ -107,7 +107,8 @@ impl Connection {
 
     async fn converse(&mut self) -> End {
         loop {
-            let (executed, breach) = self.execute_arrived().await;
+            let is_idle = self.input.is_empty() && self.decoder.is_between();
+            let (executed, breach) = if is_idle { (Ok(0), None) } else { self.execute_arrived().await };
             match executed {
                 Ok(0) if breach.is_none() => match self.read_on().await {
                     Some(_) => continue,
@@ -137,7 +138,7 @@ impl Connection {
         let known = self.session.identity().is_some();
         self.decoder.set_limits(if known { Limits::default() } else { Limits::before_authentication() });
         let mut input = std::mem::take(&mut self.input);
-        let (mut requests, mut position) = (Requests::default(), 0);
+        let (mut requests, mut position) = (Requests::within(input.len()), 0);
         let stopped = loop {
             if requests.len() >= if known { ROUND } else { 1 } {
                 break Ok(Read::Partial);

@@ -45,6 +45,7 @@ mod tests;
 pub use audience::Audience;
 pub use channels::Channels;
 pub use company::expects_company;
+pub use proxy::disconnect::PROXY_DISCONNECT;
 pub use refusing::refuse_all;
 pub use session::Door;
 pub use tracking::Tracking;

@@ -35,7 +35,6 @@ const AHEAD: usize = 8;
 type Few<T> = SmallVec<[T; 2]>;
 
 /// Whole commands, as they lie in the buffer that they were read into.
-#[derive(Default)]
 pub(super) struct Requests<'b> {
     args: Vec<&'b [u8]>,
     /// Where the arguments of each end.
@@ -45,6 +44,16 @@ pub(super) struct Requests<'b> {
 }
 
 impl<'b> Requests<'b> {
+    /// With room for what so many bytes of requests mostly have.
+    pub(super) fn within(size_bytes: usize) -> Requests<'b> {
+        let args = size_bytes.min(4096).div_ceil(8);
+        Requests {
+            args: Vec::with_capacity(args),
+            ends: Few::with_capacity(if args > 32 { args / 4 } else { 0 }),
+            owned: &[],
+        }
+    }
+
     /// One request.
     pub(super) fn one(owned: &'b [Bytes]) -> Requests<'b> {
         Requests {
@@ -309,6 +318,7 @@ impl Connection {
     pub(super) async fn say(&mut self, spec: &CommandSpec, reply: &Reply) -> io::Result<()> {
         if let Reply::Error(message) = reply {
             self.front.stats.stripe(self.session.id).failed(spec.id, message);
+            self.disconnect_for(message);
         }
         reply.encode(self.session.protocol(), &mut self.output);
         self.relieve().await
@@ -327,7 +337,9 @@ impl Connection {
     pub(super) fn note_error(&self, spec: &CommandSpec, start: usize) {
         if let Some((b'-', line)) = self.output[start..].split_first() {
             let line = line.split(|byte| *byte == b'\r').next().unwrap_or_default();
-            self.front.stats.stripe(self.session.id).failed(spec.id, &String::from_utf8_lossy(line));
+            let line = String::from_utf8_lossy(line);
+            self.front.stats.stripe(self.session.id).failed(spec.id, &line);
+            self.disconnect_for(&line);
         }
     }
 
@@ -342,6 +354,7 @@ impl Connection {
         self.front.audit(&self.session, &error);
         let reply = Reply::from(error);
         if let Reply::Error(message) = &reply {
+            self.disconnect_for(message);
             let stripe = self.front.stats.stripe(self.session.id);
             match spec {
                 Some(spec) => stripe.rejected(spec.id, message),

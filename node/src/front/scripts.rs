@@ -7,8 +7,8 @@ use crate::shards::{Call, Program};
 use bytes::Bytes;
 use predis_meta::ClusterState;
 use predis_proto::replica::Topic;
-use predis_resp::{CommandId, Reply, parse_integer};
-use predis_script::{Input, Job, Library, Machine, Script, Step, sha1};
+use predis_resp::{CommandId, parse_integer};
+use predis_script::{Library, Machine, Script, sha1};
 use predis_types::TenantId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -74,6 +74,11 @@ impl Scripts {
 }
 
 impl Front {
+    /// Whether a script keeps all of a connection's keys.
+    pub(super) fn is_busy_for(&self, session: &super::session::Session) -> bool {
+        session.home().is_some_and(|home| self.serving.shards.serving.is_busy(home))
+    }
+
     pub(super) fn with_machine<T>(
         &self,
         tenant: TenantId,
@@ -94,12 +99,7 @@ impl Front {
             return Ok(known);
         }
         let script = Arc::new(Script::new(text)?);
-        self.with_machine(tenant, |machine| {
-            match machine.resume(Input::Start(Job::Compile(script.clone()))) {
-                Step::Done(Reply::Error(line)) => Err(line.into_owned()),
-                _ => Ok(()),
-            }
-        })?;
+        self.with_machine(tenant, |machine| machine.compile(script.clone()))?;
         self.scripts.keep(tenant, script.clone());
         Ok(script)
     }

@@ -258,9 +258,7 @@ impl Connection {
             }
             Plan::Keys(spec, slot) | Plan::Alone(spec, Some(slot)) => {
                 let place = self.place(slot);
-                if self.session.door == Door::Resp
-                    && let Some(error) = self.elsewhere(place)
-                {
+                if let Some(error) = self.foreseen(place, spec, args) {
                     return self.spoil(Some(spec), error).await;
                 }
                 (spec, Some(place))
@@ -321,7 +319,12 @@ impl Connection {
         let Begun { watched, queue } = self.end_transaction();
         let Queue { calls, is_spoiled, .. } = queue.unwrap_or_default();
         if is_spoiled {
-            return self.refuse(Some(spec), Error::ExecAbort).await;
+            let error = if self.front.is_busy_for(&self.session) {
+                Error::Aborted(Error::Busy.to_string())
+            } else {
+                Error::ExecAbort
+            };
+            return self.refuse(Some(spec), error).await;
         }
         // Who it is may have changed since.
         let (tenant, identity) = (self.session.tenant(), self.session.identity().as_ref().cloned());

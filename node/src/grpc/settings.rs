@@ -25,7 +25,7 @@ pub(super) struct Setting {
 }
 
 /// All of them, by name.
-pub(super) const SETTINGS: [Setting; 10] = [
+pub(super) const SETTINGS: [Setting; 11] = [
     Setting {
         name: COPY_RATE,
         default: "none",
@@ -72,6 +72,13 @@ pub(super) const SETTINGS: [Setting; 10] = [
             };
             value == ANYBODY || value.split(',').all(|key| is_key(key.trim()))
         },
+    },
+    Setting {
+        name: crate::front::PROXY_DISCONNECT,
+        default: "no",
+        rule: "yes or no",
+        summary: "Whether the proxy endpoint ends a connection in place of an error that a failover causes.",
+        accepts: |value| matches!(value, "yes" | "no"),
     },
     Setting {
         name: REGION_COPIES,

@@ -54,6 +54,7 @@ impl From<WrongArity> for Reply {
 ///
 /// # Errors
 /// [`LookupError`], which has Redis's words; also for a request without arguments.
+#[inline]
 pub fn lookup<A: AsRef<[u8]>>(args: &[A]) -> Result<&'static CommandSpec, LookupError> {
     let name = args.first().map_or(&b""[..], AsRef::as_ref);
     let Some(spec) = command_named(name) else {

@@ -88,12 +88,17 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// The breach of the protocol, now and in every later call.
+    #[inline]
     pub fn read<'b>(&mut self, buf: &'b [u8], args: &mut Vec<&'b [u8]>) -> Result<Read, ProtocolError> {
         if self.is_between()
             && let Some(size_bytes) = read_plain(buf, &self.limits, args)
         {
             return Ok(Read::Whole(size_bytes));
         }
+        self.read_with_care(buf, args)
+    }
+
+    fn read_with_care<'b>(&mut self, buf: &'b [u8], args: &mut Vec<&'b [u8]>) -> Result<Read, ProtocolError> {
         if let Some(error) = self.failed {
             return Err(error);
         }
@@ -114,6 +119,7 @@ impl RequestDecoder {
     }
 
     /// Whether nothing of the next command was looked at yet.
+    #[inline]
     pub fn is_between(&self) -> bool {
         self.scanned == 0 && self.missing == 0 && self.failed.is_none() && !self.has_long()
     }

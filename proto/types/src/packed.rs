@@ -52,8 +52,22 @@ pub struct Unpack<'a>(pub &'a [u8]);
 impl<'a> Iterator for Unpack<'a> {
     type Item = Field<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Field<'a>> {
+        // Most lengths take one byte.
+        if let (length @ ..0x80, rest) = self.0.split_first()?
+            && let Some((name, [length @ 1..0x80, rest @ ..])) = rest.split_at_checked(usize::from(*length))
+            && let Some((value, rest)) = rest.split_at_checked(usize::from(length - 1))
+        {
+            self.0 = rest;
+            return Some((name, Some(value)));
+        }
+        self.next_of_any_length()
+    }
+}
+
+impl<'a> Unpack<'a> {
+    fn next_of_any_length(&mut self) -> Option<Field<'a>> {
         let mut rest = self.0;
         let length = take_length(&mut rest)?;
         let name = rest.split_off(..length)?;

@@ -52,8 +52,7 @@ impl<'a> Fields<'a> {
             }
             Fields::Table(table) => table.tree.leaf_of(&|(known, _)| known <= name).0,
         };
-        // Names that are alike mostly differ at their ends.
-        Unpack(packed).find(|(known, _)| known.last() == name.last() && *known == name)?.1
+        Unpack(packed).find(|(known, _)| crate::same::same(known, name))?.1
     }
 
     /// How many fields of an ordered type come before something.

@@ -58,7 +58,7 @@ pub(crate) fn edit<'a>(
 
 /// Sets or removes a field; by how many the collection has grown. `None`, and nothing is done, if it would be small no more.
 fn put(packed: &mut Vec<u8>, (name, value): Field<'_>, order: Order) -> Option<i64> {
-    let (mut old, before, _) = seek(packed, |(known, _)| known == name);
+    let (mut old, before, _) = seek(packed, |(known, _)| crate::same::same(known, name));
     let (most_fields, most_bytes) = small(order);
     // Each of the two lengths takes two bytes at most.
     let is_much = |value: &[u8]| packed.len() - old.len() + name.len() + value.len() + 4 > most_bytes;

@@ -18,6 +18,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::Ping if session.only_listens() => ping(args).map(|_| {
             Reply::Array(vec![Reply::text("pong"), Reply::Bulk(args.get(1).cloned().unwrap_or_default())])
         }),
+        CommandId::Ping if request.front.is_busy_for(request.session) => Err(Error::Busy),
         CommandId::Ping => ping(args),
         CommandId::Echo => Ok(Reply::Bulk(args[1].clone())),
         CommandId::Hello => hello(request),

@@ -8,6 +8,7 @@
 //! lends nobody anything, and what a user may do is decided where the keys are. Callers with the same token share
 //! their upstream connections. Knows nothing of how a call finds its way: the client does.
 
+pub(super) mod disconnect;
 mod round;
 mod upstream;
 

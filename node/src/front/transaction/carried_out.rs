@@ -25,6 +25,16 @@ impl Connection {
         }
     }
 
+    /// Why a command is not kept for a transaction, if it would be refused now.
+    pub(super) fn foreseen(&self, place: Place, spec: &'static CommandSpec, args: &[&[u8]]) -> Option<Error> {
+        if let Some(error) = self.elsewhere(place) {
+            return (self.session.door == crate::front::Door::Resp).then_some(error);
+        }
+        let refused =
+            self.front.serving.shards.serving.foreseen(self.session.caller(), place.partition, spec, args)?;
+        Some(self.refused(refused, place))
+    }
+
     pub(in crate::front) fn refused(&self, refused: Refused, place: Place) -> Error {
         refusal(refused, place.slot, place.partition, &self.front.serving.topology.load())
     }
@@ -166,6 +176,11 @@ impl Connection {
             args.extend_from_slice(&call.args);
         }
         let (upstream, caller) = (self.front.proxy.upstream(&self.session)?, self.session.caller());
+        // The client takes its script to be known for as long as this connection lasts, whichever node dies.
+        for call in calls.iter().filter(|call| matches!(call.spec.id, CommandId::Eval | CommandId::EvalRo)) {
+            // Whoever runs it says what is wrong with it.
+            let _ = self.front.load_script(caller.tenant, &call.args[1]);
+        }
         let args = if is_exec { &args } else { &calls[0].args };
         let reply = if calls.iter().any(|call| call.spec.runs_script()) {
             upstream.run(args).await

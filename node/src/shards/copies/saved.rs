@@ -10,7 +10,7 @@ use crate::shards::{
 };
 use bytes::Bytes;
 use predis_changes::{ChangeError, later, of_page, page, read};
-use predis_replica::{Cursor, Follow, Freshness, Members};
+use predis_replica::{Cursor, Follow, Freshness, Members, Ownership};
 use predis_shard::DeviceFailed;
 use predis_types::{Epoch, PartitionId, Sequence};
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,14 @@ pub struct Saved {
     pub(crate) lost: u64,
     pub(crate) was_alone: bool,
     pub(crate) is_snapshot: bool,
+}
+
+/// Whether a partition's copy is more than the empty one that a seat begins with.
+fn goes_on(guarded: &Guarded) -> bool {
+    guarded.copy.as_ref().is_some_and(|copy| match &copy.stream {
+        Stream::Follow(following) => following.cursor.is_some() || following.follow.last().0 > 0,
+        Stream::Lead(_) => true,
+    })
 }
 
 impl Copies {
@@ -93,12 +101,6 @@ impl Copies {
 
     /// Drops those that are not to be kept, and those whose partition is seen to go on.
     pub(crate) fn keep_saved(&self, keeps: impl Fn(PartitionId, Saved) -> bool) {
-        let goes_on = |guarded: &Guarded| {
-            guarded.copy.as_ref().is_some_and(|copy| match &copy.stream {
-                Stream::Follow(following) => following.cursor.is_some() || following.follow.last().0 > 0,
-                Stream::Lead(_) => true,
-            })
-        };
         for (id, saved) in self.saved() {
             if !keeps(id, saved) || self.partitions.get(id).is_none_or(|partition| goes_on(&partition.lock()))
             {
@@ -106,6 +108,27 @@ impl Copies {
                 drop(dropped.map(|(_, mut copy)| self.memory.retire(&mut copy)));
             }
         }
+    }
+
+    /// Whether a partition goes on here from what was saved at a stop. That is dropped once the node is in sync with another primary.
+    pub(super) fn resumes(
+        &self,
+        id: PartitionId,
+        guarded: &Guarded,
+        owner: &Ownership,
+        members: &Members,
+    ) -> bool {
+        let (mut all, me) = (lock(&self.saved), self.partitions.identity);
+        if owner.primary != Some(me)
+            && members.in_sync.contains(&me)
+            && let Some((_, mut copy)) = all.remove(&id)
+        {
+            drop(self.memory.retire(&mut copy));
+        }
+        owner.primary == Some(me)
+            && members.in_sync.len() == 1
+            && !goes_on(guarded)
+            && all.get(&id).is_some_and(|(saved, _)| !saved.is_snapshot && saved.lost == members.lost)
     }
 
     /// The copy that a partition begins from here, and its last change. One that was lost begins from a snapshot alone.

@@ -107,7 +107,8 @@ impl Copies {
 
     fn update_one(&self, partition: &Partition, owner: Ownership, members: Members) {
         let mut guarded = partition.lock();
-        let step = copy_step(self.partitions.identity, guarded.held().as_ref(), &owner, &members);
+        let held = guarded.held().filter(|_| !self.resumes(partition.id, &guarded, &owner, &members));
+        let step = copy_step(self.partitions.identity, held.as_ref(), &owner, &members);
         let steps = guarded.hand_over.as_mut().map_or_else(Vec::new, |moving| moving.observed(owner.epoch));
         if std::mem::replace(&mut guarded.owner, owner) != owner {
             guarded.waiters.clear();

@@ -72,6 +72,12 @@ impl Waiters {
         Some((*id, self.by_id.get(id)?))
     }
 
+    /// For how many keys a tenant's clients wait with some commands.
+    pub(in crate::shards) fn key_count(&self, tenant: TenantId, counts: fn(&CommandSpec) -> bool) -> usize {
+        let counted = self.by_key.iter().filter(|(of, _, id)| *of == tenant && counts(self.by_id[id].spec));
+        counted.map(|(_, key, _)| key).collect::<BTreeSet<_>>().len()
+    }
+
     /// The keys that a tenant's clients wait for.
     pub(in crate::shards) fn keys(&self, tenant: TenantId) -> Vec<Bytes> {
         self.by_key.iter().filter(|(of, ..)| *of == tenant).map(|(_, key, _)| key.clone()).collect()

@@ -8,8 +8,8 @@ use super::{
     turn::Turn,
 };
 use crate::shards::partitions::{Caller, Partition, Waiter};
-use predis_resp::Reply;
-use predis_types::{Epoch, PartitionId};
+use predis_resp::{CommandSpec, Reply};
+use predis_types::{Epoch, PartitionId, TenantId};
 use std::{pin::pin, time::Duration};
 use tokio::sync::oneshot;
 
@@ -79,6 +79,11 @@ impl Serving {
                 None => {}
             }
         }
+    }
+
+    /// For how many keys a tenant's clients wait here with some commands.
+    pub fn blocking_keys(&self, tenant: TenantId, counts: fn(&CommandSpec) -> bool) -> usize {
+        self.partitions.all().iter().map(|partition| partition.lock().waiters.key_count(tenant, counts)).sum()
     }
 
     async fn lease_lost(&self) {

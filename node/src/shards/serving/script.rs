@@ -11,7 +11,7 @@ use bytes::Bytes;
 use predis_resp::{CommandId, Flag, Reply, lookup};
 use predis_script::{Flags, Input, Job, Machine, Script};
 use predis_shard::Shard;
-use predis_types::{ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, mix64};
+use predis_types::{PartitionId, ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, mix64};
 use std::sync::{Arc, PoisonError, atomic::Ordering::Relaxed};
 
 /// For so long a script keeps its thread and its lock at a time, in microseconds.
@@ -25,6 +25,9 @@ const MACHINES: usize = 16;
 
 /// How far beyond the budget, and a quarter of it, a step may get.
 const OVERSHOOT_BYTES: u64 = 1 << 20;
+
+/// With less room than this no key fits, and a script that says that it writes does not begin.
+const LEAST_ROOM_BYTES: u64 = 16;
 
 /// What a command gets in a step that has written or read as much as it may.
 pub(super) const TOO_MUCH: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
@@ -73,6 +76,13 @@ impl Serving {
         if idle.len() > MACHINES {
             idle.remove(0);
         }
+    }
+
+    /// Whether a script has kept a partition for so long that others are told BUSY.
+    pub fn is_busy(&self, id: PartitionId) -> bool {
+        let since_us =
+            self.partitions.get(id).and_then(|partition| Some(partition.lock().script.as_ref()?.since_us));
+        since_us.is_some_and(|since_us| self.partitions.clock.mono_us() > since_us + self.busy_ms() * 1000)
     }
 
     /// A tenant's scripts that run long here.
@@ -164,7 +174,7 @@ impl<'a> Run<'a> {
     ) -> Result<Run<'a>, Reply> {
         let Program { script, function, flags } = program.clone();
         if flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
-            && step.cx.pool.over()
+            && step.cx.pool.over_with(LEAST_ROOM_BYTES)
             && !step.cx.pool.has_victims()
         {
             return Err(Reply::error(NO_ROOM));

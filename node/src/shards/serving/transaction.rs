@@ -70,6 +70,21 @@ impl Drop for Pausing<'_> {
 }
 
 impl Serving {
+    /// Why a command that is kept for a transaction would be refused here now, if that is for want of room or for a script.
+    pub fn foreseen(
+        &self,
+        caller: Caller,
+        id: PartitionId,
+        spec: &'static predis_resp::CommandSpec,
+        args: &[&[u8]],
+    ) -> Option<Refused> {
+        let mut turn = self.turn(caller, self.partitions.clock.mono_us());
+        match turn.serve(id, false, |step| Ok(step.admits(&step.shard.request(spec, args))), || 0) {
+            Ok(admits) => (!admits).then_some(Refused::NoRoom),
+            Err(_) => self.is_busy(id).then_some(Refused::Busy),
+        }
+    }
+
     /// Carries out commands as one: their replies, and where each begins. `None`, and nothing is done, if a watched key has changed.
     ///
     /// # Errors

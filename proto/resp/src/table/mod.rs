@@ -82,11 +82,14 @@ pub const fn command_count() -> usize {
 }
 
 /// The command of this name, in whatever case.
+#[inline]
 pub(crate) fn command_named(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut slot = slot_of(name);
     while INDEX[slot] != EMPTY {
         let spec = TABLE[INDEX[slot] as usize];
-        if spec.name.as_bytes().eq_ignore_ascii_case(name) {
+        if spec.name.len() == name.len()
+            && spec.name.bytes().zip(name).all(|(lower, given)| lower == given.to_ascii_lowercase())
+        {
             return Some(spec);
         }
         slot = (slot + 1) % INDEX_SLOTS;

@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::types::replies::removal;
 
 /// Trimming with `~` removes a multiple of so many entries, and a hundred times as many at most unless told.
-const BATCH: usize = 100;
+pub(super) const BATCH: usize = 100;
 
 #[derive(Clone, Copy)]
 enum Keep {
@@ -80,7 +80,11 @@ impl Options {
         };
         if self.is_rough {
             count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * BATCH)) };
-            count -= if count < all.len() { count % BATCH } else { 0 };
+            // Batches are counted from the first entry that was ever added.
+            let gone = (stream.head().added as usize).saturating_sub(all.len()) % BATCH;
+            if count < all.len() {
+                count = count.saturating_sub((gone + count) % BATCH);
+            }
         }
         let edit = removal(stream.0.range(all).take(count));
         Ok(-store.commit_edit(request.key(), STREAM, &edit))

@@ -75,8 +75,8 @@ pub(super) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     let Counts { head, len, first } = Counts::of(stream);
     let mut facts = vec![
         ("length", number(len)),
-        // Clients read these by their place; there is no radix tree.
-        ("radix-tree-keys", number(0)),
+        // There is no radix tree: these are the batches that `~` trims.
+        ("radix-tree-keys", number(len.div_ceil(super::entries::BATCH as u64))),
         ("radix-tree-nodes", number(0)),
         ("last-generated-id", say_id(head.last)),
         ("max-deleted-entry-id", say_id(head.max_deleted)),

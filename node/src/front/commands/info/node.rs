@@ -46,6 +46,9 @@ pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
     fields.put("maxclients", request.front.max_clients());
     let visible = crate::front::commands::client::visible(request);
     fields.put("blocked_clients", visible.iter().filter(|session| session.is_blocked()).count());
+    let keys = |counts| request.front.serving.shards.serving.blocking_keys(request.session.tenant(), counts);
+    fields.put("total_blocking_keys", keys(|_| true));
+    fields.put("total_blocking_keys_on_nokey", keys(|spec| spec.id == predis_resp::CommandId::Xreadgroup));
     fields.put("pubsub_clients", visible.iter().filter(|session| session.kind() == "pubsub").count());
     if request.is_of_cluster() {
         fields.put("tracking_clients", request.front.serving.tracking.client_count());

@@ -1,0 +1,36 @@
+//! Ending a connection in place of an error that a failover causes. Programs for a single Redis know such trouble as a lost
+//! connection only, and some end at any error that they do not know.
+
+use crate::front::{Door, connection::Connection};
+
+/// The setting that asks for it.
+pub const PROXY_DISCONNECT: &str = "proxy-disconnect";
+
+const OF_FAILOVER: [&str; 6] = [
+    "ERR proxy: ",
+    "AMBIGUOUS ",
+    "CLUSTERDOWN ",
+    "TRYAGAIN ",
+    "NOREPLICAS ",
+    "EXECABORT Transaction discarded because of: NOREPLICAS ",
+];
+
+impl Connection {
+    /// Ends it, if an error that is about to be said calls for that.
+    pub(in crate::front) fn disconnect_for(&self, error: &str) {
+        if self.session.door == Door::Proxy
+            && OF_FAILOVER.iter().any(|words| error.starts_with(words))
+            && self
+                .front
+                .serving
+                .meta
+                .published()
+                .state
+                .config()
+                .get(PROXY_DISCONNECT)
+                .is_some_and(|value| value == "yes")
+        {
+            self.session.kill();
+        }
+    }
+}
