@@ -406,6 +406,9 @@ def command_roles(checks, cluster, node, made, audit):
                 for line, flags, categories in commands:
                     if line[0] in ("quit", "reset", "auth", "hello") or line[:2] == ["client", "tracking"]:
                         continue
+                    # A subscriber may say nothing else.
+                    if line[0].endswith("subscribe"):
+                        continue
                     forbidden = ("write" in flags and role == "read_only") or "admin" in flags
                     said = client.call(*line)
                     denied = isinstance(said, lab.RespError) and said.startswith("NOPERM")

@@ -190,13 +190,15 @@ impl Connection {
     /// Waits for what the next requests need: more bytes, or all of a long argument.
     async fn read_on(&mut self) -> Option<()> {
         let Some(len) = self.decoder.take_out(&mut self.input) else { return self.read(None).await };
-        // Pages are taken only as bytes come: who announces much and sends nothing takes addresses alone.
-        let mut whole = Vec::new();
-        whole.try_reserve_exact(len).ok()?;
+        // Room for all is made once a piece has come, and its pages are taken as the rest does.
+        let mut whole = Vec::with_capacity(len.min(PIECE_BYTES.max(self.input.len())));
         whole.put((&mut self.input).take(len));
         while whole.len() < len {
             let pieces = whole.len() / PIECE_BYTES;
             let missing = len - whole.len();
+            if pieces > 0 {
+                whole.try_reserve_exact(missing).ok()?;
+            }
             self.read(Some((&mut whole, missing.min(PIECE_BYTES)))).await?;
             if whole.len() < len && whole.len() / PIECE_BYTES > pieces {
                 yield_now().await;

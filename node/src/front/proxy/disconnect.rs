@@ -31,6 +31,11 @@ impl Connection {
                 .is_some_and(|value| value == "yes")
         {
             self.session.kill();
+            // Where all keys are together it looks like a restart: some programs begin anew only when all connections end.
+            let all = self.session.home().map(|_| self.front.clients.all()).unwrap_or_default();
+            all.iter()
+                .filter(|other| other.door == Door::Proxy && other.user() == self.session.user())
+                .for_each(|other| other.kill());
         }
     }
 }
