@@ -129,7 +129,7 @@ def commands(checks, cluster, node, made):
             "CLUSTER FORGET x",
             "CLUSTER MEET 127.0.0.1 1",
             "CLUSTER FAILOVER",
-            "DEBUG SLEEP 0",
+            "DEBUG RELOAD",
             "CLUSTER FLUSHSLOTS",
         ):
             said = boss.call(*line.split())

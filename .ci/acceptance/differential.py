@@ -35,6 +35,7 @@ KNOWN = {
     r"^XCLAIM .* (\S+) (.* )?\1 ": "an id that is named twice is claimed once",
     r"^XINFO .*b'lag', -": "Redis gives a negative lag",
     r"^BITFIELD .*SAT .*-9223372036854775808 ": "Redis saturates the lowest integer upwards",
+    r"^EVAL.* -> -9223372036854775808 -> 9223372036854775807$": "Redis wraps a number beyond the highest integer",
     r"^SORT.* -> .*can't be converted.* -> ": "an empty string sorts as 0, as in Redis 7",
 }
 

@@ -409,6 +409,9 @@ def command_roles(checks, cluster, node, made, audit):
                     # A subscriber may say nothing else.
                     if line[0].endswith("subscribe"):
                         continue
+                    # What reaches other clients counts as a write.
+                    if re.match(r"s?publish |script flush|(script|function) kill", " ".join(line)):
+                        flags = flags | {"write"}
                     forbidden = ("write" in flags and role == "read_only") or "admin" in flags
                     said = client.call(*line)
                     denied = isinstance(said, lab.RespError) and said.startswith("NOPERM")
