@@ -4,22 +4,13 @@
 use bytes::Bytes;
 use predis_resp::parse_integer;
 use predis_types::Database;
-use std::{
-    collections::HashMap,
-    hash::BuildHasher,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{collections::HashMap, hash::BuildHasher};
 
 /// How far a node's clock may be ahead of this one.
 const SKEW_MS: u64 = 1000;
 
 /// The time of what does not expire.
 pub(super) const NEVER: u64 = u64::MAX;
-
-/// Unix time.
-pub(super) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
-}
 
 /// When a key expires, and a time before which none of its fields does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

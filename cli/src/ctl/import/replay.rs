@@ -5,13 +5,14 @@
 
 use super::{
     Key,
-    deadlines::{Deadline, now_ms, option},
+    deadlines::{Deadline, option},
     feed::strings,
     plan::{Plan, Step, plan},
     report::named,
     sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
     source::Link,
 };
+use crate::ctl::time::now_ms;
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};

@@ -2,10 +2,11 @@
 
 use super::{
     Key,
-    deadlines::{Deadline, Deadlines, NEVER, now_ms},
+    deadlines::{Deadline, Deadlines, NEVER},
     report::{Count, Report, named},
 };
 use crate::ctl::target::Target;
+use crate::ctl::time::now_ms;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use predis_client::{CallError, Client, Config, Credentials, Reply};

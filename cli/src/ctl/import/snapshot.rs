@@ -1,11 +1,11 @@
 //! An RDB file, read twice: to verify it, and to write its keys. Does not know where it came from.
 
 use super::{
-    deadlines::now_ms,
     report::named,
     sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
 };
 use crate::ctl::bar::Steps;
+use crate::ctl::time::now_ms;
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use predis_rdb::{Entry, Error, Reader, Record};

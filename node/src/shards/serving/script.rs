@@ -6,13 +6,14 @@ use super::{
     step::{Step, borrowed},
     work::Work,
 };
+use crate::lock::lock;
 use crate::shards::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::{CommandId, Flag, Reply, lookup};
 use predis_script::{Flags, Input, Job, Machine, Script};
 use predis_shard::Shard;
 use predis_types::{PartitionId, ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, mix64};
-use std::sync::{Arc, PoisonError, atomic::Ordering::Relaxed};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// For so long a script keeps its thread and its lock at a time, in microseconds.
 const SLICE_US: u64 = 1_000;
@@ -65,13 +66,13 @@ impl Serving {
     /// # Errors
     /// As [`Machine::new`].
     pub fn machine(&self, tenant: TenantId) -> Result<Machine, String> {
-        let mut idle = self.machines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.machines);
         idle.iter().rposition(|(of, _)| *of == tenant).map_or_else(Machine::new, |at| Ok(idle.remove(at).1))
     }
 
     /// Keeps a machine that is done.
     pub fn keep(&self, tenant: TenantId, machine: Machine) {
-        let mut idle = self.machines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.machines);
         idle.push((tenant, machine));
         if idle.len() > MACHINES {
             idle.remove(0);
