@@ -45,7 +45,7 @@ fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let is_own = |other: &std::sync::Arc<crate::front::session::Session>| {
         Some(other.id) == mode.redirect && other.identity().is_some() && other.tenant() == session.tenant()
     };
-    let target = request.front.clients.all().into_iter().find(is_own);
+    let target = mode.redirect.and_then(|_| request.front.clients.all().into_iter().find(is_own));
     if target.is_some() != mode.redirect.is_some() {
         return Err(Error::Plain("The client ID you want redirect to does not exist"));
     }

@@ -161,27 +161,15 @@ impl Connection {
     }
 
     /// Has a step carried out wherever its keys are served.
-    async fn step_there(
-        &mut self,
-        Whole { place, watched, calls, .. }: &Whole,
-        is_exec: bool,
-    ) -> Result<Stepped, Error> {
-        let mut args = vec!["PARTITION".into(), "EXEC".into(), number(place.partition.0.into())];
-        args.push(number(watched.len()));
-        for (key, version) in watched {
-            args.extend([key.clone(), version.to_string().into()]);
-        }
-        for call in calls {
-            args.push(number(call.args.len()));
-            args.extend_from_slice(&call.args);
-        }
+    async fn step_there(&mut self, whole: &Whole, is_exec: bool) -> Result<Stepped, Error> {
+        let calls = &whole.calls;
         let (upstream, caller) = (self.front.proxy.upstream(&self.session)?, self.session.caller());
         // The client takes its script to be known for as long as this connection lasts, whichever node dies.
         for call in calls.iter().filter(|call| matches!(call.spec.id, CommandId::Eval | CommandId::EvalRo)) {
             // Whoever runs it says what is wrong with it.
             let _ = self.front.load_script(caller.tenant, &call.args[1]);
         }
-        let args = if is_exec { &args } else { &calls[0].args };
+        let args = if is_exec { &as_request(whole) } else { &calls[0].args };
         let reply = if calls.iter().any(|call| call.spec.runs_script()) {
             upstream.run(args).await
         } else {
@@ -204,6 +192,20 @@ impl Connection {
         }
         Ok(Ok((replied, starts)))
     }
+}
+
+/// A step as PARTITION EXEC.
+fn as_request(Whole { place, watched, calls, .. }: &Whole) -> Vec<Bytes> {
+    let mut args = vec!["PARTITION".into(), "EXEC".into(), number(place.partition.0.into())];
+    args.push(number(watched.len()));
+    for (key, version) in watched {
+        args.extend([key.clone(), version.to_string().into()]);
+    }
+    for call in calls {
+        args.push(number(call.args.len()));
+        args.extend_from_slice(&call.args);
+    }
+    args
 }
 
 fn number(number: usize) -> Bytes {
