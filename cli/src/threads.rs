@@ -11,7 +11,11 @@ use std::{
     convert::Infallible,
     env,
     future::pending,
-    sync::mpsc::{self, RecvTimeoutError},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+        mpsc::{self, RecvTimeoutError},
+    },
     thread,
     time::Duration,
 };
@@ -31,7 +35,11 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     if one_core && env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(2);
     }
-    builder.on_thread_park(|| {
+    let parked = Arc::new(AtomicUsize::new(0));
+    let (parks, unparks) = (parked.clone(), parked.clone());
+    builder.on_thread_unpark(move || _ = unparks.fetch_sub(1, Relaxed));
+    builder.on_thread_park(move || {
+        parks.fetch_add(1, Relaxed);
         if predis_node::front::expects_company() {
             thread::sleep(NAP);
         }
@@ -46,7 +54,10 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     let workers = runtime.handle().clone();
     let wake = move || {
         while gone.recv_timeout(UNATTENDED) == Err(RecvTimeoutError::Timeout) {
-            workers.spawn(async {});
+            // Of workers that all sleep, one waits for sockets and timers.
+            if parked.load(Relaxed) < workers.metrics().num_workers() {
+                workers.spawn(async {});
+            }
         }
     };
     thread::Builder::new().name(format!("{name}-wake")).spawn(wake).context("cannot start threads")?;

@@ -54,6 +54,9 @@ pub struct Tenant {
     pub max_ops_per_second: Option<u64>,
     /// How many connections it may have.
     pub max_connections: Option<u64>,
+    /// The texts of its libraries of functions. Left out where there are none, so that older checksums hold.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub libraries: Vec<String>,
 }
 
 /// One partition's file.

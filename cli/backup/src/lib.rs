@@ -25,7 +25,7 @@ pub use index::{FileEntry, Index, Tenant};
 pub use open::{Backup, Checked, Keys, OpenError};
 
 /// The version of the format that this program writes, and the newest that it reads.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 
 /// The name of the index: a directory that has none is no backup.
 pub const INDEX: &str = "index.json";

@@ -19,7 +19,7 @@ use std::{
 };
 
 /// The largest index that is read, in bytes: 16384 partitions and 1024 tenants take less.
-const MAX_INDEX_BYTES: u64 = 16 << 20;
+const MAX_INDEX_BYTES: u64 = 64 << 20;
 
 /// Why a backup cannot be used.
 #[derive(Debug, thiserror::Error)]

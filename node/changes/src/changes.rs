@@ -86,6 +86,14 @@ impl Changes {
         self.chunks().flat_map(Chunk::pieces).for_each(|piece| part.extend_from_slice(piece));
     }
 
+    /// The same bytes in pieces, of which large ones are not copied.
+    pub fn into_pieces(self) -> impl Iterator<Item = Bytes> {
+        self.before.into_iter().chain([self.last]).flat_map(|chunk| match chunk {
+            Chunk::Small { bytes, .. } => [bytes.into()].into(),
+            Chunk::Large(pieces) => pieces,
+        })
+    }
+
     /// Takes them out of an encoded part, into memory of their own; also what else is in it. `None`: it is damaged, or they
     /// do not lie together, as every version writes them.
     pub fn take_out(part: &Bytes) -> Option<(Changes, impl Buf)> {
@@ -105,8 +113,10 @@ impl Changes {
             }
         }
         let (mut changes, mut left) = (Changes::default(), &part[here.clone()]);
+        // Others share the buffer of their connection, which is to be used again.
+        let own = Some(part).filter(|part| part.len() >= HUGE_BYTES && part.is_unique());
         while !left.is_empty() {
-            changes.adopt(Chunk::cut(&mut left)?);
+            changes.adopt(Chunk::cut(&mut left, own)?);
         }
         Some((changes, part.slice(..here.start).chain(part.slice(here.end..))))
     }

@@ -64,15 +64,18 @@ impl From<Laid<'_>> for Bytes {
 }
 
 impl Chunk {
-    /// The first fields of `left` that are to lie together; `None`: they are damaged.
-    pub fn cut(left: &mut &[u8]) -> Option<Chunk> {
+    /// The first fields of `left` that are to lie together; `None`: they are damaged. A large one stays in the memory of `own`, which
+    /// `left` is in, if it is nearly all of that.
+    pub fn cut(left: &mut &[u8], own: Option<&Bytes>) -> Option<Chunk> {
         let (begun, mut ends) = (*left, SmallVec::new());
         while !left.is_empty() {
             let before = *left;
             Field::read(left)?;
             let is_large = before.len() - left.len() >= LARGE_BYTES;
             if is_large && ends.is_empty() {
-                let field = Bytes::copy_from_slice(&begun[..begun.len() - left.len()]);
+                let field = &begun[..begun.len() - left.len()];
+                let own = own.filter(|own| own.len() - field.len() <= field.len() / 16);
+                let field = own.map_or_else(|| Bytes::copy_from_slice(field), |own| own.slice_ref(field));
                 return Some(Chunk::Large([field].into()));
             }
             if is_large || begun.len() - left.len() > CHUNK_BYTES {

@@ -53,6 +53,7 @@ impl<'a> Field<'a> {
     }
 
     /// Writes it as the field of this tag, which is below 16.
+    #[inline]
     pub fn put(self, tag: u8, out: &mut Vec<u8>) {
         match self {
             Field::Absent => {}
@@ -68,6 +69,7 @@ impl<'a> Field<'a> {
     }
 
     /// The next field of a message, with its tag; `None`: it is damaged.
+    #[inline]
     pub fn read(left: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
         let key = read_number(left)?;
         let field = match key & 7 {
@@ -85,6 +87,7 @@ impl<'a> Field<'a> {
 }
 
 /// Begins a field of this tag, which is below 16, with so many bytes.
+#[inline]
 pub fn begin(tag: u8, len: usize, out: &mut Vec<u8>) {
     out.push(tag << 3 | 2);
     put_number(len as u64, out);
@@ -99,14 +102,16 @@ fn number_len(number: u64) -> usize {
     (70 - (number | 1).leading_zeros() as usize) / 7
 }
 
-fn put_number(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
+#[inline]
+fn put_number(number: u64, out: &mut Vec<u8>) {
+    if number < 0x80 {
+        return out.push(number as u8);
     }
-    out.push(number as u8);
+    let last = number_len(number) - 1;
+    out.extend((0..last + 1).map(|at| (number >> (7 * at)) as u8 | u8::from(at < last) << 7));
 }
 
+#[inline]
 fn read_number(left: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {

@@ -3,42 +3,74 @@
 //! Does not know whom they are for.
 
 use predis_replica::Cursor;
-use predis_shard::{DeviceFailed, Effect, Effects, HashPosition, PageEntry, Shard};
+use predis_shard::{
+    DeviceFailed, Effect, Effects, HashPosition, POSITION_BITS, PageEntry, Shard, Unread, Value,
+};
 use predis_types::TenantId;
 
 /// How many keys a page of a copy has at most.
 const PAGE_KEYS: usize = 128;
 
-/// The keys of a copy from a place on, about so many bytes of them, as effects of one tenant, and where it goes on.
+/// The position behind all keys of a tenant.
+const END: u64 = 1 << POSITION_BITS;
+
+/// The keys of a copy from a place on, about so many bytes of them, as effects of one tenant, and where it goes on. Large
+/// collections are left `unread` in part: the pages that follow edit them, and stay at their place.
 ///
 /// # Errors
 /// As [`Shard::iterate`].
 pub fn page(
     shard: &Shard,
     from: Cursor,
+    unread: &mut Vec<Unread>,
     bytes: u64,
 ) -> Result<(TenantId, Effects, Option<Cursor>), DeviceFailed> {
-    let mut tenants = shard.tenants().filter(|tenant| *tenant >= from.tenant);
-    let Some(tenant) = tenants.next() else { return Ok((from.tenant, Effects::new(), None)) };
+    let mut effects = Effects::new();
+    if !unread.is_empty() {
+        shard.read_on(from.tenant, unread, bytes).into_iter().for_each(|piece| effects.push(piece));
+        return Ok((from.tenant, effects, Some(from)));
+    }
+    let mut tenants = shard.tenants().filter(|tenant| Cursor { tenant: *tenant, position: END } > from);
+    let Some(tenant) = tenants.next() else { return Ok((from.tenant, effects, None)) };
     let position = if tenant == from.tenant { from.position } else { 0 };
     let stats = shard.stats(tenant);
     let mean_bytes = (stats.cost / stats.keys.max(1)).max(1);
     let keys = usize::try_from(bytes / mean_bytes).unwrap_or(PAGE_KEYS).clamp(1, PAGE_KEYS);
     let position = HashPosition::from_bits(position).unwrap_or(HashPosition::START);
-    let mut page = shard.iterate(tenant, position, keys)?;
+    let mut page = shard.iterate(tenant, position, keys, bytes)?;
     // Where some values are much larger than most, the mean says too little.
     if let Some(keys) = fitting(&page.entries, bytes) {
-        page = shard.iterate(tenant, position, keys)?;
+        page = shard.iterate(tenant, position, keys, bytes)?;
     }
-    let mut effects = Effects::new();
+    *unread = page.unread;
     for entry in page.entries {
         effects.push(Effect::Set { key: entry.key, value: entry.value, expire_at_ms: entry.expire_at_ms });
     }
     let next = match page.next {
         Some(position) => Some(Cursor { tenant, position: position.bits() }),
+        None if !unread.is_empty() => Some(Cursor { tenant, position: END }),
         None => tenants.next().map(|tenant| Cursor { tenant, position: 0 }),
     };
     Ok((tenant, effects, next))
+}
+
+/// The effects of a page and of those that edit its collections, as one that sets each key whole.
+pub fn joined(pages: &[Effect]) -> Effects {
+    let (sets, edits) = pages.split_at(pages.partition_point(|effect| matches!(effect, Effect::Set { .. })));
+    let mut whole = Effects::new();
+    for mut set in sets.iter().cloned() {
+        if let Effect::Set { key, value: Value::Collection(_, first), .. } = &mut set
+            && !edits.is_empty()
+        {
+            let pieces = edits.iter().filter_map(|edit| match edit {
+                Effect::Edit { key: edited, fields, .. } if edited == key => Some(&fields[..]),
+                _ => None,
+            });
+            *first = [&first[..]].into_iter().chain(pieces).collect::<Vec<_>>().concat().into();
+        }
+        whole.push(set);
+    }
+    whole
 }
 
 /// How many entries come to so many bytes, at least one; `None` where all of them are at most twice that.

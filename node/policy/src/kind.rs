@@ -164,7 +164,7 @@ impl PolicyKind {
     /// The tick at which an entry was last used; `None` where that is not kept.
     pub fn last_use(self, rank: Rank) -> Option<u64> {
         let is_kept = match self {
-            PolicyKind::Lru | PolicyKind::Arc => true,
+            PolicyKind::Lru | PolicyKind::Arc | PolicyKind::Noeviction => true,
             PolicyKind::VolatileLru => rank.class() != KEPT,
             _ => false,
         };

@@ -8,7 +8,7 @@ use crate::rank::Rank;
 pub(crate) const KEPT: usize = CLASSES - 1;
 
 /// Where all stand that are kept.
-pub(crate) fn kept() -> Rank {
+fn kept() -> Rank {
     Rank::new(KEPT, 0)
 }
 

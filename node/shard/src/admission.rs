@@ -31,6 +31,9 @@ impl Shard {
     /// is carried out.
     pub fn admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
         let adds = request.command.flags.contains(Flag::Denyoom);
+        if cx.pool.budget() == u64::MAX {
+            return !adds || self.has_room(cx.tenant);
+        }
         let cost = largest_entry(request);
         if (cost > 0 || adds) && !self.has_room(cx.tenant) {
             return false;

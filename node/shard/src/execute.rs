@@ -73,6 +73,8 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::Bitfield | CommandId::BitfieldRo => bit_field::bitfield,
         CommandId::Pfadd => hyperloglog::pfadd,
         CommandId::Pfcount => hyperloglog::pfcount,
+        CommandId::Pfdebug => hyperloglog::pfdebug,
+        CommandId::Pfselftest => hyperloglog::pfselftest,
         CommandId::Pfmerge => hyperloglog::pfmerge,
         CommandId::Sort | CommandId::SortRo => types::sort,
         CommandId::Dump => types::dump,
@@ -159,8 +161,8 @@ pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, mut out: Out<
         _ => run(store, request),
     };
     match answer {
-        Ok(Answer::Reply(reply)) => out.say(command.shape(args.len(), reply, out.protocol)),
+        Ok(Answer::Reply(reply)) => out.say(&command.shape(args.len(), reply, out.protocol)),
         Ok(Answer::Done) => encode_ok(out.bytes),
-        Err(error) => out.say(error.into()),
+        Err(error) => out.say(&error.into()),
     }
 }

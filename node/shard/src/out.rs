@@ -89,9 +89,9 @@ impl Out<'_> {
     }
 
     /// Adds a reply.
-    pub(crate) fn say(&mut self, reply: Reply) {
+    pub fn say(&mut self, reply: &Reply) {
         match reply {
-            Reply::Bulk(bytes) if bytes.len() >= LONG_BYTES => self.put_long(bytes),
+            Reply::Bulk(bytes) if bytes.len() >= LONG_BYTES => self.put_long(bytes.clone()),
             reply => reply.encode(self.protocol, self.bytes),
         }
     }

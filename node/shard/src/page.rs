@@ -5,9 +5,13 @@ use bytes::Bytes;
 use predis_types::TenantId;
 
 use crate::arena::Place;
+use crate::collection::{Fields, Left};
+use crate::effect::Effect;
+use crate::entry::Entry;
 use crate::hashing::HashPosition;
 use crate::shard::Shard;
 use crate::tier::{DeviceFailed, Resident};
+use crate::types::Kind;
 use crate::value::Value;
 
 /// A key as an iteration hands it out.
@@ -28,29 +32,69 @@ pub struct Page {
     pub entries: Vec<PageEntry>,
     /// Where to go on; `None`: the partition is done.
     pub next: Option<HashPosition>,
+    /// What these entries lack.
+    pub unread: Vec<Unread>,
+}
+
+/// The rest of a large collection; see [`Shard::read_on`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unread {
+    key: Bytes,
+    kind: Kind,
+    left: Left,
 }
 
 impl Shard {
     /// At least `limit` of the tenant's entries (fewer at the end) in hash order from a position on; more only when
     /// several share a position. Every key that is there throughout a walk is returned exactly once, whatever else
-    /// comes and goes. Expired keys that nobody has met yet are included.
+    /// comes and goes. Expired keys that nobody has met yet are included. Of a collection there are about `piece_bytes`.
     ///
     /// # Errors
     /// Strings on a device are read in one batch, which blocks the thread and may fail.
-    pub fn iterate(&self, tenant: TenantId, from: HashPosition, limit: usize) -> Result<Page, DeviceFailed> {
+    pub fn iterate(
+        &self,
+        tenant: TenantId,
+        from: HashPosition,
+        limit: usize,
+        piece_bytes: u64,
+    ) -> Result<Page, DeviceFailed> {
         let Some(keyspace) = self.tenants.get(tenant) else {
-            return Ok(Page { entries: Vec::new(), next: None });
+            return Ok(Page { entries: Vec::new(), next: None, unread: Vec::new() });
         };
         let page = keyspace.page(from, limit);
         let entries = || page.handles.iter().map(|place| keyspace.entry(Place::from_bits(*place)));
         let away: Vec<Resident> = entries().filter_map(|entry| entry.away()).collect();
         let mut read =
             keyspace.tiered().map(|tiered| tiered.tier.read(&away)).transpose()?.into_iter().flatten();
+        let mut unread = Vec::new();
+        let mut value = |entry: Entry<'_>| match entry.form().kind().zip(entry.table()) {
+            Some((kind, table)) if table.cost() > piece_bytes => {
+                let fields = Fields::Table(table);
+                let (piece, left) = fields.piece(fields.all_left(kind.order()), piece_bytes, self.hasher);
+                unread.extend(left.map(|left| Unread {
+                    key: Bytes::copy_from_slice(entry.key()),
+                    kind,
+                    left,
+                }));
+                Value::Collection(kind, piece.into())
+            }
+            _ => entry.to_value(),
+        };
         let entries = entries().map(|entry| PageEntry {
             key: Bytes::copy_from_slice(entry.key()),
-            value: entry.away().and_then(|_| read.next()).map_or_else(|| entry.to_value(), Value::String),
+            value: entry.away().and_then(|_| read.next()).map_or_else(|| value(entry), Value::String),
             expire_at_ms: entry.expire_at_ms(),
         });
-        Ok(Page { entries: entries.collect(), next: page.next })
+        Ok(Page { entries: entries.collect(), next: page.next, unread })
+    }
+
+    /// Takes the next piece of the last of these collections, unless that is gone. The pieces and the effects since the first of
+    /// them make the collection.
+    pub fn read_on(&self, tenant: TenantId, unread: &mut Vec<Unread>, piece_bytes: u64) -> Option<Effect> {
+        let Unread { key, kind, left } = unread.pop()?;
+        let (_, entry) = self.tenants.get(tenant)?.seek(self.hasher.hash(&key), &key)?;
+        let (piece, left) = entry.fields(kind).ok()?.piece(left, piece_bytes, self.hasher);
+        unread.extend(left.map(|left| Unread { key: key.clone(), kind, left }));
+        Some(Effect::Edit { key, kind, fields: piece.into() })
     }
 }

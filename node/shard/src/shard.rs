@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use predis_policy::{Eviction, Pool};
-use predis_resp::{CommandId, CommandSpec, Flag, Reply};
+use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, TenantId};
 
 use crate::context::Context;
@@ -27,6 +27,7 @@ use crate::stats::{Counters, Stats};
 use crate::store::Store;
 use crate::tier::Tier;
 use crate::time::PartitionTime;
+use crate::tuning::Tuning;
 
 /// What came of asking for a victim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,15 +48,16 @@ pub enum Evicted {
 /// The data of one partition.
 pub struct Shard {
     partition: PartitionId,
-    hasher: KeyHasher,
+    pub(crate) hasher: KeyHasher,
     cost: Cost,
     declares: bool,
-    time: PartitionTime,
+    pub(crate) time: PartitionTime,
     /// No key of any tenant expires before.
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
     signposts: Arc<Signposts>,
+    tuning: Arc<Tuning>,
 }
 
 impl Shard {
@@ -71,6 +73,7 @@ impl Shard {
             tenants: Keyspaces::default(),
             tier: None,
             signposts: Arc::default(),
+            tuning: Arc::default(),
         }
     }
 
@@ -93,6 +96,13 @@ impl Shard {
     #[must_use]
     pub fn with_signposts(mut self, signposts: Arc<Signposts>) -> Self {
         self.signposts = signposts;
+        self
+    }
+
+    /// Goes by these settings.
+    #[must_use]
+    pub fn with_tuning(mut self, tuning: Arc<Tuning>) -> Self {
+        self.tuning = tuning;
         self
     }
 
@@ -174,7 +184,7 @@ impl Shard {
                 self.tenants.insert(cx.tenant, new)
             }
         };
-        let mut store = Store { cx, keyspace, effects, frozen };
+        let mut store = Store { cx, keyspace, effects, frozen, touches: true, tuning: &self.tuning };
         let result = work(&mut store);
         store.keyspace.settle(&cx, usize::from(self.partition.0), &self.signposts);
         self.no_expiry_before_ms = self.no_expiry_before_ms.min(store.keyspace.no_expiry_before_ms());
@@ -221,24 +231,6 @@ impl Shard {
     /// Where the record lies that most likely is that of the key with this hash.
     pub fn record_lines(&self, tenant: TenantId, hash: u64) -> Option<Lines> {
         self.tenants.get(tenant)?.record_lines(hash)
-    }
-
-    /// Runs a command that only reads, on a replica's data, which stays as it is: a key whose time has come is not
-    /// found, and remains until the primary expires it. `None` for a command that may write.
-    pub fn read<A: AsRef<[u8]>>(
-        &mut self,
-        cx: &Context<'_>,
-        command: &'static CommandSpec,
-        args: &[A],
-    ) -> Option<Reply> {
-        // The partition's time is its primary's: it stays, too.
-        let now_ms = self.time.after(cx.now_ms);
-        let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
-        let reads = command.flags.contains(Flag::Readonly);
-        reads.then(|| {
-            let request = self.request(command, &args);
-            self.at(cx, now_ms, (&mut Effects::new(), true), |store| execute::reply(store, &request))
-        })
     }
 
     /// Carries out an effect as a replica does. `cx.now_ms` is the time at which the primary had it; `owned` is the value of a

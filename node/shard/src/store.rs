@@ -12,6 +12,7 @@ use crate::entry::Entry;
 use crate::keyspace::Keyspace;
 use crate::machine::Lines;
 use crate::request::{Arg, Key};
+use crate::tuning::Tuning;
 use crate::value::Value;
 
 /// One step's hold on a keyspace.
@@ -22,6 +23,9 @@ pub(crate) struct Store<'a> {
     pub(crate) effects: &'a mut dyn Journal,
     /// Whether nothing may change: the data is a replica's, and only its primary expires keys.
     pub(crate) frozen: bool,
+    /// Whether the policy hears of hits.
+    pub(crate) touches: bool,
+    pub(crate) tuning: &'a Tuning,
 }
 
 impl Store<'_> {
@@ -95,7 +99,9 @@ impl Store<'_> {
                     self.keyspace.counters.device_hits += 1;
                 }
                 self.keyspace.counters.count_read(true);
-                self.keyspace.hit(&self.cx, key.hash, at, rank);
+                if self.touches {
+                    self.keyspace.hit(&self.cx, key.hash, at, rank);
+                }
                 return made;
             }
             Some((at, _)) => drop(self.alive(at)),

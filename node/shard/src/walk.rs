@@ -1,4 +1,4 @@
-//! What is asked of all keys of a database at once: SCAN, KEYS, RANDOMKEY, FLUSHDB, and the keys of a slot.
+//! What is asked of all keys of a database at once: SCAN, KEYS, RANDOMKEY, FLUSHDB, SWAPDB, and the keys of a slot.
 //!
 //! Composed by the node across partitions. Keys whose time has come are removed as they are met.
 
@@ -9,10 +9,13 @@ use crate::arena::Place;
 use crate::commands::scan::{ScanOptions, key_matches};
 use crate::hashing::HashPosition;
 use crate::store::Store;
-use crate::{Context, Discarded, Journal, Shard};
+use crate::{Context, Discarded, Effect, Journal, Shard};
 
 /// How many keys a walk over all of them takes at a time.
 const STRIDE: usize = 1024;
+
+/// What the keys of a tenant may take whose databases are swapped: all are written anew in one step.
+const SWAPPED_BYTES: u64 = 16 << 20;
 
 /// One step of a SCAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +108,45 @@ impl Shard {
             self.with(cx, effects, |store| store.delete(store.key(&database.stored(&key))));
         }
         None
+    }
+
+    /// SWAPDB of one partition.
+    ///
+    /// # Errors
+    /// The rule that forbids it.
+    pub fn swap_databases(
+        &mut self,
+        cx: &Context<'_>,
+        pair: [Database; 2],
+        effects: &mut dyn Journal,
+    ) -> Result<(), &'static str> {
+        if self.stats(cx.tenant).cost > SWAPPED_BYTES {
+            return Err("SWAPDB writes every key anew: the tenant's keys may take 16 MiB at most");
+        }
+        let mut entries = self
+            .iterate(cx.tenant, HashPosition::START, usize::MAX, u64::MAX)
+            .map_err(|_| "the device has failed")?
+            .entries;
+        self.with(cx, effects, |store| {
+            entries.retain(|entry| {
+                pair[0] != pair[1]
+                    && pair.contains(&Database::split(&entry.key).0)
+                    && store.lookup(store.key(&entry.key)).is_some()
+            });
+            entries.iter().for_each(|entry| store.delete(store.key(&entry.key)));
+            for entry in &entries {
+                let (from, name) = Database::split(&entry.key);
+                let (key, value) =
+                    (&*pair[usize::from(from == pair[0])].stored(name), entry.value.map(|bytes| &bytes[..]));
+                store.commit(
+                    store.key(key).hash,
+                    Effect::Set { key, value, expire_at_ms: entry.expire_at_ms },
+                    None,
+                );
+                store.effects.worked(crate::collection::work(entry.value.size_bytes()));
+            }
+        });
+        Ok(())
     }
 
     /// RANDOMKEY of one partition, chosen by `cx.rng`; `None` when no key lives.

@@ -57,7 +57,9 @@ impl Connection {
         let (caller, deadline) = (session.caller(), tokio::time::Instant::now() + patience);
         session.note_commands(spec.id, 0);
         session.end_exception();
-        self.observe(1, 0, |_| Some((spec, &call.args[..], &[][..])));
+        self.show(spec, &call.args);
+        // A notice must not overtake the reply that it makes stale.
+        let is_told = caller.reader.is_none() || spec.may_write();
         let mut done = self
             .tries_here(place, std::slice::from_ref(&call), *since_us)
             .map(|is_here| is_here.then_some(Reply::NullArray));
@@ -71,7 +73,10 @@ impl Connection {
                 }
             };
             let served = self
-                .while_there(front.serving.shards.serving.block(caller, place.partition, &mut call, over))
+                .while_there(
+                    is_told,
+                    front.serving.shards.serving.block(caller, place.partition, &mut call, over),
+                )
                 .await?;
             session.note_writes(spec.may_write().then_some(place.partition).into_iter());
             done = match served {
@@ -95,11 +100,12 @@ impl Connection {
                         () = session.stops() => None,
                     }
                 };
-                Ok(self.while_there(answered).await?.ok_or(io::ErrorKind::ConnectionAborted)?)
+                Ok(self.while_there(is_told, answered).await?.ok_or(io::ErrorKind::ConnectionAborted)?)
             }
         };
         // Waiting is no work.
         *since_us = self.now_us();
+        self.measure(1, 0, |_| Some((spec, &call.args[..], &[][..])));
         self.finish(spec, done.map(|reply| spec.shape(call.args.len(), reply, caller.protocol)), since_us)
             .await
     }

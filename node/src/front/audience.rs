@@ -13,7 +13,7 @@ pub struct Audience(pub Arc<Tracking>, pub Arc<Channels>);
 
 impl Sink for Audience {
     fn listens(&self) -> bool {
-        self.0.client_count() > 0 || self.1.is_any_notified.load(Relaxed)
+        self.0.client_count() > 0 || self.0.abroad.is_wanted() || self.1.is_any_notified.load(Relaxed)
     }
 
     fn effects(
@@ -25,6 +25,11 @@ impl Sink for Audience {
         writer: Option<u64>,
     ) {
         self.0.changed(partition, tenant, effects, writer);
+        self.0.abroad.changed(tenant, effects).inspect(|note| self.1.relay.tell(note));
+    }
+
+    fn flushed(&self, partition: PartitionId, tenant: TenantId) {
+        self.0.flushed(partition, tenant);
     }
 
     fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], client: u64) {
@@ -33,6 +38,7 @@ impl Sink for Audience {
 
     fn gone(&self, partition: PartitionId) {
         self.0.gone(partition);
+        self.0.abroad.gone().iter().for_each(|note| self.1.relay.tell(note));
     }
 
     fn is_notified(&self, tenant: TenantId) -> bool {

@@ -71,10 +71,10 @@ pub struct Channels {
     pub(crate) relay: Relay,
 }
 
-fn confirm(session: &Session, own: &Subscriptions, source: Source, word: &str, name: Option<Bytes>) {
+fn confirmation(own: &Subscriptions, source: Source, word: &str, name: Option<Bytes>) -> Reply {
     let [channels, patterns, sharded] = own.names.each_ref().map(BTreeMap::len);
     let count = if source == Source::Sharded { sharded } else { channels + patterns };
-    session.send(&source.push(word, [name.map_or(Reply::Null, Reply::Bulk), Reply::Integer(count as i64)]));
+    source.push(word, [name.map_or(Reply::Null, Reply::Bulk), Reply::Integer(count as i64)])
 }
 
 impl Channels {
@@ -99,21 +99,27 @@ impl Channels {
                     .or_default()
                     .insert(session.id, session.clone());
             }
-            confirm(session, &own, source, "subscribe", Some(name.clone()));
+            session.send(&confirmation(&own, source, "subscribe", Some(name.clone())));
         }
         Ok(())
     }
 
     /// Without names, of all.
-    pub(super) fn unsubscribe(&self, session: &Session, source: Source, names: &[Bytes], is_confirmed: bool) {
+    pub(super) fn unsubscribe(
+        &self,
+        session: &Session,
+        source: Source,
+        names: &[Bytes],
+        mut confirm: impl FnMut(Reply),
+    ) {
         let (mut all, mut own) = (lock(&self.listeners), lock(&session.subscriptions));
         let names: Vec<Bytes> = if names.is_empty() {
             own.names[source as usize].keys().cloned().collect()
         } else {
             names.to_vec()
         };
-        if names.is_empty() && is_confirmed {
-            confirm(session, &own, source, "unsubscribe", None);
+        if names.is_empty() {
+            confirm(confirmation(&own, source, "unsubscribe", None));
         }
         for name in names {
             if let Some(listeners) =
@@ -127,9 +133,7 @@ impl Channels {
                     listeners.remove(&name);
                 }
             }
-            if is_confirmed {
-                confirm(session, &own, source, "unsubscribe", Some(name));
-            }
+            confirm(confirmation(&own, source, "unsubscribe", Some(name)));
         }
         session.is_subscriber.store(own.size_bytes > 0, Relaxed);
     }
@@ -137,7 +141,7 @@ impl Channels {
     /// Has a connection listen to nothing.
     pub(super) fn leave(&self, session: &Session) {
         if session.is_subscriber.load(Relaxed) {
-            Source::ALL.into_iter().for_each(|source| self.unsubscribe(session, source, &[], false));
+            Source::ALL.into_iter().for_each(|source| self.unsubscribe(session, source, &[], drop));
         }
     }
 

@@ -244,6 +244,7 @@ impl Connection {
         if read == 0 {
             return self.write().await.ok();
         }
+        held.query.store((query + read) as u64, Relaxed);
         held.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
         let now_us = self.note_read(read);
         self.came_us = Some(now_us);
@@ -264,28 +265,40 @@ impl Connection {
     /// Waits for an answer that may never come, for as long as the client is there and nobody ends the connection; those
     /// before it are written. What the client sends meanwhile is read, as its leaving shows behind that; a client that
     /// has sent a piece of it is taken to be there.
-    pub(super) async fn while_there<T>(&mut self, answer: impl Future<Output = T>) -> io::Result<T> {
-        let mut answer = pin!(answer);
+    /// Meanwhile it gets its pushes if it `is_told`.
+    pub(super) async fn while_there<T>(
+        &mut self,
+        is_told: bool,
+        answer: impl Future<Output = T>,
+    ) -> io::Result<T> {
+        let (mut answer, is_told) = (pin!(answer), is_told && !self.deaf);
         if let Poll::Ready(answer) = poll_fn(|cx| Poll::Ready(answer.as_mut().poll(cx))).await {
             return Ok(answer);
         }
-        self.flush().await?;
-        self.session.note_waiting();
-        let (session, socket) = (&self.session, &mut self.socket);
-        let answer: io::Result<T> = poll_fn(|cx| {
-            if let Poll::Ready(answer) = answer.as_mut().poll(cx) {
-                return Poll::Ready(Ok(answer));
+        let answer = loop {
+            self.flush().await?;
+            self.session.note_waiting();
+            let (session, socket) = (&self.session, &mut self.socket);
+            let waited = poll_fn(|cx| {
+                // Asked first: a step gives its answer before its pushes.
+                let is_pushed = is_told && session.poll_call(cx) == Poll::Ready(Call::Push);
+                match answer.as_mut().poll(cx) {
+                    Poll::Ready(answer) => Poll::Ready(Some(Ok(answer))),
+                    _ if session.poll_killed(cx) => {
+                        Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())))
+                    }
+                    _ if !socket.read_ahead(PIECE_BYTES, cx) => {
+                        Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())))
+                    }
+                    _ if is_pushed => Poll::Ready(None),
+                    _ => Poll::Pending,
+                }
+            });
+            match waited.await {
+                Some(answer) => break answer,
+                None => self.session.take_pushes(&mut self.output),
             }
-            if session.poll_killed(cx) {
-                return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
-            }
-            if socket.read_ahead(PIECE_BYTES, cx) {
-                Poll::Pending
-            } else {
-                Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
-            }
-        })
-        .await;
+        };
         // The client was not idle meanwhile.
         self.note_read(0);
         answer

@@ -70,6 +70,11 @@ pub(super) fn plan<A: AsRef<[u8]>>(door: Door, identity: Option<&Identity>, args
         Ok(Some(slot)) if Shard::executes(spec.id) => Plan::Keys(spec, slot),
         // Its arguments are wrong, and any shard says why.
         Ok(None) if Shard::executes(spec.id) => Plan::Alone(spec, None),
+        Ok(None)
+            if spec.id == CommandId::Swapdb && identity.is_some_and(|who| who.gate.colocated.is_some()) =>
+        {
+            Plan::Alone(spec, None)
+        }
         // Every node has every channel.
         Err(Error::CrossSlot(_)) if spec.flags.contains(Flag::Pubsub) => Plan::Node(spec),
         Ok(_) if is_transactional(spec.id) => Plan::Transaction(spec),

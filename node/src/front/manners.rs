@@ -44,6 +44,29 @@ impl Front {
         });
     }
 
+    fn is_paused(&self, tenant: TenantId) -> bool {
+        self.pauses.until_us.borrow().contains_key(&tenant)
+    }
+
+    /// Whether one of these is among those that a pause of writes holds. A script is not if it says that it does not write.
+    async fn may_change(&self, tenant: TenantId, calls: Vec<&Call>) -> bool {
+        use CommandId::*;
+        for call in calls {
+            let may =
+                call.spec.may_write() || matches!(call.spec.id, Publish | Spublish | Pfcount | PartitionExec);
+            if may
+                && !(call.spec.runs_script()
+                    && self
+                        .program(tenant, call)
+                        .await
+                        .is_ok_and(|program| program.flags.is_some_and(|flags| !flags.writes())))
+            {
+                return true;
+            }
+        }
+        false
+    }
+
     pub(super) fn unpause(&self, tenant: TenantId) {
         self.change_pauses(|all| all.retain(|paused, _| *paused != tenant));
     }
@@ -53,6 +76,7 @@ impl Front {
         self.pauses.until_us.send_modify(|all| {
             change(all);
             all.retain(|_, [_, end]| *end > self.serving.clock.mono_us());
+            self.serving.shards.memory.pause_expiry(all.keys().copied());
             self.pauses.is_any.store(!all.is_empty(), Relaxed);
         });
     }
@@ -64,7 +88,9 @@ impl Connection {
         let mut next = 0;
         while next < requests.len() && !self.session.is_closing() {
             next = if self.is_particular() {
-                Box::pin(self.execute_one(requests, next)).await?
+                let next = Box::pin(self.execute_one(requests, next)).await?;
+                self.session.is_paused.store(false, Relaxed);
+                next
             } else {
                 self.execute_some(requests, next..requests.len()).await?
             };
@@ -96,13 +122,16 @@ impl Connection {
             if self.session.only_listens() && !subscribes && !matches!(spec.id, Ping | Quit | Reset) {
                 return self.refuse(Some(spec), Error::OnlyListens(spec.name)).await.map(|()| at + 1);
             }
-            if spec.id != ClientUnpause {
-                self.wait_out_pause(
-                    spec.may_write()
-                        || matches!(spec.id, Publish | Spublish | Pfcount | PartitionExec)
-                        || spec.id == Exec && self.begun.writes(),
-                )
-                .await?;
+            if spec.id != ClientUnpause
+                && spec.check_arity(requests.get(at).len()).is_ok()
+                && self.front.is_paused(self.session.tenant())
+            {
+                let call = Call { spec, args: requests.to_owned(at) };
+                let calls: Vec<&Call> =
+                    if spec.id == Exec { self.begun.calls().collect() } else { vec![&call] };
+                let writes = self.front.may_change(self.session.tenant(), calls).await;
+                self.wait_out_pause(writes).await?;
+                self.session.is_paused.store(self.front.is_paused(self.session.tenant()), Relaxed);
             }
         }
         let before = self.replies;
@@ -134,7 +163,7 @@ impl Connection {
             blocked.get_or_insert_with(|| self.session.block());
             // Either way it is time to look again.
             let _ = self
-                .while_there(tokio::time::timeout(Duration::from_micros(left_us), pauses.changed()))
+                .while_there(true, tokio::time::timeout(Duration::from_micros(left_us), pauses.changed()))
                 .await?;
         }
     }
@@ -155,7 +184,7 @@ impl Connection {
         }
         let (channels, (source, subscribes)) = (&self.front.serving.channels, subscription(spec.id)?);
         if !subscribes {
-            channels.unsubscribe(&self.session, source, &args[1..], true);
+            channels.unsubscribe(&self.session, source, &args[1..], |said| self.session.send(&said));
         } else if let Err(error) = channels.subscribe(&self.session, source, &args[1..]) {
             return Some(Err(error));
         }

@@ -24,6 +24,7 @@ mod error;
 mod glob;
 mod histogram;
 mod insight;
+mod libraries;
 mod manners;
 mod notes;
 mod notifications;
@@ -162,9 +163,10 @@ impl Front {
         let mut tasks = JoinSet::new();
         // A set of its own, so that it ends with this future even when that is dropped.
         let mut ticking = JoinSet::new();
-        if door == Door::Resp {
-            ticking.spawn(self.clone().tick());
-        }
+        match door {
+            Door::Resp => ticking.spawn(self.clone().tick()),
+            Door::Proxy => ticking.spawn(self.clone().renew_broadcasts()),
+        };
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -278,6 +280,7 @@ impl Front {
             let now_us = self.serving.clock.mono_us();
             self.stats.sample(now_us);
             self.collector.expire(now_us);
+            self.serving.tracking.abroad.expire(now_us);
             self.change_pauses(|_| {});
             let clients = self.clients.all();
             self.look_who_is_there(&clients, &mut version);

@@ -30,7 +30,24 @@ impl Front {
                 answer.texts.extend(self.scripts.get(tenant, sha).map(|script| script.text.clone()))
             }
             (Topic::FlushScripts, _) => self.scripts.flush(tenant),
-            (Topic::KillScripts, _) => answer.counts.extend(self.serving.shards.serving.kill_scripts(tenant)),
+            (Topic::KillScripts, kind) => answer.counts.extend(
+                self.serving.shards.serving.kill_scripts(tenant, kind.map(|kind| kind == "function")),
+            ),
+            (Topic::TrackPrefixes, _) => {
+                self.serving.tracking.abroad.want(tenant, &note.args, self.serving.clock.mono_us());
+                answer.counts.extend([
+                    self.serving.node().0,
+                    self.serving.identity.incarnation.0,
+                    channels.relay.dropped(),
+                ]);
+            }
+            (Topic::Invalidate, _) => self.serving.tracking.changed_abroad(tenant, &note.args),
+            (topic @ (Topic::Save | Topic::Saving), _) => {
+                if topic == Topic::Save {
+                    self.serving.saves.want();
+                }
+                answer.counts.extend(self.serving.saves.progress().map(u64::from));
+            }
             (Topic::CatchUp, Some(index)) => {
                 let (index, mut applied) = (
                     parse_integer(index).unwrap_or(0) as u64,
@@ -51,6 +68,19 @@ impl Front {
     /// The answers of all nodes that give one, this one's first.
     pub(super) async fn ask_all(&self, note: &Note) -> Vec<NoteAnswer> {
         [vec![self.hear(note).await], self.serving.channels.relay.ask(note).await].concat()
+    }
+
+    /// Whether every other node that is up has answered with counts: one that does not know a topic has none.
+    pub(super) fn are_of_all_others(&self, answers: &[NoteAnswer]) -> bool {
+        let others = self
+            .serving
+            .topology
+            .load()
+            .nodes
+            .iter()
+            .filter(|(id, node)| node.up && **id != self.serving.node())
+            .count();
+        answers.iter().filter(|answer| !answer.counts.is_empty()).count() >= others
     }
 
     /// Waits until all nodes obey what was agreed on up to an index.

@@ -20,7 +20,7 @@ use crate::access::Identity;
 use crate::shards::{Asked, Refused, Replied, Rests, Turn, Withheld};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
-use predis_shard::{Lines, Long, Shard};
+use predis_shard::{Lines, Long, Out, Shard};
 use predis_types::{PartitionId, Slot};
 use said::Said;
 use smallvec::SmallVec;
@@ -317,10 +317,11 @@ impl Connection {
     /// Adds the reply of a command that was executed.
     pub(super) async fn say(&mut self, spec: &CommandSpec, reply: &Reply) -> io::Result<()> {
         if let Reply::Error(message) = reply {
-            self.front.stats.stripe(self.session.id).failed(spec.id, message);
+            self.front.stats.stripe(self.session.id).failed(spec.id, Some(message));
             self.disconnect_for(message);
         }
-        reply.encode(self.session.protocol(), &mut self.output);
+        let protocol = self.session.protocol();
+        Out { protocol, bytes: &mut self.output, long: &mut self.long, gaps: &mut Vec::new() }.say(reply);
         self.relieve().await
     }
 
@@ -338,7 +339,7 @@ impl Connection {
         if let Some((b'-', line)) = self.output[start..].split_first() {
             let line = line.split(|byte| *byte == b'\r').next().unwrap_or_default();
             let line = String::from_utf8_lossy(line);
-            self.front.stats.stripe(self.session.id).failed(spec.id, &line);
+            self.front.stats.stripe(self.session.id).failed(spec.id, Some(&line));
             self.disconnect_for(&line);
         }
     }
@@ -357,7 +358,7 @@ impl Connection {
             self.disconnect_for(message);
             let stripe = self.front.stats.stripe(self.session.id);
             match spec {
-                Some(spec) => stripe.rejected(spec.id, message),
+                Some(spec) => stripe.rejected(spec.id, Some(message)),
                 None => stripe.error(message),
             }
         }

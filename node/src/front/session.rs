@@ -90,6 +90,9 @@ pub(super) struct Session {
     unblock: Mutex<Option<tokio::sync::oneshot::Sender<Reply>>>,
     readonly: AtomicBool,
     no_evict: AtomicBool,
+    pub(super) no_touch: AtomicBool,
+    /// Whether writes of its tenant are paused during the command at hand.
+    pub(super) is_paused: AtomicBool,
     /// How it tracks; read for each command only while it does.
     tracking: ArcSwapOption<Mode>,
     /// By which the entries are known that it made since it began to track; 0 while it does not.
@@ -149,6 +152,8 @@ impl Session {
             was_pushed: AtomicBool::new(false),
             readonly: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),
+            no_touch: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
             tracking: ArcSwapOption::empty(),
             tracking_id: AtomicU64::new(0),
             caching_next: AtomicBool::new(false),
@@ -297,6 +302,7 @@ impl Session {
         self.select(Database::FIRST);
         self.set_readonly(false);
         self.set_no_evict(false);
+        self.no_touch.store(false, Relaxed);
         self.labels().name = Bytes::new();
         self.set_token(None);
         let assumed = match anonymous {

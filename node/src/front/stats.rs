@@ -11,10 +11,11 @@ pub use super::rates::Totals;
 
 use super::histogram::Histogram;
 use super::rates::Rates;
+use crate::lock::lock;
 use predis_resp::CommandId;
-use std::array;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
+use std::{array, collections::BTreeMap};
 
 /// How many copies of the counters there are: enough for the cores of one machine to spread over.
 const STRIPES: usize = 8;
@@ -44,6 +45,9 @@ const CODES: [&str; 22] = [
     "WRONGTYPE",
     "OTHER",
 ];
+
+/// So many other codes are told apart in each stripe: scripts make up their own.
+const OTHER_CODES: usize = 32;
 
 /// What was counted of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,6 +84,7 @@ impl Counters {
 pub(super) struct Stripe {
     commands: [Counters; CommandId::ALL.len()],
     errors: [AtomicU64; CODES.len()],
+    other_errors: Mutex<BTreeMap<String, u64>>,
     pub(super) net_in: AtomicU64,
     pub(super) net_out: AtomicU64,
     pub(super) reads: AtomicU64,
@@ -92,6 +97,7 @@ impl Stripe {
         Stripe {
             commands: array::from_fn(|_| Counters::new()),
             errors: Default::default(),
+            other_errors: Mutex::default(),
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
             reads: AtomicU64::new(0),
@@ -108,16 +114,16 @@ impl Stripe {
         self.processed.fetch_add(calls, Relaxed);
     }
 
-    /// Counts an error that an execution answered.
-    pub(super) fn failed(&self, id: CommandId, message: &str) {
+    /// Counts an execution that answered an error, and the error, unless that is counted where it ends up.
+    pub(super) fn failed(&self, id: CommandId, message: Option<&str>) {
         self.commands[id as usize].failed.fetch_add(1, Relaxed);
-        self.error(message);
+        message.inspect(|message| self.error(message));
     }
 
     /// Counts a command that was refused before it was executed.
-    pub(super) fn rejected(&self, id: CommandId, message: &str) {
+    pub(super) fn rejected(&self, id: CommandId, message: Option<&str>) {
         self.commands[id as usize].rejected.fetch_add(1, Relaxed);
-        self.error(message);
+        message.inspect(|message| self.error(message));
     }
 
     /// Counts an error that belongs to no command.
@@ -125,9 +131,19 @@ impl Stripe {
         let code = message.split(' ').next().unwrap_or_default();
         let at = CODES.iter().position(|known| *known == code).unwrap_or(CODES.len() - 1);
         self.errors[at].fetch_add(1, Relaxed);
+        if code != CODES[at]
+            && (1..=32).contains(&code.len())
+            && code.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
+        {
+            let mut others = lock(&self.other_errors);
+            if others.len() < OTHER_CODES || others.contains_key(code) {
+                *others.entry(code.to_owned()).or_default() += 1;
+            }
+        }
     }
 
     fn reset(&self) {
+        lock(&self.other_errors).clear();
         for counters in &self.commands {
             counters.latency.reset();
             for counter in [&counters.nanos, &counters.failed, &counters.rejected] {
@@ -216,6 +232,19 @@ impl Stats {
         let counted =
             CODES.iter().enumerate().map(|(at, code)| (*code, self.sum(|stripe| &stripe.errors[at])));
         counted.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// The same with other codes by their own names, which are no labels for metrics: users choose them.
+    pub(super) fn errors_by_name(&self) -> BTreeMap<String, u64> {
+        let mut all: BTreeMap<String, u64> =
+            self.errors().into_iter().map(|(code, count)| (code.to_owned(), count)).collect();
+        for (code, count) in self.stripes.iter().flat_map(|stripe| lock(&stripe.other_errors).clone()) {
+            *all.entry(code).or_default() += count;
+            all.entry(CODES[CODES.len() - 1].to_owned())
+                .and_modify(|rest| *rest = rest.saturating_sub(count));
+        }
+        all.retain(|_, count| *count > 0);
+        all
     }
 
     /// How many error replies were given.
@@ -307,8 +336,8 @@ mod tests {
         let stats = Stats::default();
         for connection in 0..100 {
             stats.stripe(connection).executed(CommandId::Get, 2, 1_500);
-            stats.stripe(connection).failed(CommandId::Get, "WRONGTYPE Operation");
-            stats.stripe(connection).rejected(CommandId::Set, "MOVED 1 a:1");
+            stats.stripe(connection).failed(CommandId::Get, Some("WRONGTYPE Operation"));
+            stats.stripe(connection).rejected(CommandId::Set, Some("MOVED 1 a:1"));
             stats.stripe(connection).error("STRANGE thing");
         }
         let get = stats.command(CommandId::Get);

@@ -9,17 +9,20 @@
 //! session and written behind the replies of the round under way, so an invalidation never overtakes the reply that
 //! it makes stale. Knows nothing of sockets.
 
+mod broadcast;
+
 use super::session::Session;
+use crate::lock::lock;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use predis_resp::{Protocol, Reply};
 use predis_shard::{Effect, Effects};
 use predis_types::{Database, PartitionCount, PartitionId, TenantId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The most keys that are remembered, over all partitions, as in Redis, and the most bytes they may have; beyond it,
+/// The most keys that are remembered by default, over all partitions, and the most bytes they may have; beyond it,
 /// clients are told that one changed.
 const MOST_KEYS: usize = 1_000_000;
 const MOST_BYTES: usize = 64 * 1024 * 1024;
@@ -33,6 +36,8 @@ struct Readers {
     keys: BTreeMap<(TenantId, Bytes), Vec<u64>>,
     /// How long the keys are together.
     bytes: usize,
+    /// How many readers they have together.
+    items: usize,
 }
 
 /// A client that tracks.
@@ -47,6 +52,12 @@ struct Client {
 }
 
 impl Client {
+    fn target(&self) -> Option<Arc<Session>> {
+        self.target.as_ref()?.upgrade().filter(|target| {
+            !target.is_closing() && target.identity().is_some() && target.tenant() == self.tenant
+        })
+    }
+
     /// Tells it that these stored keys have changed; `None`: whatever it keeps is old.
     fn tell(&self, id: u64, keys: Option<Vec<Bytes>>) {
         let named = |key: &Bytes| Reply::Bulk(key.slice_ref(Database::split(key).1));
@@ -54,14 +65,13 @@ impl Client {
         let push = |words: &[&'static str], last: Reply| {
             Reply::Push(words.iter().copied().map(Reply::text).chain([last]).collect())
         };
-        let Some(target) = &self.target else { return self.session.push(id, &push(&["invalidate"], keys)) };
-        match target.upgrade().filter(|target| target.identity().is_some() && target.tenant() == self.tenant)
-        {
+        match self.target() {
+            None if self.target.is_none() => self.session.push(id, &push(&["invalidate"], keys)),
             Some(target) if target.protocol() == Protocol::Resp3 => target.send(&push(&["invalidate"], keys)),
             Some(target) if target.only_listens() => {
                 target.send(&push(&["message", "__redis__:invalidate"], keys))
             }
-            None if self.session.protocol() == Protocol::Resp3 => {
+            None => {
                 self.session.push(
                     id,
                     &push(&["tracking-redir-broken"], Reply::Integer(self.mode.redirect.unwrap_or(0) as i64)),
@@ -82,8 +92,8 @@ pub struct Tracking {
     clients: ArcSwap<BTreeMap<u64, Client>>,
     last_id: AtomicU64,
     changing: Mutex<()>,
-    most_keys: usize,
-    most_bytes: usize,
+    most_keys: AtomicUsize,
+    pub(super) abroad: broadcast::Abroad,
 }
 
 /// How a client tracks.
@@ -104,15 +114,14 @@ pub(super) struct Mode {
 impl Tracking {
     /// Nobody tracks yet.
     pub fn new(partitions: PartitionCount) -> Arc<Tracking> {
-        let share = |most: usize| (most / usize::from(partitions.get())).max(1);
         Arc::new(Tracking {
             partitions: partitions.iter().map(|_| Mutex::default()).collect(),
             count: AtomicUsize::new(0),
             clients: ArcSwap::default(),
             last_id: AtomicU64::new(0),
             changing: Mutex::default(),
-            most_keys: share(MOST_KEYS),
-            most_bytes: share(MOST_BYTES),
+            most_keys: MOST_KEYS.into(),
+            abroad: Default::default(),
         })
     }
 
@@ -165,24 +174,35 @@ impl Tracking {
         }
     }
 
-    /// Tells those who hear of everything that begins as they said.
-    fn broadcast(&self, tenant: TenantId, effects: &Effects, untold: Option<u64>) {
-        for (id, client) in
-            self.clients.load().iter().filter(|(id, client)| client.tenant == tenant && Some(**id) != untold)
-        {
-            let Some(prefixes) = &client.mode.broadcast else { continue };
-            if effects.as_slice().contains(&Effect::Flush) {
-                client.tell(*id, None);
-                continue;
-            }
-            let begins =
-                |key: &&Bytes| prefixes.iter().any(|prefix| Database::split(key).1.starts_with(prefix));
-            let keys: Vec<Bytes> =
-                effects.as_slice().iter().filter_map(Effect::key).filter(begins).cloned().collect();
-            if !keys.is_empty() {
-                client.tell(*id, Some(keys));
-            }
-        }
+    /// How many keys are remembered at most; 0: as many as the bytes allow.
+    pub(super) fn most_keys(&self) -> usize {
+        self.most_keys.load(Relaxed)
+    }
+
+    /// Changes that; the readers of keys that go are told.
+    pub(super) fn set_most_keys(&self, most: usize) {
+        self.most_keys.store(most, Relaxed);
+        self.partitions.iter().for_each(|readers| self.shrink(&mut lock(readers), None));
+    }
+
+    /// How many keys are remembered, how many readers of them, and how many prefixes.
+    pub(super) fn totals(&self) -> [usize; 3] {
+        let clients = self.clients.load();
+        let prefixes: BTreeSet<&Bytes> =
+            clients.values().flat_map(|client| client.mode.broadcast.iter().flatten()).collect();
+        let add = |[keys, items, prefixes]: [usize; 3], readers: MutexGuard<'_, Readers>| {
+            [keys + readers.keys.len(), items + readers.items, prefixes]
+        };
+        self.partitions.iter().map(lock).fold([0, 0, prefixes.len()], add)
+    }
+
+    /// Whether the connection is gone that is told in place of this one.
+    pub(super) fn is_broken(&self, session: &Session) -> bool {
+        let clients = self.clients.load();
+        session
+            .tracking_id()
+            .and_then(|id| clients.get(&id))
+            .is_some_and(|client| client.target.is_some() && client.target().is_none())
     }
 
     /// Notes a reader; where there is no more room, one of the tenant's keys goes, and those who read it are told.
@@ -191,20 +211,33 @@ impl Tracking {
         match readers.keys.get_mut(&entry) {
             Some(known) if known.contains(&id) => {}
             Some(known) => {
+                readers.items -= known.len();
                 if known.len() >= CROWD && known.len().is_power_of_two() {
                     let clients = self.clients.load();
                     known.retain(|id| clients.contains_key(id));
                 }
                 known.push(id);
+                readers.items += known.len();
             }
             None => {
                 readers.keys.insert(entry, vec![id]);
                 readers.bytes += key.len();
+                readers.items += 1;
             }
         }
-        while readers.keys.len() > self.most_keys || readers.bytes > self.most_bytes {
-            let own = readers.keys.range((tenant, Bytes::new())..).next().map(|(key, _)| key.clone());
-            let Some(own) = own.filter(|(of, _)| *of == tenant) else { return };
+        self.shrink(readers, Some(tenant));
+    }
+
+    /// Forgets keys, of a tenant or of any, until a partition has no more than its share.
+    fn shrink(&self, readers: &mut Readers, tenant: Option<TenantId>) {
+        let share = |most: usize| if most == 0 { usize::MAX } else { (most / self.partitions.len()).max(1) };
+        while readers.keys.len() > share(self.most_keys()) || readers.bytes > share(MOST_BYTES) {
+            let own = readers
+                .keys
+                .range((tenant.unwrap_or_default(), Bytes::new())..)
+                .next()
+                .map(|(key, _)| key.clone());
+            let Some(own) = own.filter(|(of, _)| tenant.is_none_or(|tenant| *of == tenant)) else { return };
             let told = readers.take(&own).into_iter().map(|id| (id, vec![own.1.clone()]));
             self.tell(told.collect());
         }
@@ -215,7 +248,8 @@ impl Readers {
     /// Takes a key out; those who read it.
     fn take(&mut self, key: &(TenantId, Bytes)) -> Vec<u64> {
         let ids = self.keys.remove(key);
-        if ids.is_some() {
+        if let Some(ids) = &ids {
+            self.items -= ids.len();
             self.bytes -= key.1.len();
         }
         ids.unwrap_or_default()
@@ -227,6 +261,7 @@ impl Readers {
         let mut own = self.keys.split_off(&(tenant, Bytes::new()));
         self.keys.append(&mut own.split_off(&(TenantId(tenant.0.saturating_add(1)), Bytes::new())));
         self.bytes -= own.keys().map(|(_, key)| key.len()).sum::<usize>();
+        self.items -= own.values().map(Vec::len).sum::<usize>();
         own
     }
 }
@@ -245,20 +280,27 @@ impl Tracking {
         }
         let Some(mut readers) = self.readers(partition) else { return };
         let mut told: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
-        let mut note = |key: &Bytes, ids: Vec<u64>| {
-            ids.into_iter().for_each(|id| told.entry(id).or_default().push(key.clone()));
-        };
-        for effect in effects.as_slice() {
-            match effect.key() {
-                Some(key) => note(key, readers.take(&(tenant, key.clone()))),
-                None => readers.take_all(tenant).into_iter().for_each(|((_, key), ids)| note(&key, ids)),
-            }
+        for key in effects.as_slice().iter().filter_map(Effect::key) {
+            readers
+                .take(&(tenant, key.clone()))
+                .into_iter()
+                .for_each(|id| told.entry(id).or_default().push(key.clone()));
         }
         let untold =
             writer.filter(|id| self.clients.load().get(id).is_some_and(|client| client.mode.no_loop));
         told.retain(|id, _| Some(*id) != untold);
         self.tell(told);
-        self.broadcast(tenant, effects, untold);
+        self.broadcast(tenant, &broadcast::keys_of(effects), |id, _| Some(id) != untold);
+    }
+
+    pub(super) fn flushed(&self, partition: PartitionId, tenant: TenantId) {
+        let Some(mut readers) = self.readers(partition) else { return };
+        let ids: BTreeSet<u64> = readers.take_all(tenant).into_values().flatten().collect();
+        self.clients
+            .load()
+            .iter()
+            .filter(|(id, _)| ids.contains(id))
+            .for_each(|(id, client)| client.tell(*id, None));
     }
 
     pub(super) fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], client: u64) {

@@ -89,19 +89,19 @@ pub(super) struct Whole {
 }
 
 /// Whether a command of this node may be in a transaction: not one on keys, nor one that changes how the others are answered.
-fn may_be_queued(spec: &CommandSpec) -> bool {
+fn may_be_queued(spec: &CommandSpec, arg_count: usize) -> bool {
     use CommandId::*;
     !(matches!(spec.id, Auth | ClientCaching | ClientKill | ClientReply | ClientTracking | Hello | Wait)
         || spec.flags.contains(Flag::NoMulti)
         || spec.name.starts_with("partition")
         || Work::is_on_all_keys(spec.id)
-        || subscription(spec.id).is_some())
+        || subscription(spec.id).is_some_and(|(_, subscribes)| subscribes || arg_count != 2))
 }
 
 impl Begun {
-    /// Whether one of the commands that are kept may write.
-    pub(super) fn writes(&self) -> bool {
-        self.queue.iter().flat_map(|queue| &queue.calls).any(|queued| queued.call.spec.may_write())
+    /// The commands that are kept.
+    pub(super) fn calls(&self) -> impl Iterator<Item = &Call> {
+        self.queue.iter().flat_map(|queue| &queue.calls).map(|queued| &queued.call)
     }
 
     /// Whether commands are kept until EXEC.
@@ -142,7 +142,8 @@ impl Connection {
         spec.runs_script()
             || Shard::executes(spec.id)
             || spec.id == CommandId::Select
-            || Work::is_on_all_keys(spec.id) && self.session.home().is_some()
+            || (Work::is_on_all_keys(spec.id) || spec.id == CommandId::Swapdb)
+                && self.session.home().is_some()
     }
 
     /// Carries out a command about transactions, while none is open.
@@ -168,6 +169,7 @@ impl Connection {
             CommandId::PartitionWatch => self.partition_watch(&args).await,
             _ => return self.partition_exec(spec, args, since_us).await,
         };
+        self.show(spec, &args);
         self.finish(spec, done, since_us).await
     }
 
@@ -232,17 +234,19 @@ impl Connection {
                 CommandId::Discard => {
                     self.end_transaction();
                     self.session.end_exception();
+                    self.show(spec, args);
                     self.finish(spec, Ok(Reply::ok()), since_us).await?;
                     return Ok(true);
                 }
                 CommandId::Exec => {
                     self.exec(spec, since_us).await?;
+                    self.show(spec, args);
                     return Ok(true);
                 }
                 CommandId::Unwatch => (spec, None),
                 _ => return self.spoil(Some(spec), Error::NotQueued).await,
             },
-            Plan::Node(spec) if may_be_queued(spec) => (spec, None),
+            Plan::Node(spec) if may_be_queued(spec, args.len()) => (spec, None),
             Plan::Node(spec) | Plan::Gathered(spec) if spec.keys.first == 0 && self.is_of_step(spec) => {
                 (spec, None)
             }

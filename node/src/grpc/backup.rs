@@ -15,9 +15,10 @@ use futures_util::stream::{self, BoxStream};
 use predis_meta::{Action, ClusterState, Outcome};
 use predis_proto::admin::{
     BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CountBackupReply, CountBackupRequest, Cut,
-    EndBackupReply, EndBackupRequest, KeyCount, ReadBackupRequest, WriteBackupReply, WriteBackupRequest,
-    backup_server,
+    EndBackupReply, EndBackupRequest, KeyCount, ReadBackupRequest, ReadLibrariesReply, ReadLibrariesRequest,
+    WriteBackupReply, WriteBackupRequest, WriteLibraryReply, WriteLibraryRequest, backup_server,
 };
+use predis_script::Library;
 use predis_shard::{PageEntry, Value};
 use predis_types::{PartitionId, TenantId, key_slot, limits::MAX_BULK_BYTES};
 use std::sync::Arc;
@@ -47,10 +48,12 @@ impl Backup {
         Backup { admin, stop, readers: Arc::new(Semaphore::new(READERS)) }
     }
 
+    fn running(&self) -> Result<Arc<crate::node::Running>, Status> {
+        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node does not serve"))
+    }
+
     fn serving(&self) -> Result<Arc<Serving>, Status> {
-        let running = self.admin.shared.status.running();
-        let running = running.ok_or_else(|| Status::unavailable("this node does not serve"))?;
-        Ok(running.serving.clone())
+        Ok(self.running()?.serving.clone())
     }
 
     /// Whether the token is of who has the right, by what this node knows.
@@ -206,6 +209,34 @@ impl backup_server::Backup for Backup {
             Ok(Answer::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
             other => Err(self.unwritten(partition, &gate.name, other.err())),
         }
+    }
+
+    async fn read_libraries(
+        &self,
+        request: Request<ReadLibrariesRequest>,
+    ) -> Result<Response<ReadLibrariesReply>, Status> {
+        let ReadLibrariesRequest { token, tenant } = request.into_inner();
+        self.check(false, token)?;
+        let state = self.admin.shared.meta.published().state;
+        let texts =
+            state.libraries(TenantId(tenant)).into_iter().flat_map(|libraries| libraries.texts.values());
+        Ok(Response::new(ReadLibrariesReply { texts: texts.cloned().collect() }))
+    }
+
+    async fn write_library(
+        &self,
+        request: Request<WriteLibraryRequest>,
+    ) -> Result<Response<WriteLibraryReply>, Status> {
+        let permit = Permit::of(&request)?;
+        let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
+        self.check(true, token)?;
+        let (front, tenant) = (&self.running()?.front, TenantId(tenant));
+        let new = front.read_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
+        let goes = |old: &Library| old.script.sha == new[0].script.sha || replace && old.name == new[0].name;
+        let change = |state: &ClusterState, _| {
+            front.change_libraries((tenant, state), &new, goes).map_err(Status::already_exists)
+        };
+        self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
     }
 
     async fn count(&self, _: Request<CountBackupRequest>) -> Result<Response<CountBackupReply>, Status> {

@@ -46,7 +46,7 @@ const fn row(service: &'static str, name: &'static str, role: Role, scope: Scope
 }
 
 /// All methods of the admin API.
-pub(super) static METHODS: [Method; 42] = [
+pub(super) static METHODS: [Method; 44] = [
     row("Cluster", "Status", Role::Operator, Scope::Cluster),
     row("Cluster", "Watch", Role::Operator, Scope::Cluster),
     row("Cluster", "SetMode", Role::Admin, Scope::Cluster),
@@ -88,6 +88,8 @@ pub(super) static METHODS: [Method; 42] = [
     row("Backup", "End", Role::Admin, Scope::Cluster),
     row("Backup", "Read", Role::Admin, Scope::Cluster),
     row("Backup", "Write", Role::Admin, Scope::Cluster),
+    row("Backup", "ReadLibraries", Role::Admin, Scope::Cluster),
+    row("Backup", "WriteLibrary", Role::Admin, Scope::Cluster),
     row("Backup", "Count", Role::Admin, Scope::Cluster),
 ];
 

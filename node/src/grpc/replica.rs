@@ -71,7 +71,14 @@ impl Replica for Replication {
         let (caller, messages) = split(request);
         // Each is looked at like a call of its own: this node may be in another life by then, or of another generation.
         let answer = async |(service, caller, mut messages): (Replication, Request<()>, Streaming<_>)| {
-            let Some(message) = messages.message().await? else { return Ok(None) };
+            let mut gathered = replication::Gathered::default();
+            let message = loop {
+                let Some(next) = messages.message().await? else { return Ok(None) };
+                match gathered.add(next)? {
+                    Some(whole) => break whole,
+                    None => tokio::task::yield_now().await,
+                }
+            };
             let reply = service.receive(&caller, message).await?;
             Ok(Some((reply, (service, caller, messages))))
         };

@@ -21,10 +21,12 @@ impl Agenda {
     }
 
     /// Those to tell of now, where something may be new in `news`, and whether also if nothing is.
-    pub(super) fn due(&self, news: Vec<PartitionId>) -> Vec<(PartitionId, bool)> {
-        let all: BTreeSet<PartitionId> = news.into_iter().chain(self.beats.iter().copied()).collect();
-        let (before, after) = (all.range(..self.from), all.range(self.from..));
-        after.chain(before).map(|id| (*id, self.beats.contains(id))).collect()
+    pub(super) fn due(&self, mut news: Vec<PartitionId>) -> Vec<(PartitionId, bool)> {
+        news.extend(&self.beats);
+        news.sort_unstable();
+        news.dedup();
+        let (before, after) = news.split_at(news.partition_point(|id| *id < self.from));
+        after.iter().chain(before).map(|id| (*id, self.beats.contains(id))).collect()
     }
 
     /// Of those due there was room for the first `count`.

@@ -3,7 +3,7 @@
 //!
 //! Does not know what they say, nor when there is something to say.
 
-use super::LARGE_BYTES;
+use super::{LARGE_BYTES, pieces};
 use bytes::Bytes;
 use futures_util::stream;
 use predis_proto::replica::{ReplicateReply, ReplicateRequest, replica_client::ReplicaClient};
@@ -35,6 +35,7 @@ struct Open {
     generation: Generation,
     messages: mpsc::Sender<ReplicateRequest>,
     answers: Streaming<ReplicateReply>,
+    takes_pieces: bool,
 }
 
 impl Exchange {
@@ -43,17 +44,24 @@ impl Exchange {
         Exchange { channels, round_trip, open: None, calls_only: false }
     }
 
-    /// Sends a message to where the node is, and waits for the answer; `generation` is that of this member.
+    /// Sends a message to where the node is, and waits for the answer; `generation` is that of this member. `long` are
+    /// the bytes of one more part, if there is one.
     pub(super) async fn ask(
         &mut self,
         addr: &str,
         generation: Generation,
-        message: ReplicateRequest,
+        mut message: ReplicateRequest,
+        mut long: Vec<Bytes>,
     ) -> Result<ReplicateReply, CallError> {
         let began = Instant::now();
+        self.open.take_if(|open| open.addr != addr || open.generation != generation);
+        if !long.is_empty() && !self.open.as_ref().is_some_and(|open| open.takes_pieces) {
+            message.parts.push(std::mem::take(&mut long).concat().into());
+        }
         let size_bytes: usize = message.parts.iter().map(Bytes::len).sum();
-        let limit = ANSWER + 4 * self.round_trip + Duration::from_millis(size_bytes as u64 / BYTES_PER_MS);
-        let reply = self.ask_within(limit, (addr, generation), message).await?;
+        let all_bytes = size_bytes + long.iter().map(Bytes::len).sum::<usize>();
+        let limit = ANSWER + 4 * self.round_trip + Duration::from_millis(all_bytes as u64 / BYTES_PER_MS);
+        let reply = self.ask_within(limit, (addr, generation), message, &long).await?;
         self.channels.round_trips().answered(addr, began.elapsed());
         // Both ends of a stream keep the memory that its largest message took.
         if size_bytes > LARGE_BYTES {
@@ -67,14 +75,19 @@ impl Exchange {
         limit: Duration,
         (addr, generation): (&str, Generation),
         message: ReplicateRequest,
+        long: &[Bytes],
     ) -> Result<ReplicateReply, CallError> {
-        let fits = |open: &Open| open.addr == addr && open.generation == generation;
         // It is put back once this is answered: behind a message without an answer, answers would be taken for others.
-        let (reply, open) = match self.open.take().filter(fits) {
+        let (reply, open) = match self.open.take() {
             Some(mut open) => {
-                // Of a stream that has ended the answers tell why.
-                let _ = open.messages.try_send(message);
-                (self.channels.answer(addr, limit, next(&mut open.answers)).await?, open)
+                let answered = async {
+                    for message in pieces::cut(long).into_iter().chain([message]) {
+                        // Of a stream that has ended the answers tell why.
+                        let _ = open.messages.send(message).await;
+                    }
+                    next(&mut open.answers).await
+                };
+                (self.channels.answer(addr, limit, answered).await?, open)
             }
             None if self.calls_only => return self.call(addr, limit, message).await,
             None => match self.begin(addr, limit, generation, message.clone()).await {
@@ -107,7 +120,8 @@ impl Exchange {
             Ok(Response::new((reply, answers)))
         };
         let (reply, answers) = self.channels.call(addr, limit, call).await?;
-        Ok((reply, Open { addr: addr.to_owned(), generation, messages, answers }))
+        let takes_pieces = reply.takes_pieces;
+        Ok((reply, Open { addr: addr.to_owned(), generation, messages, answers, takes_pieces }))
     }
 
     async fn call(
@@ -231,7 +245,7 @@ mod tests {
         generation: u64,
         message: ReplicateRequest,
     ) -> Result<u64, CallError> {
-        let asked = exchange.ask("node-2:1", Generation(generation), message);
+        let asked = exchange.ask("node-2:1", Generation(generation), message, Vec::new());
         asked.await.map(|reply| reply.at_us)
     }
 

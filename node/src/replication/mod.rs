@@ -10,6 +10,7 @@
 
 mod agenda;
 mod exchange;
+mod pieces;
 mod receiver;
 mod room;
 mod sender;
@@ -17,6 +18,7 @@ mod sets;
 mod silence;
 mod wire;
 
+pub use pieces::Gathered;
 pub use receiver::{copies, receive, survey};
 pub use sender::send;
 pub use sets::keep_in_sync;

@@ -28,7 +28,7 @@ pub async fn receive(serving: &Serving, request: ReplicateRequest) -> Result<Rep
     let full = serving.shards.memory.copies_full().into_iter();
     let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
     let stopping = serving.stopping.load(Ordering::Relaxed);
-    Ok(ReplicateReply { acks, at_us: serving.clock.mono_us(), full, stopping })
+    Ok(ReplicateReply { acks, at_us: serving.clock.mono_us(), full, stopping, takes_pieces: true })
 }
 
 /// Says how far this node's copies are. From now on it listens to no primary of an earlier epoch than those that it

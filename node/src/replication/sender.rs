@@ -6,6 +6,7 @@ use crate::{
     shards::{Outgoing, Queue},
 };
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
+use predis_replica::Row;
 use predis_types::{Epoch, PartitionId, Replica, TenantId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::task::{AbortHandle, JoinSet};
@@ -140,7 +141,7 @@ impl Sender {
         self.queue.excuse_until(self.serving.clock.mono_us() + lasts.as_micros() as u64);
     }
 
-    async fn ask(&mut self, outgoing: Vec<Outgoing>) -> Result<ReplicateReply, String> {
+    async fn ask(&mut self, mut outgoing: Vec<Outgoing>) -> Result<ReplicateReply, String> {
         let meta = &self.serving.meta;
         let to = self.queue.to;
         let addr = meta.address(to.node).ok_or("it is not known where it is")?;
@@ -150,6 +151,8 @@ impl Sender {
         if is_large && self.is_heard {
             self.excuse(EXCUSED + Duration::from_millis(size_bytes as u64 / LARGE_BYTES_PER_MS));
         }
+        // What takes all the room of a message is its last part.
+        let long = outgoing.pop_if(|last| last.part.entries.row().largest_bytes() > 0).map(wire::long_part);
         let request = ReplicateRequest {
             cluster: self.serving.topology.load().cluster.to_string(),
             from: Some(wire::life(self.serving.identity)),
@@ -157,8 +160,9 @@ impl Sender {
             metadata_index: self.serving.shards.copies.begun_index(),
             parts: wire::parts(outgoing),
             answered_us: self.answered_us,
+            ..Default::default()
         };
-        let asked = self.exchange.ask(&addr, meta.generation(), request).await;
+        let asked = self.exchange.ask(&addr, meta.generation(), request, long.unwrap_or_default()).await;
         self.is_heard = asked.is_ok();
         self.room.sent(size_bytes, self.most(), self.is_heard);
         if is_large {

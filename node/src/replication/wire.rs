@@ -31,6 +31,12 @@ pub(super) fn parts(told: Vec<Outgoing>) -> Vec<Bytes> {
     lens.into_iter().map(|len| all.split_to(len)).collect()
 }
 
+/// One encoded part in pieces: its long values are not copied.
+pub(super) fn long_part(told: Outgoing) -> Vec<Bytes> {
+    let (head, changes) = part(told);
+    [head.encode_to_vec().into()].into_iter().chain(changes.into_pieces()).collect()
+}
+
 /// A part without its entries, and these.
 fn part(told: Outgoing) -> (wire::Part, Changes) {
     let Outgoing { partition, part, page, vouched, beat: _ } = told;

@@ -19,7 +19,10 @@ use predis_types::PartitionId;
 use std::io;
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    atomic::{
+        AtomicBool, AtomicU64,
+        Ordering::{Acquire, Relaxed, Release},
+    },
 };
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
@@ -41,7 +44,11 @@ pub struct Saves {
     had_copies: bool,
     has_stopped: AtomicBool,
     is_loading: AtomicBool,
-    is_saving: AtomicBool,
+    /// How many snapshots were wanted, and how many of them are taken or have failed.
+    asked: AtomicU64,
+    answered: AtomicU64,
+    /// How many effects there had been when the last good one began.
+    effects: AtomicU64,
     has_failed: AtomicBool,
     last_s: AtomicU64,
     wanted: Notify,
@@ -70,7 +77,9 @@ impl Saves {
             had_copies: false,
             has_stopped: false.into(),
             is_loading: false.into(),
-            is_saving: false.into(),
+            asked: 0.into(),
+            answered: 0.into(),
+            effects: 0.into(),
             has_failed: false.into(),
             last_s: (now_ms / 1000).into(),
             wanted: Notify::new(),
@@ -104,18 +113,26 @@ impl Saves {
 
     /// Has a snapshot taken soon.
     pub fn want(&self) {
-        self.is_saving.store(true, Relaxed);
+        self.asked.fetch_add(1, Relaxed);
         self.wanted.notify_one();
     }
 
-    /// For INFO.
-    pub fn facts(&self) -> [(&'static str, String); 4] {
+    /// Whether a snapshot is wanted or under way, and whether the last has failed.
+    pub fn progress(&self) -> [bool; 2] {
+        [self.answered.load(Acquire) < self.asked.load(Relaxed), self.has_failed.load(Relaxed)]
+    }
+
+    /// For INFO, after so many effects.
+    pub fn facts(&self, effects: Option<u64>) -> impl Iterator<Item = (&'static str, String)> {
+        let changes = effects.map(|effects| effects.saturating_sub(self.effects.load(Relaxed)));
         [
             ("loading", u8::from(self.is_loading.load(Relaxed)).to_string()),
-            ("rdb_bgsave_in_progress", u8::from(self.is_saving.load(Relaxed)).to_string()),
+            ("rdb_bgsave_in_progress", u8::from(self.progress()[0]).to_string()),
             ("rdb_last_save_time", self.last_s().to_string()),
             ("rdb_last_bgsave_status", if self.has_failed.load(Relaxed) { "err" } else { "ok" }.to_owned()),
         ]
+        .into_iter()
+        .chain(changes.map(|count| ("rdb_changes_since_last_save", count.to_string())))
     }
 }
 
@@ -126,8 +143,7 @@ fn is_young(serving: &Serving) -> bool {
 /// What the supervisor is told.
 pub fn report(serving: &Serving) -> SavedReply {
     let (saves, state) = (&serving.saves, serving.meta.published().state);
-    let (is_loading, has_stopped) =
-        (saves.is_loading.load(std::sync::atomic::Ordering::Acquire), saves.has_stopped.load(Relaxed));
+    let (is_loading, has_stopped) = (saves.is_loading.load(Acquire), saves.has_stopped.load(Relaxed));
     let holds_nothing =
         || state.partitions().iter().all(|partition| !partition.in_sync.contains(&serving.identity));
     let copies = serving.shards.copies.saved().into_iter().map(
@@ -205,7 +221,7 @@ async fn load(serving: &Serving) {
                 copies.keep_saved(|_, _| false);
             }
         }
-        saves.is_loading.store(false, std::sync::atomic::Ordering::Release);
+        saves.is_loading.store(false, Release);
     }
     if index.segments() > 0 && index.copies.iter().all(|(_, saved)| !saved.is_snapshot) {
         let erased = Writer::after(index, &*saves.disk).finish(Ok(()), index).await;
@@ -219,7 +235,8 @@ async fn load(serving: &Serving) {
 pub async fn snapshot(serving: &Serving) -> io::Result<()> {
     let saves = &serving.saves;
     let (index, _) = &mut *saves.files.lock().await;
-    saves.is_saving.store(true, Relaxed);
+    let (asked, effects) =
+        (saves.asked.fetch_add(1, Relaxed) + 1, serving.shards.streams.effect_counts().total());
     let mut writer = Writer::after(index, &*saves.disk);
     let written = async {
         let state = serving.meta.published().state;
@@ -260,23 +277,23 @@ pub async fn snapshot(serving: &Serving) -> io::Result<()> {
         Ok(())
     };
     let written = written.await;
-    let done = writer
-        .finish(written, index)
-        .await
-        .inspect(|()| saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed));
+    let done = writer.finish(written, index).await.inspect(|()| {
+        saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
+        saves.effects.store(effects, Relaxed);
+    });
     saves.has_failed.store(done.is_err(), Relaxed);
-    saves.is_saving.store(false, Relaxed);
+    saves.answered.store(asked, Release);
     done
 }
 
 async fn write_aside(serving: &Serving, writer: &mut Writer<'_>) -> io::Result<()> {
     for (id, saved) in serving.shards.copies.saved() {
-        let mut from = Some(Cursor::default());
+        let (mut from, mut unread) = (Some(Cursor::default()), Vec::new());
         while let Some(cursor) = from {
             let (change, next) = serving
                 .shards
                 .copies
-                .saved_page(id, cursor)
+                .saved_page(id, cursor, &mut unread)
                 .map_err(|_| io::Error::other("the device has failed"))?;
             writer.add(id, &change).await?;
             from = next;

@@ -3,7 +3,7 @@
 //! What only the documentation site knows, the arguments' syntax and the history, is left out; both are
 //! optional. Knows nothing of which commands were asked for.
 
-use crate::{CommandSpec, KeyRange, Reply, lookup};
+use crate::{CommandSpec, KeyFlag, KeyRange, Reply, lookup};
 use bytes::Bytes;
 
 /// What COMMAND and COMMAND INFO answer for a command: ten elements, the last being its subcommands alike.
@@ -44,8 +44,8 @@ pub fn command_docs_reply(spec: &CommandSpec) -> Reply {
 }
 
 /// What COMMAND GETKEYS answers for a whole command, the arguments that follow GETKEYS: its keys, or Redis's
-/// words for why there are none.
-pub fn command_getkeys_reply(args: &[Bytes]) -> Reply {
+/// words for why there are none. GETKEYSANDFLAGS has them `with_flags`.
+pub fn command_getkeys_reply(args: &[Bytes], with_flags: bool) -> Reply {
     let Ok(spec) = lookup(args) else { return Reply::error("ERR Invalid command specified") };
     if !spec.has_keys() {
         return Reply::error("ERR The command has no key arguments");
@@ -56,7 +56,15 @@ pub fn command_getkeys_reply(args: &[Bytes]) -> Reply {
     if spec.keys_of(args).len() == 0 && !spec.runs_script() {
         return Reply::error("ERR Invalid arguments specified for command");
     }
-    Reply::Array(spec.keys_of(args).map(|index| Reply::Bulk(args[index].clone())).collect())
+    let key = |index: usize| {
+        let name = Reply::Bulk(args[index].clone());
+        if with_flags { Reply::Array(vec![name, key_flags(spec.flags_of_key(args, index))]) } else { name }
+    };
+    Reply::Array(spec.keys_of(args).map(key).collect())
+}
+
+fn key_flags(flags: &[KeyFlag]) -> Reply {
+    Reply::Set(flags.iter().map(|flag| Reply::simple(flag.name())).collect())
 }
 
 /// What a container's HELP answers: a heading, then two lines for each subcommand.
@@ -80,7 +88,7 @@ fn key_range(range: &KeyRange) -> Reply {
         entry("limit", Reply::Integer(0)),
     ];
     Reply::Map(vec![
-        entry("flags", Reply::Set(range.flags.iter().map(|flag| Reply::simple(flag.name())).collect())),
+        entry("flags", key_flags(range.flags)),
         entry("begin_search", typed("index", begin)),
         entry("find_keys", typed("range", find)),
     ])

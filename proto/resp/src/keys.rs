@@ -1,6 +1,6 @@
 //! Which arguments of a request are keys.
 
-use crate::{CommandSpec, parse_integer};
+use crate::{CommandId, CommandSpec, KeyFlag, parse_integer};
 use std::ops::Range;
 
 /// Where keys are that have no fixed place.
@@ -75,6 +75,37 @@ impl CommandSpec {
     /// Whether some of its arguments may be keys.
     pub fn has_keys(&self) -> bool {
         self.keys.first > 0 || self.movable.is_some()
+    }
+
+    /// What is done with the key at an index.
+    pub(crate) fn flags_of_key<A: AsRef<[u8]>>(&self, args: &[A], index: usize) -> &'static [KeyFlag] {
+        use KeyFlag::*;
+        let has = |word: &[u8]| args.iter().skip(3).any(|arg| arg.as_ref().eq_ignore_ascii_case(word));
+        match self.movable.filter(|_| index != self.keys.first) {
+            None if self.id == CommandId::Set => {
+                if has(b"GET") {
+                    &[Rw, Access, Update]
+                } else {
+                    &[Ow, Update]
+                }
+            }
+            None => self
+                .key_ranges
+                .iter()
+                .flatten()
+                .rfind(|range| range.first <= index)
+                .map_or(&[], |range| range.flags),
+            Some(Movable::Stored(_)) => &[Ow, Update],
+            // A fixed key before them is where the result goes.
+            Some(Movable::Counted(_)) if self.may_write() && self.keys.first == 0 => {
+                if self.runs_script() {
+                    &[Rw, Access, Update]
+                } else {
+                    &[Rw, Access, Delete]
+                }
+            }
+            Some(_) => &[Ro, Access],
+        }
     }
 
     /// The indexes of the keys among `args`, ascending, all of them within `args`.

@@ -45,6 +45,11 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// A map whose keys are words.
+    pub fn map(facts: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
+        Reply::Map(facts.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
+    }
+
     /// The status `OK`.
     pub const fn ok() -> Reply {
         Reply::Simple(Cow::Borrowed("OK"))

@@ -77,6 +77,11 @@ impl ReplyDecoder {
         result
     }
 
+    /// How many bytes `buf` must have for the string that is arriving, if one is: so that room is made once.
+    pub fn awaited_bytes(&self) -> usize {
+        self.pending.map_or(0, |pending| pending.len + 2)
+    }
+
     fn next_reply(&mut self, buf: &mut BytesMut) -> Result<Option<Reply>, ProtocolError> {
         loop {
             let token = match self.pending {

@@ -160,7 +160,7 @@ fn every_row_keeps_the_rules() {
         let affects_others =
             ["publish", "spublish", "script|flush", "script|kill", "function|kill"].contains(&name);
         assert_eq!(
-            spec.flags.contains(Flag::Write) || affects_others,
+            spec.flags.contains(Flag::Write) && !spec.flags.contains(Flag::Admin) || affects_others,
             spec.role == Role::ReadWrite,
             "{name}"
         );
@@ -268,7 +268,7 @@ fn command_docs_has_the_shape_of_redis() {
 fn getkeys_answers_the_keys_or_why_there_are_none() {
     let answer = |line: &str| {
         let args: Vec<bytes::Bytes> = line.split(' ').map(|word| word.to_owned().into()).collect();
-        wire(&command_getkeys_reply(&args))
+        wire(&command_getkeys_reply(&args, false))
     };
     assert_eq!(answer("mset a 1 b 2"), "*2 $1 a $1 b ");
     assert_eq!(answer("OBJECT ENCODING k"), "*1 $1 k ");

@@ -656,6 +656,34 @@ pub struct WriteBackupReply {
     pub set: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLibrariesRequest {
+    /// Of Begin, to make a backup.
+    #[prost(uint64, tag = "1")]
+    pub token: u64,
+    #[prost(uint32, tag = "2")]
+    pub tenant: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLibrariesReply {
+    #[prost(string, repeated, tag = "1")]
+    pub texts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteLibraryRequest {
+    /// Of Begin, to restore.
+    #[prost(uint64, tag = "1")]
+    pub token: u64,
+    #[prost(uint32, tag = "2")]
+    pub tenant: u32,
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// Whether another library of its name gives way.
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteLibraryReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CountBackupRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CountBackupReply {
@@ -5850,6 +5878,56 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Backup", "Count"));
             self.inner.unary(req, path, codec).await
         }
+        /// A tenant's libraries of functions. Role: admin.
+        pub async fn read_libraries(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadLibrariesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadLibrariesReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Backup/ReadLibraries",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Backup", "ReadLibraries"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Loads a library, as FUNCTION LOAD does. May be repeated. Role: admin.
+        pub async fn write_library(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WriteLibraryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteLibraryReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Backup/WriteLibrary",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Backup", "WriteLibrary"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5908,6 +5986,22 @@ pub mod backup_server {
             request: tonic::Request<super::CountBackupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CountBackupReply>,
+            tonic::Status,
+        >;
+        /// A tenant's libraries of functions. Role: admin.
+        async fn read_libraries(
+            &self,
+            request: tonic::Request<super::ReadLibrariesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadLibrariesReply>,
+            tonic::Status,
+        >;
+        /// Loads a library, as FUNCTION LOAD does. May be repeated. Role: admin.
+        async fn write_library(
+            &self,
+            request: tonic::Request<super::WriteLibraryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteLibraryReply>,
             tonic::Status,
         >;
     }
@@ -6198,6 +6292,96 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CountSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Backup/ReadLibraries" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadLibrariesSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::ReadLibrariesRequest>
+                    for ReadLibrariesSvc<T> {
+                        type Response = super::ReadLibrariesReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadLibrariesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::read_libraries(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadLibrariesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Backup/WriteLibrary" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteLibrarySvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::WriteLibraryRequest>
+                    for WriteLibrarySvc<T> {
+                        type Response = super::WriteLibraryReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteLibraryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::write_library(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteLibrarySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

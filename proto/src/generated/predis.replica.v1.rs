@@ -24,6 +24,12 @@ pub struct ReplicateRequest {
     /// What the last answer that the sender had before it sent this said of when it was given; 0: it had none.
     #[prost(uint64, tag = "6")]
     pub answered_us: u64,
+    /// On a stream whose answers say `takes_pieces`, a message may have these two alone, and is not answered: the next bytes of
+    /// a long part, and that part's length. It is the last part of the next message that is no piece.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub piece: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "8")]
+    pub long_part_bytes: u64,
 }
 /// What is new in one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -103,6 +109,9 @@ pub struct ReplicateReply {
     /// Whether the receiver is about to stop: nobody should give it a partition any more.
     #[prost(bool, tag = "4")]
     pub stopping: bool,
+    /// Whether a long part may come in pieces.
+    #[prost(bool, tag = "5")]
+    pub takes_pieces: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Full {
@@ -362,10 +371,18 @@ pub enum Topic {
     /// The name of a script; its text.
     FindScript = 7,
     FlushScripts = 8,
-    /// How many were killed, and how many have written.
+    /// Perhaps `script` or `function`; how many were killed, how many have written, and how many are of the other kind.
     KillScripts = 9,
     /// An index of the metadata, in decimal; answered once that is applied.
     CatchUp = 10,
+    /// Prefixes of keys whose changes the sender wants to hear of for some seconds; numbers that change when it may have missed one.
+    TrackPrefixes = 11,
+    /// Keys that have changed, as they are stored; none: any may have.
+    Invalidate = 12,
+    /// Has a snapshot taken; answered as the next.
+    Save = 13,
+    /// Whether a snapshot is under way, and whether the last has failed.
+    Saving = 14,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -385,6 +402,10 @@ impl Topic {
             Self::FlushScripts => "TOPIC_FLUSH_SCRIPTS",
             Self::KillScripts => "TOPIC_KILL_SCRIPTS",
             Self::CatchUp => "TOPIC_CATCH_UP",
+            Self::TrackPrefixes => "TOPIC_TRACK_PREFIXES",
+            Self::Invalidate => "TOPIC_INVALIDATE",
+            Self::Save => "TOPIC_SAVE",
+            Self::Saving => "TOPIC_SAVING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -401,6 +422,10 @@ impl Topic {
             "TOPIC_FLUSH_SCRIPTS" => Some(Self::FlushScripts),
             "TOPIC_KILL_SCRIPTS" => Some(Self::KillScripts),
             "TOPIC_CATCH_UP" => Some(Self::CatchUp),
+            "TOPIC_TRACK_PREFIXES" => Some(Self::TrackPrefixes),
+            "TOPIC_INVALIDATE" => Some(Self::Invalidate),
+            "TOPIC_SAVE" => Some(Self::Save),
+            "TOPIC_SAVING" => Some(Self::Saving),
             _ => None,
         }
     }

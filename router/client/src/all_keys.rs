@@ -86,7 +86,7 @@ replies => replies,
         args.extend(rest);
         let spec = share(what).ok_or(CallError::Unexpected("partition"))?;
         let left = self.deadline.saturating_duration_since(Instant::now());
-        self.core.call(partition_place(partition), &Call { spec, args: &args }, left).await
+        self.core.call(partition_place(partition), &Call { spec, args: &args, owned: &[] }, left).await
     }
 
     /// A partition is drawn by how many keys it has; should they be gone by then, the ones behind it are asked.

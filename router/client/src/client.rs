@@ -185,8 +185,8 @@ impl Client {
     /// # Errors
     /// See [`CallError`], of which [`CallError::Server`] does not occur.
     pub async fn call_raw(&self, args: &[Bytes], limit: Duration) -> Result<Reply, CallError> {
-        let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
-        self.carry_out(&args, limit).await
+        let borrowed: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
+        self.carry_out(&borrowed, args, limit).await
     }
 
     /// Sends commands to one node, next to each other on one connection, whoever their keys belong to, and repeats
@@ -211,13 +211,13 @@ impl Client {
 
     /// Carries a command out within the client's deadline; an error reply is an error.
     pub(crate) async fn run(&self, args: &[&[u8]]) -> Result<Reply, CallError> {
-        match self.carry_out(args, self.limit).await? {
+        match self.carry_out(args, &[], self.limit).await? {
             Reply::Error(line) => Err(CallError::Server(line.into_owned())),
             reply => Ok(reply),
         }
     }
 
-    async fn carry_out(&self, args: &[&[u8]], limit: Duration) -> Result<Reply, CallError> {
+    async fn carry_out(&self, args: &[&[u8]], owned: &[Bytes], limit: Duration) -> Result<Reply, CallError> {
         let core = &*self.inner.core;
         let routing = core.routing();
         let planned = plan(args, &routing.view)?;
@@ -228,7 +228,7 @@ impl Client {
         });
         match planned {
             Plan::Whole(spec, place) => {
-                let call = Call { spec, args };
+                let call = Call { spec, args, owned };
                 match (core.near_for(spec, &routing.view), place) {
                     (Some(near), Place::Partition { partition, .. }) => {
                         near::read(core, near, partition, place, &call, limit).await

@@ -44,6 +44,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 pub(crate) struct Call<'a> {
     pub(crate) spec: &'static CommandSpec,
     pub(crate) args: &'a [&'a [u8]],
+    /// The same, if they have memory of their own; otherwise empty. Of these a long one is not copied.
+    pub(crate) owned: &'a [bytes::Bytes],
 }
 
 impl Call<'_> {
@@ -243,7 +245,8 @@ impl Core {
         let connection =
             if blocks { upstream.lend().await? } else { upstream.connection(mode, lane).await? };
         let lost = || Setback::Lost { addr: upstream.addr.clone() };
-        let answer = connection.send(call.args, due).await.map_err(|_| Failed::Unsent(lost()))?;
+        let answer =
+            connection.send((call.args, call.owned), due).await.map_err(|_| Failed::Unsent(lost()))?;
         trail.sent = true;
         let answer = tokio::select! {
             biased;

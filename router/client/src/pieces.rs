@@ -31,7 +31,7 @@ pub(crate) async fn call(
 ) -> Result<Reply, CallError> {
     let pieces = cut(spec, args);
     let calls = pieces.iter().map(|piece| async move {
-        core.call(place_of(piece.slot, view), &Call { spec, args: &piece.args }, limit).await
+        core.call(place_of(piece.slot, view), &Call { spec, args: &piece.args, owned: &[] }, limit).await
     });
     let replies = join_all(calls).await.into_iter().collect::<Result<Vec<Reply>, CallError>>()?;
     if let Some(refused) = replies.iter().find(|reply| reply.is_error()) {

@@ -66,10 +66,11 @@ fn lane_of(slot: Slot) -> usize {
 
 fn keyless(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Result<Plan, CallError> {
     use CommandId::{
-        Asking, Auth, ClientCaching, ClientNoEvict, ClientSetinfo, ClientSetname, ClientTracking,
-        ClusterCountkeysinslot, ClusterGetkeysinslot, Dbsize, Discard, Exec, Flushall, Flushdb, Hello, Keys,
-        Multi, PartitionExec, PartitionFlush, PartitionKeys, PartitionLen, PartitionRandomkey, PartitionScan,
-        PartitionWatch, Quit, Randomkey, Readonly, Readwrite, Reset, Scan, Select, Unwatch,
+        Asking, Auth, ClientCaching, ClientNoEvict, ClientNoTouch, ClientSetinfo, ClientSetname,
+        ClientTracking, ClusterCountkeysinslot, ClusterGetkeysinslot, Dbsize, Discard, Exec, Flushall,
+        Flushdb, Hello, Keys, Multi, PartitionExec, PartitionFlush, PartitionKeys, PartitionLen,
+        PartitionRandomkey, PartitionScan, PartitionWatch, Quit, Randomkey, Readonly, Readwrite, Reset, Scan,
+        Select, Unwatch,
     };
     let number = || {
         let text = std::str::from_utf8(args.get(2)?).ok()?;
@@ -78,7 +79,8 @@ fn keyless(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Result<Pl
     let place = match spec.id {
         Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => return Ok(Plan::AllKeys(spec.id)),
         Asking | Auth | Discard | Exec | Hello | Multi | Quit | Unwatch | Readonly | Readwrite | Reset
-        | Select | ClientCaching | ClientNoEvict | ClientSetinfo | ClientSetname | ClientTracking => {
+        | Select | ClientCaching | ClientNoEvict | ClientNoTouch | ClientSetinfo | ClientSetname
+        | ClientTracking => {
             return Err(CallError::Stateful(spec.name));
         }
         PartitionExec
@@ -94,7 +96,7 @@ fn keyless(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Result<Pl
         ClusterCountkeysinslot | ClusterGetkeysinslot => {
             number().and_then(Slot::new).map(|slot| place_of(slot, view))
         }
-        _ if spec.runs_script() => view.colocated_in.map(partition_place),
+        _ if spec.runs_script() || spec.id == CommandId::Swapdb => view.colocated_in.map(partition_place),
         _ => None,
     };
     // A number that is none is refused by any node.

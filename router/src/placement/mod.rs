@@ -32,6 +32,10 @@ use crate::Ring;
 use layout::Layout;
 use predis_types::{NodeId, PartitionId};
 
+/// A run of neighbouring partitions has one point on the ring, so the ranges that clients are told grow with the nodes alone.
+const RUNS_PER_NODE: usize = 4;
+const LEAST_RUNS: usize = 16;
+
 /// A node as placement sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementNode {
@@ -57,7 +61,9 @@ pub fn place(nodes: &[PlacementNode], copies: u8, current: &[Vec<NodeId>]) -> Ve
         return vec![Vec::new(); current.len()];
     }
     let ring = Ring::new(layout.nodes.iter().map(|node| (node.id, node.weight)));
-    let ranks: Vec<Vec<u16>> = (0..current.len()).map(|p| ranks(&ring, &layout, p)).collect();
+    let run =
+        current.len().div_ceil((RUNS_PER_NODE * layout.nodes.len()).next_power_of_two().max(LEAST_RUNS));
+    let ranks: Vec<Vec<u16>> = (0..current.len()).map(|p| ranks(&ring, &layout, p / run)).collect();
     let before: Vec<Vec<usize>> =
         current.iter().map(|seats| seats.iter().filter_map(|&id| layout.index(id)).collect()).collect();
 
@@ -73,10 +79,10 @@ pub fn place(nodes: &[PlacementNode], copies: u8, current: &[Vec<NodeId>]) -> Ve
     primaries.ordered().map(|held| held.into_iter().map(|at| layout.nodes[at].id).collect()).collect()
 }
 
-/// Every node's place in a partition's order of preference, by node index.
-fn ranks(ring: &Ring, layout: &Layout, partition: usize) -> Vec<u16> {
+/// Every node's place in a run's order of preference, by node index.
+fn ranks(ring: &Ring, layout: &Layout, run: usize) -> Vec<u16> {
     let mut ranks = vec![u16::MAX; layout.nodes.len()];
-    for (rank, id) in ring.preference(PartitionId(partition as u16)).into_iter().enumerate() {
+    for (rank, id) in ring.preference(PartitionId(run as u16)).into_iter().enumerate() {
         if let Some(at) = layout.index(id) {
             ranks[at] = rank as u16;
         }

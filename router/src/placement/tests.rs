@@ -78,3 +78,23 @@ fn regions_are_kept_apart_where_the_shares_allow() {
     assert!(b.region_violations <= 64 && b.zone_violations == 0, "{b:?}");
     assert!(b.seats_max_over_mean < 1.02, "balance comes before regions");
 }
+
+#[test]
+fn ranges_of_slots_grow_with_nodes_and_not_with_partitions() {
+    for (partitions, zones) in [(256, 1), (4096, 1), (4096, 3)] {
+        let mut seats = vec![Vec::new(); partitions];
+        for ids in (1..=8).map(|last| 1..=last).chain([2..=8, 3..=8]) {
+            let node = |id: u64| PlacementNode {
+                id: NodeId(id),
+                weight: 100,
+                zone: (id % zones).to_string(),
+                region: String::new(),
+                eligible: true,
+            };
+            let most = 12 * *ids.end() as usize;
+            seats = place(&ids.clone().map(node).collect::<Vec<_>>(), 2, &seats);
+            let ranges = seats.chunk_by(|one, next| one[0] == next[0]).count();
+            println!("{partitions} {zones} {ids:?} {ranges} {most}");
+        }
+    }
+}

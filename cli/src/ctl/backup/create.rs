@@ -19,7 +19,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::{HumanBytes, ProgressBar};
 use predis_backup::{Create, CreateError, FileEntry, Index, PartitionFile, Tenant};
 use predis_proto::admin::{
-    BackupPart, GetConfigRequest, ReadBackupRequest, StatusReply, config_client::ConfigClient,
+    BackupPart, GetConfigRequest, ReadBackupRequest, ReadLibrariesRequest, StatusReply,
+    backup_client::BackupClient, config_client::ConfigClient,
 };
 use predis_types::{ClusterId, PartitionCount};
 use serde_json::json;
@@ -29,7 +30,7 @@ use std::{
     path::PathBuf,
 };
 use tokio::time::Instant;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
 /// How often a partition is begun.
 const ATTEMPTS: u32 = 5;
@@ -120,14 +121,28 @@ struct Making<'a> {
 
 impl Making<'_> {
     async fn all(&self, partitions: PartitionCount) -> Result<Index, Failure> {
-        // Both from a node that is there now: what follows may take an hour.
+        // All from a node that is there now: what follows may take an hour.
         let (before, settings) = (tenants(&self.members.status()), self.settings().await?);
+        let mut libraries = BTreeMap::new();
+        for id in before.keys() {
+            libraries.insert(*id, self.libraries(*id).await?);
+        }
         let copies = stream::iter(partitions.iter()).map(|partition| self.partition(partition.0));
         let files: Vec<Written> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
         // Those that were made or removed meanwhile may have keys in some partitions.
         let mut named = before;
         named.extend(tenants(&*self.members.now().await?));
+        named.iter_mut().for_each(|(id, tenant)| tenant.libraries = libraries.remove(id).unwrap_or_default());
         self.create.finish(files, named.into_values().collect(), settings, now_ms()).map_err(unwritten)
+    }
+
+    async fn libraries(&self, tenant: u32) -> Result<Vec<String>, Failure> {
+        let request = ReadLibrariesRequest { token: self.token, tenant };
+        match BackupClient::new(self.session.channel.clone()).read_libraries(request).await {
+            Ok(reply) => Ok(reply.into_inner().texts),
+            Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Err(status) => Err(self.session.failure(&status)),
+        }
     }
 
     async fn settings(&self) -> Result<BTreeMap<String, String>, Failure> {
@@ -218,6 +233,7 @@ fn tenants(status: &StatusReply) -> BTreeMap<u32, Tenant> {
         memory_bytes: of.memory_bytes,
         max_ops_per_second: of.max_ops_per_second,
         max_connections: of.max_connections,
+        libraries: Vec::new(),
     };
     status.tenants.iter().map(|of| (of.id, tenant(of))).collect()
 }

@@ -21,7 +21,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use predis_backup::{Backup, Checked, Index, Key};
 use predis_proto::admin::{
-    BackupKey, CreateTenantRequest, StatusReply, WriteBackupRequest, tenants_client::TenantsClient,
+    BackupKey, CreateTenantRequest, StatusReply, WriteBackupRequest, WriteLibraryRequest,
+    backup_client::BackupClient, tenants_client::TenantsClient,
 };
 use predis_router::colocated_partition;
 use predis_shard::Kind;
@@ -50,7 +51,7 @@ pub(in crate::ctl) struct RestoreArgs {
     /// The backup is of another cluster than this one: restore it all the same.
     #[arg(long)]
     other_cluster: bool,
-    /// Set keys of tenants that have keys already. What the backup does not have stays.
+    /// Set keys of tenants that have keys already, and replace libraries of the same name. What the backup does not have stays.
     #[arg(long)]
     overwrite: bool,
 }
@@ -163,6 +164,18 @@ impl Restoring<'_> {
     async fn all(&self, checked: Vec<Checked>, overwrite: bool) -> Result<BTreeMap<u32, Home>, Failure> {
         let status = look(&self.members, self.backup.index(), overwrite).await?;
         let homes = self.homes(&status).await?;
+        for (tenant, home) in self.backup.index().tenants.iter().zip(homes.values()) {
+            for text in tenant.libraries.iter().cloned() {
+                let request =
+                    WriteLibraryRequest { token: self.token, tenant: home.id, text, replace: overwrite };
+                let written = BackupClient::new(self.session.channel.clone()).write_library(request).await;
+                written.map_err(|status| {
+                    self.session
+                        .failure(&status)
+                        .say(|words| format!("functions of tenant {}: {words}", home.name))
+                })?;
+            }
+        }
         let files = stream::iter(checked).map(|checked| self.file(checked, &homes));
         files.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
         Ok(homes)

@@ -76,11 +76,26 @@ const ROWS: &[Row] = &[
     Row("watch --count 1", &["Cluster/Watch"]),
     Row(
         "backup create --to DIR/above/new",
-        &["Cluster/Status", "Backup/Begin", "Backup/Read", "Config/Get", "Backup/End"],
+        &[
+            "Cluster/Status",
+            "Backup/Begin",
+            "Backup/Read",
+            "Backup/ReadLibraries",
+            "Config/Get",
+            "Backup/End",
+        ],
     ),
     Row(
         "backup restore --from DIR/made",
-        &["Cluster/Status", "Backup/Count", "Tenants/Create", "Backup/Begin", "Backup/Write", "Backup/End"],
+        &[
+            "Cluster/Status",
+            "Backup/Count",
+            "Tenants/Create",
+            "Backup/Begin",
+            "Backup/Write",
+            "Backup/WriteLibrary",
+            "Backup/End",
+        ],
     ),
 ];
 
@@ -103,6 +118,7 @@ fn make_backup(directory: &Path) {
         memory_bytes: None,
         max_ops_per_second: None,
         max_connections: None,
+        libraries: vec!["#!lua name=one".into()],
     };
     create.finish(vec![file.finish(1, 1).unwrap()], vec![tenant], BTreeMap::new(), 1).unwrap();
 }

@@ -7,6 +7,7 @@
 
 mod fields;
 mod order;
+mod pieces;
 mod store;
 mod table;
 mod tree;
@@ -21,9 +22,11 @@ use order::{seek, splice};
 
 pub(crate) use fields::Fields;
 pub(crate) use order::{Order, Pair};
+pub(crate) use pieces::Left;
+pub(crate) use store::ensure_fits;
 pub(crate) use table::Table;
 
-/// The most fields of a collection, and what they may cost. A replica or a backup gets it in one step.
+/// The most fields of a collection, and what they may cost. RENAME and a restore set it in one step.
 pub(crate) const MAX_FIELDS: usize = 1 << 21;
 const MAX_BYTES: usize = 512 << 20;
 

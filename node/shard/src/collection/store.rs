@@ -107,7 +107,7 @@ impl Store<'_> {
 }
 
 /// Refuses edits after which a collection would be too large.
-fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
+pub(crate) fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
     if matches!(before, Fields::Packed(_)) && edits.len() < MAX_FIELDS {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! PFADD, PFCOUNT, PFMERGE. A HyperLogLog is a string as Redis lays it out, so that one made there counts on here.
+//! PFADD, PFCOUNT, PFMERGE, PFDEBUG, PFSELFTEST. A HyperLogLog is a string as Redis lays it out, so that one made there counts on here.
 //!
 //! ```text
 //!   HYLL | is sparse | 3 unused | the last estimate, 8 bytes; top bit: it is old | 16384 registers
@@ -8,7 +8,7 @@
 
 use predis_resp::Reply;
 
-use super::ensure;
+use super::{ensure, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::store::Store;
@@ -17,7 +17,6 @@ const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
 const HEAD: [u8; 16] = *b"HYLL\0\0\0\0\0\0\0\0\0\0\0\x80";
 const DENSE_BYTES: usize = HEAD.len() + REGISTERS * 6 / 8;
-const SPARSE_BYTES: usize = 3000;
 
 /// The registers that are not 0, ascending: index and value.
 type Registers = Vec<(usize, u8)>;
@@ -94,7 +93,8 @@ fn decode(string: &[u8]) -> Result<Registers, CommandError> {
         .map(|()| registers)
 }
 
-fn encode(registers: &Registers) -> Vec<u8> {
+/// Sparse, if that takes so many bytes at most.
+fn encode(registers: &Registers, sparse_bytes: usize) -> Vec<u8> {
     let (mut string, mut next) = (HEAD.to_vec(), 0);
     let zeros = |count: usize, string: &mut Vec<u8>| match count {
         0 => {}
@@ -107,7 +107,7 @@ fn encode(registers: &Registers) -> Vec<u8> {
         next = run[0].0 + run.len();
     }
     zeros(REGISTERS - next, &mut string);
-    if string.len() <= SPARSE_BYTES && registers.iter().all(|(_, value)| *value <= 32) {
+    if string.len() <= sparse_bytes && registers.iter().all(|(_, value)| *value <= 32) {
         string[4] = 1;
         return string;
     }
@@ -141,8 +141,13 @@ fn estimate(registers: &Registers) -> i64 {
 }
 
 fn replace(store: &mut Store<'_>, key: Key<'_>, registers: &Registers) {
+    let sparse_bytes = store.tuning.hll_sparse_max_bytes.load(std::sync::atomic::Ordering::Relaxed);
+    set(store, key, &encode(registers, sparse_bytes as usize));
+}
+
+fn set(store: &mut Store<'_>, key: Key<'_>, string: &[u8]) {
     let expire_at_ms = store.lookup(key).and_then(|at| store.entry(at).expire_at_ms());
-    store.set(key, &encode(registers)[..], expire_at_ms);
+    store.set(key, string, expire_at_ms);
 }
 
 fn union(store: &mut Store<'_>, request: &Request<'_>) -> Result<Registers, CommandError> {
@@ -200,5 +205,38 @@ pub(crate) fn pfcount(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
 pub(crate) fn pfmerge(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let union = union(store, request)?;
     replace(store, request.key(), &union);
+    Ok(Reply::ok())
+}
+
+/// `PFDEBUG ENCODING|TODENSE|GETREG key`
+pub(crate) fn pfdebug(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let string = lookup(store, request.key())?;
+    ensure(!string.is_empty(), "ERR The specified key does not exist")?;
+    let (was_dense, registers) = (is_dense(string), decode(string)?);
+    match &*word(request.args[1]) {
+        b"ENCODING" => Ok(Reply::simple(if was_dense { "dense" } else { "sparse" })),
+        b"TODENSE" => {
+            set(store, request.key(), &encode(&registers, 0));
+            Ok(i64::from(!was_dense).into())
+        }
+        b"GETREG" => {
+            let mut all = vec![Reply::Integer(0); REGISTERS];
+            registers.into_iter().for_each(|(index, value)| all[index] = Reply::Integer(value.into()));
+            Ok(Reply::Array(all))
+        }
+        _ => Err(CommandError::Other("ERR Unknown PFDEBUG subcommand: must be ENCODING, TODENSE or GETREG")),
+    }
+}
+
+/// `PFSELFTEST`: both encodings keep the registers, and estimates are within six standard errors.
+pub(crate) fn pfselftest(store: &mut Store<'_>, _: &Request<'_>) -> Result<Reply, CommandError> {
+    for count in [1_u64, 100, 30_000] {
+        let registers = merged(Vec::new(), (0..count).map(|element| register_of(&element.to_le_bytes())));
+        for sparse_bytes in [0, usize::MAX] {
+            ensure(decode(&encode(&registers, sparse_bytes))? == registers, "TESTFAILED Register error")?;
+        }
+        ensure(estimate(&registers).abs_diff(count as i64) <= count / 20, "TESTFAILED Too big error")?;
+        store.effects.worked(count as usize);
+    }
     Ok(Reply::ok())
 }

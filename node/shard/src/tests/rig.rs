@@ -116,7 +116,7 @@ impl Rig {
 
 /// Everything a tenant has in a shard, checked to come in hash order.
 pub(super) fn state_of(shard: &Shard, tenant: TenantId) -> State {
-    let page = shard.iterate(tenant, HashPosition::START, usize::MAX).unwrap();
+    let page = shard.iterate(tenant, HashPosition::START, usize::MAX, u64::MAX).unwrap();
     assert!(page.entries.is_sorted_by_key(|entry| shard.position(&entry.key)));
     assert_eq!((page.entries.len(), page.next), (shard.len(tenant), None));
     let entries = page

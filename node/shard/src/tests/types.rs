@@ -308,7 +308,7 @@ fn no_arguments_make_a_command_panic() {
         }
         assert!(
             rig.shard
-                .iterate(rig.tenant, crate::HashPosition::START, 999)
+                .iterate(rig.tenant, crate::HashPosition::START, 999, u64::MAX)
                 .unwrap()
                 .entries
                 .iter()

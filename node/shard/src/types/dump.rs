@@ -12,6 +12,8 @@ use crate::store::Store;
 
 /// `DUMP key`
 pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    // Removes the fields whose time has come.
+    field_expiry::kind_of(store, request.key());
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Null) };
     let entry = store.keyspace.entry(at);
     let Some(kind) = entry.form().kind() else {

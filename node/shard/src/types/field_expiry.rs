@@ -74,6 +74,17 @@ pub(super) fn kind_of(store: &mut Store<'_>, key: Key<'_>) -> Kind {
     if expires { Kind::EXPIRING_HASH } else { Kind::HASH }
 }
 
+/// Whether a key has fields whose time has come.
+pub(crate) fn has_due(store: &mut Store<'_>, key: &[u8]) -> bool {
+    let (kind, now_ms) = (Kind::EXPIRING_HASH, store.wall_ms());
+    store.keyspace.may_have_due_fields()
+        && store
+            .lookup_fields(store.key(key), kind)
+            .ok()
+            .and_then(|fields| split(kind, fields.at(0)?.1).0)
+            .is_some_and(|at_ms| at_ms < now_ms)
+}
+
 fn remove_due_of(store: &mut Store<'_>, key: Key<'_>, limit: usize) -> usize {
     let (kind, now_ms, limit) = (Kind::EXPIRING_HASH, store.wall_ms(), if store.frozen { 0 } else { limit });
     let Ok(fields) = store.lookup_fields(key, kind) else { return 0 };

@@ -9,7 +9,7 @@ use predis_types::packed;
 use super::ordinal::{self, Short};
 use super::replies::{self, bulk, is_second, ranks, removal};
 use super::{Kind, Type};
-use crate::collection::{Fields, Order, Pair};
+use crate::collection::{Fields, Order, Pair, ensure_fits};
 use crate::commands::{at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::execute::Handler;
@@ -80,6 +80,10 @@ pub(super) fn pack<'a>(elements: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> 
     numbered(elements, -1, 1)
 }
 
+fn end_of(list: Fields<'_>, at_tail: bool) -> Option<Pair<'_>> {
+    list.at(if at_tail { list.len().saturating_sub(1) } else { 0 })
+}
+
 /// Adds elements at one end; how many the list has then.
 fn push(
     store: &mut Store<'_>,
@@ -89,9 +93,11 @@ fn push(
 ) -> Result<Reply, CommandError> {
     let list = store.lookup_fields(key, LIST)?;
     let len = list.len();
-    let (rank, step) = if at_tail { (len.saturating_sub(1), 1) } else { (0, -1) };
-    let end = list.at(rank).map_or(0, |(mut name, _)| ordinal::take_signed(&mut name));
-    store.edit_packed(key, LIST, &numbered(elements.iter().copied(), end, step))?;
+    let step = if at_tail { 1 } else { -1 };
+    let end = end_of(list, at_tail).map_or(0, |(mut name, _)| ordinal::take_signed(&mut name));
+    let fields = numbered(elements.iter().copied(), end, step);
+    ensure_fits(list, LIST, &fields)?;
+    store.commit_edit(key, LIST, &fields);
     Ok(length(len + elements.len()).into())
 }
 
@@ -125,7 +131,12 @@ fn lpush(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
 fn lpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (key, at_tail) = (request.key(), request.command.id == CommandId::Rpop);
     match request.args[2..] {
-        [] => Ok(pop(store, key, 1, at_tail)?.pop().unwrap_or(Reply::Null)),
+        [] => {
+            let end = end_of(store.lookup_fields(key, LIST)?, at_tail);
+            let (said, edit) = (end.map_or(Reply::Null, |(_, element)| bulk(element)), removal(end));
+            store.commit_edit(key, LIST, &edit);
+            Ok(said)
+        }
         [count] => {
             let count = replies::pop_count(count)?;
             store.lookup(key).map_or(Ok(Reply::Null), |_| pop(store, key, count, at_tail).map(Reply::Array))
@@ -143,7 +154,7 @@ fn lmove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
     };
     request.command.timeout_of(request.args).map_err(CommandError::Other)?;
     let list = store.lookup_fields(from, LIST)?;
-    let Some(taken) = list.take(0..list.len(), 1, from_tail).pop() else { return Ok(Reply::Null) };
+    let Some(taken) = end_of(list, from_tail) else { return Ok(Reply::Null) };
     let (element, edit) = (taken.1.to_vec(), removal([taken]));
     // Adding may be refused, removing never.
     push(store, to, &[&element], to_tail)?;

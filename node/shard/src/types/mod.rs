@@ -15,10 +15,13 @@ mod sort;
 mod sorted_set;
 mod stream;
 
+use std::sync::LazyLock;
+
 use predis_resp::{CommandId, CommandSpec, Flag, Group};
 
 use crate::collection::Order;
 use crate::execute::Handler;
+use crate::request::Request;
 
 pub(crate) use dump::{dump, restore};
 pub use sort::ensure_patterns_in_slot;
@@ -83,10 +86,15 @@ impl Kind {
     ///
     /// # Errors
     /// What to do about it.
-    pub fn ensure_writable(command: &CommandSpec, level: u32) -> Result<(), String> {
+    pub fn ensure_writable(&Request { command, args, .. }: &Request<'_>, level: u32) -> Result<(), String> {
         use CommandId::*;
         if level < Kind::LEVEL
-            && matches!(command.id, Restore | Sort | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat)
+            && (matches!(command.id, Restore | Sort | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat)
+                || command.id == Copy
+                    && args
+                        .windows(2)
+                        .skip(3)
+                        .any(|pair| pair[0].eq_ignore_ascii_case(b"DB") && pair[1] != b"0"))
         {
             return Err(format!("'{}' cannot be used until all nodes are upgraded", command.name));
         }
@@ -132,5 +140,9 @@ impl Kind {
 
 /// The function of a command of any type.
 pub(crate) fn handler(id: CommandId) -> Option<Handler> {
-    TYPES.iter().find_map(|row| (row.handler)(id)).or_else(|| geo::handler(id))
+    static HANDLERS: LazyLock<[Option<Handler>; CommandId::ALL.len()]> = LazyLock::new(|| {
+        let find = |id| TYPES.iter().find_map(|row| (row.handler)(id)).or_else(|| geo::handler(id));
+        std::array::from_fn(|at| find(CommandId::ALL[at]))
+    });
+    HANDLERS[id as usize]
 }

@@ -1,4 +1,4 @@
-//! ACL WHOAMI, USERS, LIST, GETUSER, CAT, LOG: who is who, in Redis's forms.
+//! ACL WHOAMI, USERS, LIST, GETUSER, CAT, LOG, DRYRUN, GENPASS: who is who, in Redis's forms.
 //!
 //! What a user may do follows from its role, so the rules that are shown are those of the role: `-@all` and then
 //! every command by name. Users of another tenant than the default one are shown their own tenant's users alone.
@@ -7,7 +7,7 @@ use super::{Request, is};
 use crate::access::{Entry, Identity};
 use crate::front::error::{Error, quoted};
 use bytes::Bytes;
-use predis_resp::{Category, CommandId, CommandSpec, Reply, Role, commands, parse_integer};
+use predis_resp::{Category, CommandId, CommandSpec, Reply, Role, commands, lookup, parse_integer};
 use std::sync::Arc;
 
 /// How many entries ACL LOG shows when it is not told, as in Redis.
@@ -26,6 +26,8 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         CommandId::AclGetuser => Ok(get_user(request, &request.args[2])),
         CommandId::AclCat => cat(&request.args[2..]),
+        CommandId::AclDryrun => dry_run(request),
+        CommandId::AclGenpass => password(&request.args[2..]),
         CommandId::AclLog => log(request),
         _ => Err(Error::NotHere(request.spec.name)),
     }
@@ -98,6 +100,40 @@ fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
         (Reply::text("role"), Reply::text(user.role.name())),
         (Reply::text("tenant"), Reply::bulk(user.gate.name.clone())),
     ])
+}
+
+/// `ACL DRYRUN user command [argument ...]`
+fn dry_run(request: &Request<'_>) -> Result<Reply, Error> {
+    let (name, args) = (&request.args[2], &request.args[3..]);
+    let missing = |what, name: &[u8]| Error::Line(format!("ERR {what} '{}' not found", quoted(name)));
+    let user = visible(request)
+        .into_iter()
+        .find(|user| user.user.as_bytes() == name)
+        .ok_or_else(|| missing("User", name))?;
+    let spec = lookup(args).map_err(|_| missing("Command", &args[0]))?;
+    spec.check_arity(args.len())?;
+    let refused = Error::NoPermission { user: user.user.clone(), command: spec.name }.to_string();
+    Ok(if spec.role <= user.role { Reply::ok() } else { Reply::bulk(refused.replacen("NOPERM ", "", 1)) })
+}
+
+/// `ACL GENPASS [bits]`. It is drawn by the system, as tokens are: the node's own numbers are not for secrets.
+fn password(args: &[Bytes]) -> Result<Reply, Error> {
+    let bits = match args {
+        [] => 256,
+        [bits] => parse_integer(bits).ok_or(Error::NotAnInteger)?,
+        _ => return Err(Error::Syntax),
+    };
+    if !(1..=4096).contains(&bits) {
+        return Err(Error::Plain(
+            "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
+        ));
+    }
+    let mut digits = vec![0; (bits as usize).div_ceil(4)];
+    rustls::crypto::ring::default_provider()
+        .secure_random
+        .fill(&mut digits)
+        .map_err(|_| Error::Plain("the system gave no randomness"))?;
+    Ok(Reply::Bulk(digits.into_iter().map(|byte| b"0123456789abcdef"[usize::from(byte % 16)]).collect()))
 }
 
 /// `ACL CAT [category]`

@@ -1,11 +1,11 @@
-//! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT, PAUSE, UNPAUSE, UNBLOCK.
+//! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT, NO-TOUCH, PAUSE, UNPAUSE, UNBLOCK.
 
 use super::{Request, is, text};
 use crate::front::error::{Error, quoted};
 use crate::front::session::Session;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let (session, args) = (request.session, request.args);
@@ -22,13 +22,9 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Ok(if name.is_empty() { Reply::Null } else { Reply::Bulk(name) })
         }
         CommandId::ClientSetinfo => set_info(session, &args[2], &args[3]),
-        CommandId::ClientNoEvict => {
-            let on = is(&args[2], "ON");
-            if !on && !is(&args[2], "OFF") {
-                return Err(Error::Syntax);
-            }
-            session.set_no_evict(on);
-            Ok(Reply::ok())
+        CommandId::ClientNoEvict => is_on(&args[2]).map(|on| session.set_no_evict(on)).map(|()| Reply::ok()),
+        CommandId::ClientNoTouch => {
+            is_on(&args[2]).map(|on| session.no_touch.store(on, Relaxed)).map(|()| Reply::ok())
         }
         CommandId::ClientPause => {
             let ms = parse_integer(&args[2]).ok_or(Error::TimeoutNotAnInteger)?;
@@ -67,6 +63,10 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         _ => Err(Error::NotHere(request.spec.name)),
     }
+}
+
+pub(super) fn is_on(word: &Bytes) -> Result<bool, Error> {
+    is_second(std::slice::from_ref(word), ["OFF", "ON"], "syntax error")
 }
 
 /// Whether an optional argument is the second of two words.

@@ -18,6 +18,7 @@ struct Filters {
     local_addr: Option<Bytes>,
     kind: Option<&'static str>,
     user: Option<Bytes>,
+    least_age_s: u64,
     spare_me: bool,
 }
 
@@ -41,6 +42,11 @@ impl Filters {
                     return Err(Error::NoSuchUser(quoted(value)));
                 }
                 filters.user = Some(value.clone());
+            } else if is(name, "MAXAGE") {
+                let age =
+                    parse_integer(value).ok_or(Error::Plain("maxage is not an integer or out of range"))?;
+                filters.least_age_s =
+                    (age > 0).then_some(age as u64).ok_or(Error::Plain("maxage should be greater than 0"))?;
             } else if is(name, "SKIPME") {
                 filters.spare_me = is(value, "YES");
                 if !filters.spare_me && !is(value, "NO") {
@@ -53,7 +59,7 @@ impl Filters {
         Ok(filters)
     }
 
-    fn accept(&self, session: &Session, me: u64) -> bool {
+    fn accept(&self, session: &Session, me: u64, now_us: u64) -> bool {
         let at = |wanted: &Option<Bytes>, addr: std::net::SocketAddr| {
             wanted.as_ref().is_none_or(|wanted| wanted.as_ref() == addr.to_string().as_bytes())
         };
@@ -62,6 +68,7 @@ impl Filters {
             && at(&self.addr, session.addr)
             && at(&self.local_addr, session.local_addr)
             && self.user.as_ref().is_none_or(|user| session.user().as_bytes() == user)
+            && now_us.saturating_sub(session.created_us) / 1_000_000 >= self.least_age_s
             && !(self.spare_me && session.id == me)
     }
 }
@@ -82,7 +89,7 @@ fn kill(request: &Request<'_>, filters: &Filters) -> i64 {
     let me = request.session.id;
     let mut killed = 0;
     for session in visible(request) {
-        if filters.accept(&session, me) {
+        if filters.accept(&session, me, request.front.serving.clock.mono_us()) {
             killed += 1;
             if session.id == me { session.close_after_replies() } else { session.kill() }
         }

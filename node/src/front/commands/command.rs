@@ -20,7 +20,8 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Ok(Reply::Array(args[2..].iter().map(described).collect()))
         }
         CommandId::CommandDocs => Ok(docs(&args[2..])),
-        CommandId::CommandGetkeys => Ok(command_getkeys_reply(&args[2..])),
+        CommandId::CommandGetkeys => Ok(command_getkeys_reply(&args[2..], false)),
+        CommandId::CommandGetkeysandflags => Ok(command_getkeys_reply(&args[2..], true)),
         CommandId::CommandList => list(&args[2..]),
         _ => Err(Error::NotHere(request.spec.name)),
     }

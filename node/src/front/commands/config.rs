@@ -52,8 +52,9 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     for change in changes {
         match change {
             Change::MaxClients(count) => request.front.serving.tunables.set_max_clients(count),
-            Change::Slow(limit, value) => {
-                limit(&request.front.serving.tunables.slow).store(value, std::sync::atomic::Ordering::Relaxed)
+            Change::TrackedKeys(most) => request.front.serving.tracking.set_most_keys(most),
+            Change::Number(number, value) => {
+                number(&request.front.serving).store(value, std::sync::atomic::Ordering::Relaxed)
             }
             Change::Timeout(seconds) => request.front.serving.tunables.set_timeout_s(seconds),
             Change::QueryBuffer(bytes) => request.front.serving.tunables.set_query_buffer_bytes(bytes),

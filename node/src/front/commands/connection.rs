@@ -133,11 +133,6 @@ fn hello(request: &Request<'_>) -> Result<Reply, Error> {
     if let Some(name) = name {
         session.labels().name = name;
     }
-    if protocol == Protocol::Resp2 && session.tracking().as_ref().is_some_and(|mode| mode.redirect.is_none())
-    {
-        // Only RESP3 has a way to tell it.
-        request.front.serving.tracking.leave(session);
-    }
     session.set_protocol(protocol);
     Ok(greeting(request, protocol))
 }

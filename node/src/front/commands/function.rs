@@ -5,14 +5,9 @@ use crate::front::error::{Error, quoted};
 use crate::front::glob;
 use crate::front::session::Door;
 use bytes::Bytes;
-use predis_meta::Action;
 use predis_resp::{CommandId, Reply};
 use predis_script::{Function, Library};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// What is loaded at once is one entry of the log.
-const LOADED_BYTES: usize = 96 << 10;
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let (_, known) =
@@ -57,53 +52,31 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 fn read<T: AsRef<[u8]>>(request: &Request<'_>, texts: &[T]) -> Result<Vec<Library>, Error> {
-    let texts = || texts.iter().map(AsRef::as_ref);
-    if texts().map(<[u8]>::len).sum::<usize>() > LOADED_BYTES
-        || texts().any(|text| std::str::from_utf8(text).is_err())
-    {
-        return Err(Error::Plain("the libraries of one command must be UTF-8, and 96 KiB at most"));
+    let (front, tenant) = (request.front, request.session.tenant());
+    if front.serving.shards.memory.is_full(tenant) {
+        return Err(Error::NoRoom);
     }
-    request
-        .front
-        .with_machine(request.session.tenant(), |machine| texts().map(|text| machine.library(text)).collect())
-        .map_err(Error::Line)
+    front.read_libraries(tenant, texts).map_err(Error::Line)
 }
 
 /// Removes the libraries that go and adds new ones; whether that changed anything.
 async fn change(request: &Request<'_>, new: &[Library], goes: impl Fn(&str) -> bool) -> Result<bool, Error> {
     let tenant = request.session.tenant();
     let changed = request.agree(|state| {
-        let (version, known) = request.front.libraries(tenant, state);
         // Cluster clients send it to every node, and the first has done it for all.
         let may_repeat = request.session.door == Door::Resp && state.nodes().len() > 1;
         let is_repeated =
             |old: &Library| may_repeat && new.iter().any(|new| new.script.sha == old.script.sha);
-        let (gone, kept): (Vec<&Library>, Vec<_>) =
-            known.iter().map(|old| &**old).partition(|old| goes(&old.name) || is_repeated(old));
-        let (mut libraries, mut functions) = (BTreeSet::new(), BTreeSet::new());
-        for library in kept.into_iter().chain(new) {
-            if !libraries.insert(&library.name) {
-                let quote = if request.spec.id == CommandId::FunctionLoad { "'" } else { "" };
-                return Err(Error::Line(format!(
-                    "ERR Library {quote}{}{quote} already exists",
-                    library.name
-                )));
-            }
-            if let Some(function) =
-                library.functions.iter().find(|function| !functions.insert(function.name.to_lowercase()))
-            {
-                return Err(Error::Line(format!("ERR Function {} already exists", function.name)));
-            }
-        }
-        let mut texts: BTreeMap<String, Option<String>> =
-            gone.iter().map(|library| (library.name.clone(), None)).collect();
-        texts.extend(new.iter().map(|library| {
-            (library.name.clone(), Some(String::from_utf8_lossy(&library.script.text).into_owned()))
-        }));
-        texts.retain(|name, text| {
-            state.libraries(tenant).and_then(|old| old.texts.get(name)) != text.as_ref()
-        });
-        Ok((!texts.is_empty()).then_some(Action::ChangeLibraries { tenant, version, texts }))
+        let change =
+            request.front.change_libraries((tenant, state), new, |old| goes(&old.name) || is_repeated(old));
+        // FUNCTION RESTORE quotes no name.
+        change.map_err(|line| {
+            Error::Line(if request.spec.id == CommandId::FunctionLoad {
+                line
+            } else {
+                line.replace('\'', "")
+            })
+        })
     });
     changed.await
 }
@@ -124,10 +97,6 @@ async fn restore(request: &Request<'_>, payload: &[u8], policy: Option<&Bytes>) 
         .map(|_| Reply::ok())
 }
 
-fn map(facts: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
-    Reply::Map(facts.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
-}
-
 /// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
 fn list(known: &[Arc<Library>], options: &[Bytes]) -> Result<Reply, Error> {
     let (mut options, mut pattern, mut with_code) = (options.iter(), None, false);
@@ -141,7 +110,7 @@ fn list(known: &[Arc<Library>], options: &[Bytes]) -> Result<Reply, Error> {
         }
     }
     let function = |Function { name, description, flags }| {
-        map([
+        Reply::map([
             ("name", Reply::bulk(name)),
             ("description", description.map_or(Reply::Null, Reply::bulk)),
             ("flags", Reply::Set(flags.names().map(Reply::simple).collect())),
@@ -157,9 +126,11 @@ fn list(known: &[Arc<Library>], options: &[Bytes]) -> Result<Reply, Error> {
                 ("engine", Reply::text("LUA")),
                 ("functions", functions),
             ];
-            map(facts
-                .into_iter()
-                .chain(with_code.then(|| ("library_code", Reply::Bulk(library.script.text.clone())))))
+            Reply::map(
+                facts
+                    .into_iter()
+                    .chain(with_code.then(|| ("library_code", Reply::Bulk(library.script.text.clone())))),
+            )
         });
     Ok(Reply::Array(said.collect()))
 }
@@ -168,7 +139,7 @@ fn stats(&Request { front, session, .. }: &Request<'_>, known: &[Arc<Library>]) 
     let running = front.serving.shards.serving.long_scripts(session.tenant()).pop().map(|script| {
         let took_ms = front.serving.clock.mono_us().saturating_sub(script.since_us) / 1000;
         let command = Reply::Array(script.args.iter().cloned().map(Reply::Bulk).collect());
-        map([
+        Reply::map([
             ("name", Reply::Bulk(script.args[1].clone())),
             ("command", command),
             ("duration_ms", Reply::Integer(took_ms as i64)),
@@ -178,8 +149,14 @@ fn stats(&Request { front, session, .. }: &Request<'_>, known: &[Arc<Library>]) 
         ("libraries_count", known.len()),
         ("functions_count", known.iter().map(|library| library.functions.len()).sum()),
     ];
-    map([
+    Reply::map([
         ("running_script", running.unwrap_or(Reply::Null)),
-        ("engines", map([("LUA", map(counts.map(|(name, count)| (name, Reply::Integer(count as i64)))))])),
+        (
+            "engines",
+            Reply::map([(
+                "LUA",
+                Reply::map(counts.map(|(name, count)| (name, Reply::Integer(count as i64)))),
+            )]),
+        ),
     ])
 }

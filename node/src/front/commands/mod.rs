@@ -93,17 +93,23 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
         Ping | Echo | Hello | Auth | Select | Quit | Reset => connection::run(request),
         ClientId | ClientInfo | ClientList | ClientSetname | ClientGetname | ClientSetinfo
-        | ClientNoEvict | ClientPause | ClientUnpause | ClientUnblock => client::run(request),
-        AclCat | AclGetuser | AclList | AclLog | AclUsers | AclWhoami => acl::run(request),
+        | ClientNoEvict | ClientNoTouch | ClientPause | ClientUnpause | ClientUnblock => client::run(request),
+        AclCat | AclDryrun | AclGenpass | AclGetuser | AclList | AclLog | AclUsers | AclWhoami => {
+            acl::run(request)
+        }
         PartitionFlush | PartitionFlushdb | PartitionKeys | PartitionLen | PartitionRandomkey
         | PartitionScan => partition::run(request).await,
-        ClientTracking | ClientCaching | ClientTrackinginfo | ClientGetredir => tracking::run(request),
+        ClientTracking | ClientCaching | ClientTrackinginfo | ClientGetredir => tracking::run(request).await,
         // Within a transaction, whose end has forgotten the watched keys.
         Unwatch => Ok(Reply::ok()),
         ClientKill => client_kill::run(request),
-        Command | CommandCount | CommandInfo | CommandDocs | CommandGetkeys | CommandList => {
-            command::run(request)
-        }
+        Command
+        | CommandCount
+        | CommandInfo
+        | CommandDocs
+        | CommandGetkeys
+        | CommandGetkeysandflags
+        | CommandList => command::run(request),
         Info => info::run(request),
         ConfigGet | ConfigSet | ConfigResetstat => config::run(request).await,
         Dbsize | Flushall | Flushdb | Keys | Randomkey => keyspace::run(request).await,
@@ -120,7 +126,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Monitor => Ok(insight::monitor(request)),
         MemoryStats => Ok(insight::memory_stats(request)),
         PredisTrace => insight::trace_parent(request.args).map(|_| Reply::ok()),
-        Time | Role | Save | Bgsave | Lastsave | Debug | Swapdb | Waitaof => server::run(request).await,
+        Time | Role | Save | Bgsave | Lastsave | Debug | Swapdb | Waitaof | Lolwut | ModuleList
+        | Shutdown | ConfigRewrite => server::run(request).await,
         AclSetuser => users::set(request).await,
         AclDeluser => users::delete(request).await,
         ScriptLoad | ScriptExists | ScriptFlush | ScriptKill | FunctionKill => script::run(request).await,

@@ -5,7 +5,7 @@
 
 use super::Request;
 use crate::front::notifications::Classes;
-use crate::tunables::SlowLimits;
+use crate::serving::Serving;
 use crate::{config::LEAST_QUERY_BUFFER_BYTES, front::session::Door};
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;
@@ -23,8 +23,10 @@ pub(super) enum Change {
     MaxClients(usize),
     /// After how many seconds this node closes an idle connection.
     Timeout(u64),
-    /// One of the limits of what is slow.
-    Slow(fn(&SlowLimits) -> &AtomicI64, i64),
+    /// How many keys this node remembers readers of.
+    TrackedKeys(usize),
+    /// A number that this node goes by.
+    Number(fn(&Serving) -> &AtomicI64, i64),
     /// How much a client of this node may send ahead of the replies that it reads, in bytes.
     QueryBuffer(usize),
     /// From how many milliseconds of a script on this node answers BUSY.
@@ -60,16 +62,15 @@ pub(super) const INERT: &[(&str, i64)] = &[
     ("hash-max-listpack-value", 64),
     ("hash-max-ziplist-entries", 128),
     ("hash-max-ziplist-value", 64),
-    ("hll-sparse-max-bytes", 3000),
     ("hz", 10),
     ("list-compress-depth", 0),
     ("list-max-listpack-size", -2),
     ("list-max-ziplist-size", -2),
+    ("maxmemory-samples", 5),
     ("set-max-intset-entries", 512),
     ("set-max-listpack-entries", 128),
     ("set-max-listpack-value", 64),
     ("stream-node-max-bytes", 4096),
-    ("stream-node-max-entries", 100),
     ("zset-max-listpack-entries", 128),
     ("zset-max-listpack-value", 64),
     ("zset-max-ziplist-entries", 128),
@@ -90,7 +91,7 @@ const fn busy(name: &'static str) -> Parameter {
 }
 
 /// All other parameters, by name.
-pub(super) static PARAMETERS: [Parameter; 19] = [
+pub(super) static PARAMETERS: &[Parameter] = &[
     Parameter::fixed("appendonly", |_| "no".to_owned()),
     Parameter::fixed("bind", |request| listening(request).0),
     busy("busy-reply-threshold"),
@@ -103,11 +104,23 @@ pub(super) static PARAMETERS: [Parameter; 19] = [
         if request.session.door == Door::Proxy { "no" } else { "yes" }.to_owned()
     }),
     Parameter::fixed("cluster-require-full-coverage", |_| "no".to_owned()),
+    Parameter::fixed("daemonize", |_| "no".to_owned()),
     Parameter::fixed("databases", |_| predis_types::Database::COUNT.to_string()),
+    Parameter {
+        name: "hll-sparse-max-bytes",
+        get: |request| {
+            request.front.serving.shards.partitions.tuning.hll_sparse_max_bytes.load(Relaxed).to_string()
+        },
+        parse: Some(|value| {
+            parse_number(value, (0, i64::MAX), |serving| {
+                &serving.shards.partitions.tuning.hll_sparse_max_bytes
+            })
+        }),
+    },
     Parameter {
         name: "latency-monitor-threshold",
         get: |request| request.front.serving.tunables.slow.spike_ms.load(Relaxed).to_string(),
-        parse: Some(|value| parse_slow(value, (0, 1 << 40), |limits| &limits.spike_ms)),
+        parse: Some(|value| parse_number(value, (0, 1 << 40), |serving| &serving.tunables.slow.spike_ms)),
     },
     busy("lua-time-limit"),
     Parameter {
@@ -120,6 +133,7 @@ pub(super) static PARAMETERS: [Parameter; 19] = [
         get: |request| max_memory(request).unwrap_or(0).to_string(),
         parse: Some(parse_max_memory),
     },
+    Parameter::fixed("maxmemory-clients", |_| "0".to_owned()),
     Parameter { name: "maxmemory-policy", get: policy_name, parse: Some(parse_policy) },
     Parameter {
         name: "notify-keyspace-events",
@@ -142,6 +156,7 @@ pub(super) static PARAMETERS: [Parameter; 19] = [
     },
     Parameter::fixed("port", |request| listening(request).1.to_string()),
     Parameter::fixed("proto-max-bulk-len", |_| MAX_BULK_BYTES.to_string()),
+    Parameter::fixed("replicaof", |_| String::new()),
     Parameter {
         name: "save",
         get: |request| {
@@ -151,20 +166,39 @@ pub(super) static PARAMETERS: [Parameter; 19] = [
         },
         parse: Some(parse_save),
     },
+    Parameter::fixed("slaveof", |_| String::new()),
     Parameter {
         name: "slowlog-log-slower-than",
         get: |request| request.front.serving.tunables.slow.log_us.load(Relaxed).to_string(),
-        parse: Some(|value| parse_slow(value, (-1, i64::MAX), |limits| &limits.log_us)),
+        parse: Some(|value| parse_number(value, (-1, i64::MAX), |serving| &serving.tunables.slow.log_us)),
     },
     Parameter {
         name: "slowlog-max-len",
         get: |request| request.front.serving.tunables.slow.log_len.load(Relaxed).to_string(),
-        parse: Some(|value| parse_slow(value, (0, 10_000), |limits| &limits.log_len)),
+        parse: Some(|value| parse_number(value, (0, 10_000), |serving| &serving.tunables.slow.log_len)),
+    },
+    Parameter {
+        name: "stream-node-max-entries",
+        get: |request| {
+            request.front.serving.shards.partitions.tuning.stream_node_max_entries.load(Relaxed).to_string()
+        },
+        parse: Some(|value| {
+            parse_number(value, (0, i64::MAX), |serving| {
+                &serving.shards.partitions.tuning.stream_node_max_entries
+            })
+        }),
     },
     Parameter {
         name: "timeout",
         get: |request| request.front.serving.tunables.timeout_s().to_string(),
         parse: Some(parse_timeout),
+    },
+    Parameter {
+        name: "tracking-table-max-keys",
+        get: |request| request.front.serving.tracking.most_keys().to_string(),
+        parse: Some(|value| {
+            value.parse().map(Change::TrackedKeys).map_err(|_| "argument must be a number of keys".into())
+        }),
     },
 ];
 
@@ -223,14 +257,14 @@ fn parse_max_clients(value: &str) -> Result<Change, String> {
     count.map(Change::MaxClients).ok_or(rule.to_owned())
 }
 
-fn parse_slow(
+fn parse_number(
     value: &str,
     (least, most): (i64, i64),
-    limit: fn(&SlowLimits) -> &AtomicI64,
+    limit: fn(&Serving) -> &AtomicI64,
 ) -> Result<Change, String> {
     let value = value.parse().ok().filter(|value| (least..=most).contains(value));
     value
-        .map(|value| Change::Slow(limit, value))
+        .map(|value| Change::Number(limit, value))
         .ok_or_else(|| format!("argument must be between {least} and {most} inclusive"))
 }
 

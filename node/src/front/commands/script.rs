@@ -31,8 +31,16 @@ pub(super) async fn run(&Request { front, session, spec, args }: &Request<'_>) -
             Ok(Reply::ok())
         }
         _ => {
-            let answers = front.ask_all(&note(tenant, Topic::KillScripts, &[])).await;
+            let (kind, other) = if spec.id == CommandId::FunctionKill {
+                ("function", "SCRIPT")
+            } else {
+                ("script", "FUNCTION")
+            };
+            let answers = front.ask_all(&note(tenant, Topic::KillScripts, &[kind.into()])).await;
             Ok(match (sum(&answers, 0), sum(&answers, 1)) {
+                (0, 0) if sum(&answers, 2) > 0 => Reply::error(format!(
+                    "BUSY Redis is busy running a script. You can only call {other} KILL."
+                )),
                 (0, 0) => Reply::error("NOTBUSY No scripts in execution right now."),
                 (0, _) => Reply::error(
                     "UNKILLABLE Sorry the script already executed write commands against the dataset. It is ended after 30 seconds.",

@@ -1,9 +1,19 @@
-//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, and what is refused in Redis's words.
+//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, LOLWUT, MODULE LIST, and what is refused.
 
-use super::{Request, is};
-use crate::{front::error::Error, saving, shards::time_reply};
+use super::{Request, is, text};
+use crate::{
+    front::{Door, error::Error, notes::sum},
+    relay::note,
+    saving,
+    shards::time_reply,
+};
+use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply, parse_double};
+use predis_script::REDIS_VERSION;
 use std::time::Duration;
+
+/// How often other nodes are asked whether they have saved.
+const SAVING_LOOK: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let serving = &request.front.serving;
@@ -16,16 +26,15 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         (CommandId::Save | CommandId::Bgsave, options)
             if options.iter().all(|option| is(option, "SCHEDULE")) =>
         {
-            request.ensure_of_cluster()?;
-            saving::ensure_allowed(&serving.meta.published().state).map_err(|rule| request.failed(&rule))?;
-            if request.spec.id == CommandId::Save {
-                return saving::snapshot(serving)
-                    .await
-                    .map(|()| Reply::ok())
-                    .map_err(|error| request.failed(&error));
-            }
-            serving.saves.want();
-            Ok(Reply::simple("Background saving started"))
+            save(request).await
+        }
+        (CommandId::Lolwut, _) => {
+            Ok(text(format!("Predis {}, Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"))))
+        }
+        (CommandId::ModuleList, _) => Ok(Reply::Array(Vec::new())),
+        (CommandId::Shutdown, _) => Err(Error::Plain("SHUTDOWN is not allowed: SIGTERM stops a node")),
+        (CommandId::ConfigRewrite, _) => {
+            Err(Error::Plain("CONFIG REWRITE is not allowed: a node does not write its settings file"))
         }
         (CommandId::Debug, [what, seconds]) if is(what, "SLEEP") => {
             let time = parse_double(seconds).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
@@ -41,4 +50,31 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         _ => Err(Error::Syntax),
     }
+}
+
+/// SAVE and BGSAVE: of this node, and at the proxy endpoint of all.
+async fn save(request: &Request<'_>) -> Result<Reply, Error> {
+    let (serving, is_of_all) = (&request.front.serving, request.session.door == Door::Proxy);
+    request.ensure_of_cluster()?;
+    saving::ensure_allowed(&serving.meta.published().state).map_err(|rule| request.failed(&rule))?;
+    let ask_others = async |topic| {
+        let answers = serving.channels.relay.ask(&note(request.session.tenant(), topic, &[])).await;
+        request
+            .front
+            .are_of_all_others(&answers)
+            .then_some(answers)
+            .ok_or_else(|| request.failed(&"another node does not answer, or is not upgraded"))
+    };
+    let others = if is_of_all { ask_others(Topic::Save).await } else { Ok(Vec::new()) };
+    if request.spec.id == CommandId::Bgsave {
+        serving.saves.want();
+        return others.map(|_| Reply::simple("Background saving started"));
+    }
+    saving::snapshot(serving).await.map_err(|error| request.failed(&error))?;
+    let mut others = others?;
+    while sum(&others, 0) > 0 {
+        tokio::time::sleep(SAVING_LOOK).await;
+        others = ask_others(Topic::Saving).await?;
+    }
+    if sum(&others, 1) == 0 { Ok(Reply::ok()) } else { Err(request.failed(&"at another node: see its log")) }
 }

@@ -1,44 +1,35 @@
 //! CLIENT TRACKING, CACHING, TRACKINGINFO, GETREDIR: what a client that keeps copies wants to be told.
 //!
-//! Messages go to the connection itself, so it must speak RESP3, or by REDIRECT to another of its tenant's.
+//! Messages go to the connection itself, if it speaks RESP3, or by REDIRECT to another of its tenant's.
 
 use super::{Request, is};
-use crate::front::error::Error;
+use crate::front::error::{Error, quoted};
 use crate::front::session::Door;
 use crate::front::tracking::Mode;
 use bytes::Bytes;
-use predis_resp::{CommandId, Protocol, Reply};
+use predis_resp::{CommandId, Reply};
 
 /// Every write looks at all of them.
 const MOST_PREFIXES: usize = 64;
 
-pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
+pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
-        CommandId::ClientTracking => tracking(request),
+        CommandId::ClientTracking => tracking(request).await,
         CommandId::ClientCaching => caching(request, &request.args[2]),
         CommandId::ClientTrackinginfo => Ok(info(request)),
-        CommandId::ClientGetredir => Ok(redirect(request.session.tracking().as_deref())),
+        CommandId::ClientGetredir => Ok(request.session.redirect().into()),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
 /// `CLIENT TRACKING ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [REDIRECT id] [NOLOOP]`
-fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
+async fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let (session, tracking) = (request.session, &request.front.serving.tracking);
-    let on = is(&request.args[2], "ON");
-    if !on && !is(&request.args[2], "OFF") {
-        return Err(Error::Syntax);
-    }
+    let on = super::client::is_on(&request.args[2])?;
     let mode = parse(&request.args[3..])?;
     if !on {
         tracking.leave(session);
         return Ok(Reply::ok());
-    }
-    if session.door == Door::Proxy && mode.broadcast.is_some() {
-        return Err(Error::Tracking("takes no BCAST through the proxy endpoint"));
-    }
-    if session.protocol() != Protocol::Resp3 && mode.redirect.is_none() {
-        return Err(Error::Tracking("needs RESP3 here: say HELLO 3 first"));
     }
     let before = session.tracking().as_deref().cloned();
     let mode = before.map_or(Ok(mode.clone()), |before| join(before, mode))?;
@@ -49,7 +40,11 @@ fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
     if target.is_some() != mode.redirect.is_some() {
         return Err(Error::Plain("The client ID you want redirect to does not exist"));
     }
+    let hears_all_nodes = session.door == Door::Proxy && mode.broadcast.is_some();
     tracking.enter(session, mode, target);
+    if hears_all_nodes {
+        request.front.ask_for_broadcasts(session.tenant()).await;
+    }
     Ok(Reply::ok())
 }
 
@@ -59,7 +54,7 @@ fn parse(args: &[Bytes]) -> Result<Mode, Error> {
     while let Some(arg) = args.next() {
         if is(arg, "PREFIX") {
             let prefix: &Bytes = args.next().ok_or(Error::Syntax)?;
-            add_prefix(&mut prefixes, prefix)?;
+            add_prefix(&mut prefixes, prefix, |known| overlap(known, "another provided", prefix))?;
         } else if is(arg, "BCAST") {
             broadcast = true;
         } else if is(arg, "OPTIN") {
@@ -93,14 +88,25 @@ fn parse(args: &[Bytes]) -> Result<Mode, Error> {
     Ok(mode)
 }
 
+fn overlap(prefix: &[u8], with: &str, other: &[u8]) -> Error {
+    let (prefix, other) = (quoted(prefix), quoted(other));
+    Error::Line(format!(
+        "ERR Prefix '{prefix}' overlaps with {with} prefix '{other}'. Prefixes for a single client must not overlap."
+    ))
+}
+
 /// Two prefixes of which one begins with the other would have keys told twice.
-fn add_prefix(prefixes: &mut Vec<Bytes>, prefix: &Bytes) -> Result<(), Error> {
+fn add_prefix(
+    prefixes: &mut Vec<Bytes>,
+    prefix: &Bytes,
+    error: impl Fn(&Bytes) -> Error,
+) -> Result<(), Error> {
     if prefixes.len() == MOST_PREFIXES {
         return Err(Error::Tracking("takes at most 64 prefixes a connection"));
     }
-    let overlaps = |known: &Bytes| known.starts_with(prefix) || prefix.starts_with(known);
-    if prefixes.iter().any(overlaps) {
-        return Err(Error::Plain("Prefixes must not overlap, or the same keys would be told more than once"));
+    let overlaps = |known: &&Bytes| known.starts_with(prefix) || prefix.starts_with(known);
+    if let Some(known) = prefixes.iter().find(overlaps) {
+        return Err(error(known));
     }
     prefixes.push(Bytes::copy_from_slice(prefix));
     Ok(())
@@ -124,7 +130,7 @@ fn join(before: Mode, more: Mode) -> Result<Mode, Error> {
         return Ok(Mode { broadcast: None, ..more });
     };
     for prefix in added.iter().filter(|prefix| !prefixes.contains(prefix)).cloned().collect::<Vec<_>>() {
-        add_prefix(&mut prefixes, &prefix)?;
+        add_prefix(&mut prefixes, &prefix, |known| overlap(&prefix, "an existing", known))?;
     }
     Ok(Mode { broadcast: Some(prefixes), ..more })
 }
@@ -152,10 +158,6 @@ fn caching(request: &Request<'_>, word: &Bytes) -> Result<Reply, Error> {
     }
 }
 
-fn redirect(mode: Option<&Mode>) -> Reply {
-    Reply::Integer(mode.map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64))
-}
-
 fn info(request: &Request<'_>) -> Reply {
     let mode = request.session.tracking().as_deref().cloned();
     let (mut flags, mut prefixes) = (Vec::new(), Vec::new());
@@ -168,7 +170,10 @@ fn info(request: &Request<'_>) -> Reply {
                     ("bcast", mode.broadcast.is_some()),
                     ("optin", mode.opt_in),
                     ("optout", mode.opt_out),
+                    ("caching-yes", mode.opt_in && request.session.is_caching_next()),
+                    ("caching-no", mode.opt_out && request.session.is_caching_next()),
                     ("noloop", mode.no_loop),
+                    ("broken_redirect", request.front.serving.tracking.is_broken(request.session)),
                 ]
                 .iter()
                 .filter(|(_, set)| *set)
@@ -177,10 +182,9 @@ fn info(request: &Request<'_>) -> Reply {
             prefixes = mode.broadcast.clone().unwrap_or_default();
         }
     }
-    prefixes.retain(|prefix| !prefix.is_empty());
     Reply::Map(vec![
         (Reply::text("flags"), Reply::Set(flags.into_iter().map(Reply::text).collect())),
-        (Reply::text("redirect"), redirect(mode.as_ref())),
+        (Reply::text("redirect"), request.session.redirect().into()),
         (Reply::text("prefixes"), Reply::Array(prefixes.into_iter().map(Reply::Bulk).collect())),
     ])
 }

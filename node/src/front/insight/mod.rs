@@ -8,8 +8,9 @@ mod spans;
 
 pub(super) use slow::Slow;
 
-use super::{connection::Connection, session::Session};
+use super::{Front, connection::Connection, session::Session};
 pub(super) use crate::lock::lock;
+use crate::shards::Deed;
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
 use std::sync::{
@@ -35,7 +36,9 @@ fn shown<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], most_bytes: usize) -> V
     let kept = if args.len() > 32 { 31 } else { 32 };
     let one = |(index, arg): (usize, &A)| match arg.as_ref() {
         _ if index > 0 && matches!(spec.id, CommandId::Auth | CommandId::Hello) => "(redacted)".into(),
-        _ if index > 1 && spec.id == CommandId::AclSetuser => "(redacted)".into(),
+        _ if index > 1 && matches!(spec.id, CommandId::AclSetuser | CommandId::AclDryrun) => {
+            "(redacted)".into()
+        }
         arg if arg.len() > most_bytes => {
             [&arg[..most_bytes], format!("... ({} more bytes)", arg.len() - most_bytes).as_bytes()]
                 .concat()
@@ -66,15 +69,26 @@ impl Connection {
         took_us: u64,
         command: impl Fn(usize) -> Option<(&'static CommandSpec, &'c [A], &'c [u8])>,
     ) {
+        if self.front.insight.is_monitored.load(Relaxed) {
+            (0..count).filter_map(&command).for_each(|(spec, args, _)| self.show(spec, args));
+        }
+        self.measure(count, took_us, command);
+    }
+
+    /// The same for commands that monitors were shown when they began.
+    #[inline]
+    pub(super) fn measure<'c, A: AsRef<[u8]> + 'c>(
+        &self,
+        count: usize,
+        took_us: u64,
+        command: impl Fn(usize) -> Option<(&'static CommandSpec, &'c [A], &'c [u8])>,
+    ) {
         let (insight, serving) = (&self.front.insight, &self.front.serving);
         insight.keys.pass(count, &self.session, serving, &command);
         if took_us >= serving.tunables.slow.least_us()
             && let Some((spec, args, _)) = (0..count).rev().find_map(&command)
         {
             lock(&insight.slow).note(serving, &self.session, shown(spec, args, 128), took_us);
-        }
-        if insight.is_monitored.load(Relaxed) {
-            (0..count).filter_map(&command).for_each(|(spec, args, _)| self.tell_monitors(spec, args));
         }
         if let Some(parent) = self.trace
             && let Some((spec, args, reply)) = command(0)
@@ -83,25 +97,56 @@ impl Connection {
         }
     }
 
-    #[cold]
-    fn tell_monitors<A: AsRef<[u8]>>(&self, spec: &CommandSpec, args: &[A]) {
-        let (insight, now_us) = (&self.front.insight, self.front.serving.clock.wall_us());
+    /// Shows monitors a command of this connection.
+    pub(super) fn show<A: AsRef<[u8]>>(&self, spec: &CommandSpec, args: &[A]) {
+        self.front.show(&self.session, &self.session.addr, spec, args);
+    }
+}
+
+impl Front {
+    /// Shows and counts what is done in a connection's transaction.
+    pub(super) fn witness(&self, session: &Session, deed: Deed<'_>) {
+        let stripe = self.stats.stripe(session.id);
+        match deed {
+            Deed::Begun(call) => self.show(session, &session.addr, call.spec, &call.args),
+            Deed::Called { call, has_failed, took_us } => {
+                self.show(session, &"lua", call.spec, &call.args);
+                stripe.executed(call.spec.id, 1, took_us * 1000);
+                if has_failed {
+                    stripe.failed(call.spec.id, None);
+                }
+            }
+            Deed::Refused(id) => stripe.rejected(id, None),
+            Deed::Caught(error) => stripe.error(error),
+        }
+    }
+
+    fn show<A: AsRef<[u8]>>(
+        &self,
+        session: &Session,
+        from: &dyn std::fmt::Display,
+        spec: &CommandSpec,
+        args: &[A],
+    ) {
+        if !self.insight.is_monitored.load(Relaxed) {
+            return;
+        }
+        let (insight, now_us) = (&self.insight, self.serving.clock.wall_us());
         let words: String = shown(spec, args, SHOWN_BYTES)
             .iter()
             .map(|arg| format!(" \"{}\"", arg.escape_ascii()).replace("\\'", "'"))
             .collect();
         let line = Reply::Simple(
             format!(
-                "{}.{:06} [{} {}]{words}",
+                "{}.{:06} [{} {from}]{words}",
                 now_us / 1_000_000,
                 now_us % 1_000_000,
-                self.session.database().number(),
-                self.session.addr
+                session.database().number()
             )
             .into(),
         );
         let (mut monitors, tenant) =
-            (lock(&insight.monitors), self.session.identity().as_ref().map(|who| who.tenant));
+            (lock(&insight.monitors), session.identity().as_ref().map(|who| who.tenant));
         monitors.retain(|monitor| {
             let Some(monitor) = monitor.upgrade().filter(|monitor| monitor.is_monitor.load(Relaxed)) else {
                 return false;

@@ -44,7 +44,7 @@ impl Connection {
         let answer = match self.execute_unanswered(call) {
             Some(done) => done,
             None if matches!(call.spec.id, CommandId::Wait | CommandId::Debug) => {
-                self.while_there(Box::pin(commands::run(&request))).await?.map(Some)
+                self.while_there(false, Box::pin(commands::run(&request))).await?.map(Some)
             }
             None => Box::pin(commands::run(&request)).await.map(Some),
         };

@@ -21,6 +21,7 @@ impl Session {
             protocol: self.protocol(),
             role: identity.map_or(Role::Any, |identity| identity.role),
             is_colocated: identity.is_some_and(|identity| identity.gate.colocated.is_some()),
+            only_looks: self.no_touch.load(Relaxed) | self.is_paused.load(Relaxed),
             tracker: self.tracking_id(),
             reader: self.tracked(),
         }

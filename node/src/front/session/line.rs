@@ -27,12 +27,13 @@ impl Session {
             text,
             " age={age} idle={} flags={} db={db} sub={sub} psub={psub} ssub={ssub} multi={} qbuf={query} qbuf-free={free} \
              argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={memory} events=r cmd={} \
-             user={} redir=-1 resp={} tot-net-in={} tot-net-out={} tot-cmds={} lib-name=",
+             user={} redir={} resp={} tot-net-in={} tot-net-out={} tot-cmds={} lib-name=",
             seconds(self.idle_us(now_us)),
             self.flags(),
             self.queued.load(Relaxed).cast_signed() - 1,
             self.last_command().map_or("NULL", CommandId::name),
             self.user(),
+            self.redirect(),
             if self.resp3.load(Relaxed) { 3 } else { 2 },
             load(&self.net_in),
             load(&self.net_out),
@@ -55,7 +56,8 @@ impl Session {
         CommandId::ALL.get(usize::try_from(number).ok()?).copied()
     }
 
-    /// Redis's letters: P subscribed, b blocked, c closing, x in a transaction, r read-only, t tracking, e exempt from eviction, N none of them.
+    /// Redis's letters: P subscribed, b blocked, c closing, x in a transaction, r read-only, t tracking, e exempt from eviction,
+    /// T no touch, N none of them.
     fn flags(&self) -> String {
         let letters = [
             ('P', self.is_subscriber.load(Relaxed)),
@@ -65,6 +67,7 @@ impl Session {
             ('r', self.readonly.load(Relaxed)),
             ('t', self.tracking_id.load(Relaxed) > 0),
             ('e', self.no_evict.load(Relaxed)),
+            ('T', self.no_touch.load(Relaxed)),
         ];
         let set: String = letters.iter().filter(|(_, set)| *set).map(|(letter, _)| *letter).collect();
         if set.is_empty() { "N".to_owned() } else { set }

@@ -4,7 +4,7 @@ use super::Session;
 use crate::front::tracking::Mode;
 use arc_swap::Guard;
 use bytes::BytesMut;
-use predis_resp::Reply;
+use predis_resp::{Protocol, Reply};
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::sync::{Arc, PoisonError};
 
@@ -25,6 +25,11 @@ impl Session {
         Some(self.tracking_id.load(Relaxed)).filter(|id| *id > 0)
     }
 
+    /// The connection that is told in its place; 0: itself, -1: it does not track.
+    pub(in crate::front) fn redirect(&self) -> i64 {
+        self.tracking().as_ref().map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64)
+    }
+
     /// Tracks in this manner, its entries being known by `id`.
     pub(in crate::front) fn set_tracking(&self, mode: Mode, id: u64) {
         self.tracking.store(Some(Arc::new(mode)));
@@ -36,6 +41,7 @@ impl Session {
         let mut pushes = self.pushes.lock().unwrap_or_else(PoisonError::into_inner);
         self.tracking_id.store(0, Relaxed);
         self.tracking.store(None);
+        self.end_exception();
         if !self.is_subscriber.load(Relaxed) {
             pushes.clear();
         }
@@ -44,6 +50,10 @@ impl Session {
     /// The next command is one of those that CLIENT CACHING makes an exception of.
     pub(in crate::front) fn set_caching_next(&self) {
         self.caching_next.store(true, Relaxed);
+    }
+
+    pub(in crate::front) fn is_caching_next(&self) -> bool {
+        self.caching_next.load(Relaxed)
     }
 
     /// A command is over: what CLIENT CACHING said was of that one.
@@ -71,10 +81,14 @@ impl Session {
         counts.then_some(id)
     }
 
-    /// Has something told to it that answers no request, unless it tracks no more or anew. One that does not listen is
-    /// disconnected.
+    /// Has something told to it that answers no request, unless it tracks no more or anew, or speaks RESP2. One that
+    /// does not listen is disconnected.
     pub(in crate::front) fn push(&self, id: u64, message: &Reply) {
-        self.push_if(|| self.tracking_id() == Some(id), message, PUSH_BYTES);
+        self.push_if(
+            || self.tracking_id() == Some(id) && self.protocol() == Protocol::Resp3,
+            message,
+            PUSH_BYTES,
+        );
     }
 
     /// Has a monitor shown a line; one that does not keep up is ended.

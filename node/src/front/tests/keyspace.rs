@@ -116,3 +116,34 @@ async fn cursors_are_checked_and_those_of_other_nodes_go_on_with_what_is_here() 
     assert_eq!(left, from_third);
     assert_eq!(client.call("DBSIZE").await, Reply::Integer(left.len() as i64));
 }
+
+#[tokio::test]
+async fn databases_are_swapped_where_all_keys_are_together() {
+    let rig = tenants::shared().await;
+    assert!(rig.client().error("SWAPDB 0 1").await.contains("cluster mode"));
+    let mut client = tenants::user(&rig, 2).await;
+    for line in ["SET k first EX 9", "SELECT 2", "SET k third", "SELECT 1", "RPUSH k second", "SWAPDB 0 1"] {
+        assert!(!client.call(line).await.is_error(), "{line}");
+    }
+    for (database, line, reply) in
+        [(0, "LPOP k", bulk("second")), (1, "TTL k", Reply::Integer(9)), (2, "GET k", bulk("third"))]
+    {
+        client.call(&format!("SELECT {database}")).await;
+        assert_eq!(client.call(line).await, reply);
+    }
+}
+
+#[tokio::test]
+async fn a_read_without_touch_is_no_use_and_sees_no_expired_field() {
+    let rig = tenants::shared().await;
+    let mut client = tenants::user(&rig, 1).await;
+    for line in ["SET k v", "HSET h a 1 b 2", "HEXPIRE h 1 FIELDS 1 a", "CLIENT NO-TOUCH ON"] {
+        client.call(line).await;
+    }
+    rig.clock.advance_ms(2000);
+    for (line, number) in
+        [("STRLEN k", 1), ("OBJECT IDLETIME k", 2), ("TOUCH k", 1), ("OBJECT IDLETIME k", 0), ("HLEN h", 1)]
+    {
+        assert_eq!(client.call(line).await, Reply::Integer(number), "{line}");
+    }
+}

@@ -64,3 +64,15 @@ async fn what_happens_to_a_key_is_told_by_its_name() {
         assert_eq!(heard(&mut listener).await, format!("message __keyspace@3__:k {event}"));
     }
 }
+
+#[tokio::test]
+async fn a_client_that_blocks_gets_its_messages_meanwhile() {
+    let rig = Rig::new().await;
+    let (mut listener, mut client) = (rig.client(), rig.client());
+    listener.call("HELLO 3").await;
+    listener.call("SUBSCRIBE news").await;
+    listener.send("BLPOP k 0").await;
+    while !client.text("INFO clients").await.contains("blocked_clients:1") {}
+    client.call("PUBLISH news a").await;
+    assert_eq!(listener.reply().await, Reply::Push(["message", "news", "a"].map(bulk).into()));
+}

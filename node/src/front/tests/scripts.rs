@@ -70,3 +70,37 @@ async fn functions_are_agreed_on() {
     client.call("FUNCTION DELETE lib").await;
     assert_eq!(client.error("FCALL first 1 k").await, "ERR Function not found");
 }
+
+#[tokio::test]
+async fn what_a_script_calls_is_shown_and_counted_and_each_error_once() {
+    let rig = Rig::new().await;
+    let (mut monitor, mut client) = (rig.client(), rig.client());
+    monitor.call("MONITOR").await;
+    client.error("EVAL redis.pcall('incrby','k','x')redis.call('get') 1 k").await;
+    client.error("EVAL return{err='MINE\\32too'} 0").await;
+    assert!(text_of(&monitor.reply().await).contains("\"EVAL\""));
+    assert!(text_of(&monitor.reply().await).ends_with("[0 lua] \"incrby\" \"k\" \"x\""));
+    let info = client.text("INFO all").await;
+    for line in [
+        "cmdstat_incrby:calls=1,",
+        "cmdstat_get:calls=0,",
+        "errorstat_ERR:count=2\r",
+        "errorstat_MINE:count=1\r",
+    ] {
+        assert!(info.contains(line), "{line}: {info}");
+    }
+}
+
+#[tokio::test]
+async fn a_pause_of_writes_lets_scripts_that_read_pass_and_keys_stay() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    client.call("SET k v PX 5").await;
+    client.call("CLIENT PAUSE 100000 WRITE").await;
+    rig.clock.advance_ms(9);
+    assert_eq!(client.call("GET k").await, Reply::Null);
+    assert_eq!(rig.serving.shards.memory.expire(9).removed, 0);
+    assert_eq!(client.call("EVAL #!lua\tflags=no-writes\nreturn(1) 0").await, Reply::Integer(1));
+    client.call("CLIENT UNPAUSE").await;
+    assert_eq!(rig.serving.shards.memory.expire(9).removed, 1);
+}

@@ -194,3 +194,19 @@ async fn tracking_may_become_opt_in_and_not_the_other_way_round() {
     assert_eq!(client.call("CLIENT TRACKING ON").await, Reply::ok());
     assert!(client.error("CLIENT CACHING YES").await.starts_with("ERR CLIENT CACHING can be called only"));
 }
+
+#[tokio::test]
+async fn other_nodes_are_told_of_the_prefixes_they_want_for_a_while() {
+    use predis_shard::{Effect, Effects};
+    let rig = Rig::new().await;
+    let (abroad, tenant, mut effects) =
+        (&rig.serving.tracking.abroad, predis_types::TenantId(1), Effects::new());
+    ["a:1", "b:1"].into_iter().for_each(|key| effects.push(Effect::Expire { key: key.into(), at: None }));
+    abroad.want(tenant, &["a:".into()], 0);
+    assert_eq!(abroad.changed(tenant, &effects).unwrap().args, ["a:1"]);
+    assert_eq!(abroad.changed(predis_types::TenantId(2), &effects), None);
+    effects.push(Effect::Flush);
+    assert!(abroad.changed(tenant, &effects).unwrap().args.is_empty());
+    abroad.expire(60_000_000);
+    assert_eq!(abroad.changed(tenant, &effects), None);
+}

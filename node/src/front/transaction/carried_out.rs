@@ -1,10 +1,11 @@
 //! Where a transaction is carried out: on this node's own partition, or by way of the proxy on another's.
 
 use super::{Place, Whole};
+use crate::front::commands::pubsub::subscription;
 use crate::front::connection::Connection;
 use crate::front::error::{Error, refusal};
 use crate::front::round::elapsed_ns;
-use crate::shards::{Call, Refused, Replied, Task, Transaction, Version};
+use crate::shards::{Call, Deed, Refused, Replied, Task, Transaction, Version};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len};
 use predis_shard::Long;
@@ -64,7 +65,7 @@ impl Connection {
         };
         let (Whole { calls, others, .. }, nanos) = (whole, elapsed_ns(since_us, self.now_us()));
         let (count, exec) = (calls.len() + usize::from(is_exec), [Bytes::from_static(b"EXEC")]);
-        self.observe(if is_here { count } else { 0 }, nanos / 1000, |at| {
+        self.measure(if is_here { count } else { 0 }, nanos / 1000, |at| {
             let called = calls
                 .get(at)
                 .zip(starts.get(at))
@@ -72,6 +73,9 @@ impl Connection {
             is_here.then(|| called.unwrap_or((spec, &exec[..], &[][..])))
         });
         self.trace = None;
+        if spec.id == CommandId::PartitionExec {
+            self.show(spec, &exec);
+        }
         if is_exec {
             self.count(spec.id, 1, nanos);
             encode_array_len(calls.len() + others.len(), &mut self.output);
@@ -79,7 +83,18 @@ impl Connection {
         let (mut others, mut long) = (others.into_iter().peekable(), replied.long.into_iter().peekable());
         for at in 0..=calls.len() {
             while let Some((_, call)) = others.next_if(|(before, _)| *before == at) {
-                Box::pin(self.execute_here(&call, since_us)).await?;
+                match subscription(call.spec.id) {
+                    Some((source, _)) => {
+                        let (protocol, output) = (self.session.protocol(), &mut self.output);
+                        self.front.serving.channels.unsubscribe(
+                            &self.session,
+                            source,
+                            &call.args[1..],
+                            |said| said.encode(protocol, output),
+                        );
+                    }
+                    None => Box::pin(self.execute_here(&call, since_us)).await?,
+                }
             }
             let (Some(Call { spec: called, args }), Some(&start)) = (calls.get(at), starts.get(at)) else {
                 break;
@@ -119,11 +134,16 @@ impl Connection {
                 };
                 tasks.push(Task { call, program });
             }
+            let session = &self.session;
+            let witness = &|deed: Deed<'_>| front.witness(session, deed);
             let done = front
                 .serving
                 .shards
                 .serving
-                .transact(caller, &Transaction { partition: place.partition, watched, tasks: &tasks })
+                .transact(
+                    caller,
+                    &Transaction { partition: place.partition, watched, tasks: &tasks, witness },
+                )
                 .await;
             let writes = calls.iter().any(|call| call.spec.may_write());
             if writes && matches!(done, Ok(_) | Err(Refused::Withheld)) {

@@ -12,8 +12,9 @@ use super::{
     streams::Streams,
 };
 use bytes::Bytes;
-use predis_changes::{Changes, later, of_page, page};
+use predis_changes::{Changes, joined, later, of_page, page};
 use predis_replica::{Cursor, Decision, may_reply};
+use predis_shard::{Effect, Unread};
 use predis_types::{Epoch, NodeId, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
@@ -101,6 +102,9 @@ pub struct Reading {
     id: PartitionId,
     epoch: Epoch,
     stage: Stage,
+    /// A page with large collections as far as it is read, and what it lacks.
+    begun: Vec<Effect>,
+    unread: Vec<Unread>,
 }
 
 /// Reads partitions whole.
@@ -141,7 +145,15 @@ impl Backup {
         leading.tap = Some(Tap::new(tap_bytes));
         let Backup { partitions, page_bytes } = self;
         let stage = Stage::Pages(Cursor::default());
-        Ok(Reading { partitions: partitions.clone(), page_bytes: *page_bytes, id, epoch, stage })
+        Ok(Reading {
+            partitions: partitions.clone(),
+            page_bytes: *page_bytes,
+            id,
+            epoch,
+            stage,
+            begun: Vec::new(),
+            unread: Vec::new(),
+        })
     }
 
     /// How many keys each tenant has, in each of the partitions that this node serves.
@@ -235,7 +247,7 @@ impl Reading {
         }
         let copy = guarded.copy.as_mut().ok_or(ReadError::Changed)?;
         let (tenant, effects, next) =
-            page(&copy.shard, from, self.page_bytes).map_err(|_| ReadError::Unserved)?;
+            page(&copy.shard, from, &mut self.unread, self.page_bytes).map_err(|_| ReadError::Unserved)?;
         let at_ms = copy.shard.time_ms();
         let leading = copy.leading_mut().ok_or(ReadError::Changed)?;
         self.stage = match next {
@@ -249,8 +261,12 @@ impl Reading {
             }
         };
         drop(guarded);
+        self.begun.extend(effects);
+        if !self.unread.is_empty() {
+            return Ok(Bytes::new());
+        }
         // Values share their bytes with the shard: they are copied after the lock is let go.
-        Ok(of_page(tenant, at_ms, &effects))
+        Ok(of_page(tenant, at_ms, &joined(&std::mem::take(&mut self.begun))))
     }
 }
 

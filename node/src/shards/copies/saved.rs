@@ -11,7 +11,7 @@ use crate::shards::{
 use bytes::Bytes;
 use predis_changes::{ChangeError, later, of_page, page, read};
 use predis_replica::{Cursor, Follow, Freshness, Members, Ownership};
-use predis_shard::DeviceFailed;
+use predis_shard::{DeviceFailed, Unread};
 use predis_types::{Epoch, PartitionId, Sequence};
 use serde::{Deserialize, Serialize};
 
@@ -69,10 +69,11 @@ impl Copies {
         &self,
         id: PartitionId,
         from: Cursor,
+        unread: &mut Vec<Unread>,
     ) -> Result<(Bytes, Option<Cursor>), DeviceFailed> {
         let saved = lock(&self.saved);
         let Some((_, copy)) = saved.get(&id) else { return Ok((Bytes::new(), None)) };
-        let (tenant, effects, next) = page(&copy.shard, from, self.streams.config.page_bytes)?;
+        let (tenant, effects, next) = page(&copy.shard, from, unread, self.streams.config.page_bytes)?;
         Ok((later(of_page(tenant, 0, &effects), self.partitions.now().told.wall_ahead_ms), next))
     }
 

@@ -4,6 +4,7 @@
 //! Called now and then by a task of the node; does not know how often.
 
 use super::tenancy::Memory;
+use crate::lock::lock;
 use crate::shards::{
     partitions::{Partition, ShardCopy},
     streams::Occasion,
@@ -21,6 +22,11 @@ pub struct Expiry {
 }
 
 impl Memory {
+    /// Has [`Memory::expire`] pass these tenants over, and no others.
+    pub fn pause_expiry(&self, tenants: impl Iterator<Item = TenantId>) {
+        *lock(&self.paused) = tenants.collect();
+    }
+
     /// Removes up to `limit_per_shard` expired keys of each tenant in each shard, earliest first, one partition
     /// locked at a time, none at a limit of 0; then evicts what a budget that shrank has left over. Before that, keys are
     /// put under policies that were changed.
@@ -50,7 +56,9 @@ impl Memory {
         let tenants = self.tenants.load();
         for (tenant, due_ms) in due(copy) {
             let now = self.partitions.now();
-            let Some(pool) = tenants.pool(tenant) else { continue };
+            let Some(pool) = tenants.pool(tenant).filter(|_| !lock(&self.paused).contains(&tenant)) else {
+                continue;
+            };
             if due_ms >= now.told.steady_ms {
                 step.note(due_ms);
                 continue;

@@ -29,6 +29,9 @@ use std::{
 /// to renew.
 const MOVED_IN_A_STEP: usize = 16_384;
 
+/// With less room than this no key fits.
+const LEAST_ROOM_BYTES: u64 = 16;
+
 /// What a node's shards may take, and what they take.
 pub struct Memory {
     pub(super) partitions: Arc<Partitions>,
@@ -39,6 +42,8 @@ pub struct Memory {
     pub(super) beyond: AtomicBool,
     /// Whether there may be keyspaces on a pool that is not their tenant's any more.
     pub(super) behind: AtomicBool,
+    /// The tenants whose keys stay though their time has come.
+    pub(super) paused: Mutex<BTreeSet<TenantId>>,
     /// What others would have made of the traffic.
     pub(super) watched: Watched,
     /// Whether somebody else says when to learn.
@@ -61,6 +66,7 @@ impl Memory {
             full: Full::default(),
             beyond: AtomicBool::new(false),
             behind: AtomicBool::new(false),
+            paused: Mutex::default(),
             watched: Watched::default(),
             driven: AtomicBool::new(false),
             retired: Mutex::default(),
@@ -121,6 +127,14 @@ impl Memory {
     /// The tenants configured here, ascending.
     pub fn tenants(&self) -> Vec<TenantId> {
         self.tenants.load().ids().collect()
+    }
+
+    /// Whether no key of a tenant fits any more, and none may go.
+    pub fn is_full(&self, tenant: TenantId) -> bool {
+        self.tenants
+            .load()
+            .pool(tenant)
+            .is_some_and(|pool| pool.over_with(LEAST_ROOM_BYTES) && !pool.has_victims())
     }
 
     /// A tenant's policy and budget; `None` when it is not configured here.

@@ -16,6 +16,8 @@ pub struct Caller {
     pub role: Role,
     /// Whether all keys of its tenant are in one partition.
     pub is_colocated: bool,
+    /// Whether its reads leave keys as they are: not used, and not removed when their time has come.
+    pub only_looks: bool,
     /// By which it is known, if it keeps copies of keys.
     pub tracker: Option<u64>,
     /// The same, if it keeps copies of what it reads now.
@@ -31,6 +33,7 @@ impl Caller {
             protocol,
             role: Role::ReadWrite,
             is_colocated: false,
+            only_looks: false,
             tracker: None,
             reader: None,
         }

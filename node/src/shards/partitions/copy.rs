@@ -6,10 +6,10 @@ use super::{moment::Moment, queue::Queue, tap::Tap};
 use predis_changes::Changes;
 use predis_policy::Pool;
 use predis_replica::{Cursor, Follow, Freshness, Lead};
-use predis_shard::{Context, Shard};
+use predis_shard::{Context, Shard, Unread};
 use predis_types::{PartitionId, Replica, TenantId};
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// So many keys are put under a new pool by whoever touches them first.
 const MOVED_AT_ONCE: usize = 1_024;
@@ -35,12 +35,14 @@ pub(in crate::shards) struct Leading {
     pub(in crate::shards) tap: Option<Tap>,
     /// When it is looked at next who should be in sync, in microseconds; `None`: when something happens.
     pub(in crate::shards) look_us: Option<u64>,
+    /// What is unread before a page, by replica, copy and index: of the one under way, which may be lost, and of the next.
+    pub(in crate::shards) unread: BTreeMap<(Replica, u64, u64), Vec<Unread>>,
 }
 
 impl Leading {
     /// A stream that nobody is told of yet.
     pub(in crate::shards) fn new(lead: Lead<Changes>) -> Leading {
-        Leading { lead, queues: Vec::new(), tap: None, look_us: None }
+        Leading { lead, queues: Vec::new(), tap: None, look_us: None, unread: BTreeMap::new() }
     }
 
     /// Has all replicas told what is new, and how much is committed: the next primary can answer under quorum at once only

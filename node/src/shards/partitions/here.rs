@@ -10,7 +10,7 @@ use crate::{lease::Lease, steady::SteadyTime};
 use predis_device::DeviceQueue;
 use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
-use predis_shard::{KeyHasher, Shard, Signposts};
+use predis_shard::{KeyHasher, Shard, Signposts, Tuning};
 use predis_types::{Clock, Epoch, PartitionCount, PartitionId, Replica, Rng, mix64, probe::Probe};
 use std::{pin::pin, sync::Arc};
 
@@ -31,6 +31,7 @@ pub struct Partitions {
     all: Box<[Partition]>,
     /// Where the index of each is.
     signposts: Box<[Arc<Signposts>]>,
+    pub(crate) tuning: Arc<Tuning>,
     pub(in crate::shards) identity: Replica,
     pub(in crate::shards) clock: Arc<dyn Clock>,
     time: Arc<SteadyTime>,
@@ -51,7 +52,19 @@ impl Partitions {
         let partition = |id: PartitionId| Partition::new(id, mix64(seed ^ u64::from(id.0)));
         let all: Box<[Partition]> = count.iter().map(partition).collect();
         let signposts = all.iter().map(|_| Arc::default()).collect();
-        Partitions { count, hasher, all, signposts, identity, clock, time, lease, probe, device }
+        Partitions {
+            count,
+            hasher,
+            all,
+            signposts,
+            tuning: Arc::default(),
+            identity,
+            clock,
+            time,
+            lease,
+            probe,
+            device,
+        }
     }
 
     /// How many partitions the cluster has.
@@ -106,7 +119,9 @@ impl Partitions {
 
     /// A partition's data, without any yet.
     pub(in crate::shards) fn empty_shard(&self, id: PartitionId) -> Shard {
-        let shard = Shard::new(id, self.hasher).with_tier(self.device.clone().map(|device| device as _));
+        let shard = Shard::new(id, self.hasher)
+            .with_tuning(self.tuning.clone())
+            .with_tier(self.device.clone().map(|device| device as _));
         match self.signposts(id) {
             Some(signposts) => shard.with_signposts(signposts.clone()),
             None => shard,

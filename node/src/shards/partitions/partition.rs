@@ -22,6 +22,7 @@ pub struct LongScript {
     pub args: Vec<bytes::Bytes>,
     /// When it began, in microseconds of the node's monotonic clock.
     pub since_us: u64,
+    pub(in crate::shards) is_function: bool,
     pub(in crate::shards) has_written: AtomicBool,
     pub(in crate::shards) is_killed: AtomicBool,
 }

@@ -27,7 +27,7 @@ pub use asked::{Asked, Call, NO_ROOM, Refused, Replied, Version};
 pub use gaps::Gaps;
 pub use lookup::Found;
 pub use rests::{Rests, Withheld};
-pub use script::{Program, SCRIPT_LIMIT_US, time_reply};
+pub use script::{Deed, Program, SCRIPT_LIMIT_US, time_reply};
 pub use serve::Serving;
 pub use standby::Standby;
 pub use transaction::{Task, Transaction};

@@ -9,7 +9,7 @@ use super::{
 use crate::lock::lock;
 use crate::shards::partitions::{Caller, LongScript};
 use bytes::Bytes;
-use predis_resp::{CommandId, Flag, Reply, lookup};
+use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup, parse_integer};
 use predis_script::{Flags, Input, Job, Machine, Script};
 use predis_shard::Shard;
 use predis_types::{PartitionId, ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, mix64};
@@ -27,9 +27,6 @@ const MACHINES: usize = 16;
 /// How far beyond the budget, and a quarter of it, a step may get.
 const OVERSHOOT_BYTES: u64 = 1 << 20;
 
-/// With less room than this no key fits, and a script that says that it writes does not begin.
-const LEAST_ROOM_BYTES: u64 = 16;
-
 /// What a command gets in a step that has written or read as much as it may.
 pub(super) const TOO_MUCH: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
 
@@ -44,6 +41,35 @@ pub struct Program {
     pub flags: Option<Flags>,
 }
 
+/// What is done in a transaction.
+pub enum Deed<'a> {
+    /// One of its commands begins.
+    Begun(&'a Call),
+    /// A script has had a command carried out.
+    Called {
+        /// Which.
+        call: &'a Call,
+        /// Whether it answered an error.
+        has_failed: bool,
+        /// The time since the script's call before.
+        took_us: u64,
+    },
+    /// A script was refused one.
+    Refused(CommandId),
+    /// A script got this error, and did not pass it on.
+    Caught(&'a str),
+}
+
+pub(super) type Witness<'a> = &'a (dyn Fn(Deed<'_>) + Sync);
+
+const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+
+/// The error of a call that names no command. CLUSTER has none that a script may call.
+fn unknown(args: &[Bytes]) -> Reply {
+    let is_cluster = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"CLUSTER"));
+    Reply::error(if is_cluster { NOT_ALLOWED } else { "ERR Unknown Redis command called from script" })
+}
+
 /// A script that has begun.
 pub(super) struct Run<'a> {
     machine: Machine,
@@ -56,6 +82,8 @@ pub(super) struct Run<'a> {
     /// Whether its first write is refused without room.
     needs_room: bool,
     has_written: bool,
+    /// The last error of a call, which may yet become its reply.
+    error: Option<String>,
     since_us: u64,
     long: Option<Arc<LongScript>>,
 }
@@ -96,11 +124,16 @@ impl Serving {
             .collect()
     }
 
-    /// Kills those of them that have not written; how many, and how many have.
-    pub fn kill_scripts(&self, tenant: TenantId) -> [u64; 2] {
-        let mut counts = [0; 2];
+    /// Kills those of them that have not written: functions, others, or both. How many, how many have written, and how many are of
+    /// the other kind.
+    pub fn kill_scripts(&self, tenant: TenantId, functions: Option<bool>) -> [u64; 3] {
+        let mut counts = [0; 3];
         for partition in self.partitions.all() {
             if let Some(script) = partition.lock().script.as_ref().filter(|script| script.tenant == tenant) {
+                if functions == Some(!script.is_function) {
+                    counts[2] += 1;
+                    continue;
+                }
                 let has_written = script.has_written.load(Relaxed);
                 script.is_killed.store(!has_written, Relaxed);
                 counts[usize::from(has_written)] += 1;
@@ -140,10 +173,20 @@ impl Step<'_> {
                 answer.into_reply(|position| ScanCursor { partition: self.partition, position }.number())
             );
         }
+        let broken = |rule| Reply::error(format!("ERR {rule}"));
         Ok(match (id, &args[1..]) {
+            (CommandId::Swapdb, [one, other]) if caller.is_colocated => {
+                let [one, other] = [(one, "invalid first DB index"), (other, "invalid second DB index")].map(
+                    |(number, rule)| {
+                        parse_integer(number).ok_or(rule).and(self.serving.database(number)).map_err(broken)
+                    },
+                );
+                self.excess().map_or(Ok(()), Err)?;
+                self.shard.swap_databases(&self.cx, [one?, other?], self.ledger).map_err(broken)?;
+                Reply::ok()
+            }
             (CommandId::Select, [number]) => {
-                caller.database =
-                    self.serving.database(number).map_err(|rule| Reply::error(format!("ERR {rule}")))?;
+                caller.database = self.serving.database(number).map_err(broken)?;
                 Reply::ok()
             }
             (CommandId::Publish | CommandId::Spublish, [channel, message]) => {
@@ -156,7 +199,7 @@ impl Step<'_> {
             (CommandId::Ping, []) => Reply::simple("PONG"),
             (CommandId::Ping | CommandId::Echo, [message]) => Reply::Bulk(message.clone()),
             (CommandId::Wait, _) => Reply::Integer(0),
-            _ => Reply::error("ERR This Redis command is not allowed from script"),
+            _ => Reply::error(NOT_ALLOWED),
         })
     }
 }
@@ -175,8 +218,7 @@ impl<'a> Run<'a> {
     ) -> Result<Run<'a>, Reply> {
         let Program { script, function, flags } = program.clone();
         if flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
-            && step.cx.pool.over_with(LEAST_ROOM_BYTES)
-            && !step.cx.pool.has_victims()
+            && step.serving.memory.is_full(caller.tenant)
         {
             return Err(Reply::error(NO_ROOM));
         }
@@ -196,24 +238,46 @@ impl<'a> Run<'a> {
             may_write: call.spec.may_write() && flags.is_none_or(Flags::writes),
             needs_room: flags.is_none(),
             has_written: false,
+            error: None,
             since_us: step.serving.partitions.clock.mono_us(),
             long: None,
         })
     }
 
     /// Goes on until it has its reply, or until a slice has passed since the partition was locked.
-    pub(super) fn go_on(&mut self, step: &mut Step<'_>, locked_us: u64) -> Result<Reply, Arc<LongScript>> {
+    pub(super) fn go_on(
+        &mut self,
+        step: &mut Step<'_>,
+        locked_us: u64,
+        witness: Witness<'_>,
+    ) -> Result<Reply, Arc<LongScript>> {
         if self.long.as_ref().is_some_and(|long| long.is_killed.load(Relaxed)) {
             self.next = Input::Kill("ERR Script killed by user with SCRIPT KILL...");
         } else if locked_us > self.since_us + SCRIPT_LIMIT_US {
             self.next = Input::Kill("ERR a script may run for 30 seconds at most; what it has written stays");
         }
-        loop {
-            self.next = match self.machine.resume(std::mem::replace(&mut self.next, Input::GoOn)) {
-                predis_script::Step::Done(reply) => return Ok(reply),
+        let mut now_us = locked_us;
+        while now_us <= locked_us + SLICE_US {
+            let (asked, mut called) =
+                (self.machine.resume(std::mem::replace(&mut self.next, Input::GoOn)), None);
+            self.next = match asked {
+                predis_script::Step::Done(reply) => {
+                    let is_caught =
+                        |error: &String| !matches!(&reply, Reply::Error(line) if line.starts_with(error));
+                    self.error.take().filter(is_caught).inspect(|error| witness(Deed::Caught(error)));
+                    return Ok(reply);
+                }
                 predis_script::Step::Call(args, protocol) => {
                     self.caller.protocol = protocol;
-                    Input::Reply(self.carry_out(step, &args).unwrap_or_else(|error| error))
+                    let spec = lookup(&args).map_err(|_| unknown(&args));
+                    let done = spec.clone().and_then(|spec| self.carry_out(step, spec, &args));
+                    called =
+                        spec.ok().map(|spec| (Call { spec, args }, done.as_ref().ok().map(Reply::is_error)));
+                    let (Ok(reply) | Err(reply)) = done;
+                    if let Reply::Error(line) = &reply {
+                        self.error.replace(line.to_string()).inspect(|error| witness(Deed::Caught(error)));
+                    }
+                    Input::Reply(reply)
                 }
                 predis_script::Step::MayCall(args) => Input::Reply(match lookup(&args) {
                     Ok(spec) => Reply::Boolean(spec.role <= self.caller.role),
@@ -221,8 +285,13 @@ impl<'a> Run<'a> {
                 }),
                 _ => Input::GoOn,
             };
-            if step.serving.partitions.clock.mono_us() > locked_us + SLICE_US {
-                break;
+            let before_us = std::mem::replace(&mut now_us, step.serving.partitions.clock.mono_us());
+            match &called {
+                Some((call, Some(has_failed))) => {
+                    witness(Deed::Called { call, has_failed: *has_failed, took_us: now_us - before_us })
+                }
+                Some((call, None)) => witness(Deed::Refused(call.spec.id)),
+                None => {}
             }
         }
         let long = self.long.get_or_insert_with(|| {
@@ -231,6 +300,7 @@ impl<'a> Run<'a> {
                 tenant,
                 args,
                 since_us: self.since_us,
+                is_function: matches!(self.call.spec.id, CommandId::Fcall | CommandId::FcallRo),
                 has_written: false.into(),
                 is_killed: false.into(),
             })
@@ -243,9 +313,13 @@ impl<'a> Run<'a> {
         serving.keep(self.caller.tenant, self.machine);
     }
 
-    fn carry_out(&mut self, step: &mut Step<'_>, args: &[Bytes]) -> Result<Reply, Reply> {
+    fn carry_out(
+        &mut self,
+        step: &mut Step<'_>,
+        spec: &'static CommandSpec,
+        args: &[Bytes],
+    ) -> Result<Reply, Reply> {
         let ensure = |holds: bool, rule: &'static str| holds.then_some(()).ok_or(Reply::error(rule));
-        let spec = lookup(args).map_err(|_| Reply::error("ERR Unknown Redis command called from script"))?;
         let writes = spec.flags.contains(Flag::Write);
         ensure(
             spec.check_arity(args.len()).is_ok(),
@@ -265,7 +339,7 @@ impl<'a> Run<'a> {
         step.cx.rng = mix64(step.cx.rng);
         if !Shard::executes(spec.id) {
             self.has_written |= writes;
-            return step.keyless(&mut self.caller, spec.id, args);
+            return step.keyless(&mut self.caller, spec.id, args).or_else(Ok);
         }
         let args = borrowed(args);
         let request = step.shard.request(spec, &args);

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use predis_resp::{CommandId, Flag, Reply};
 use predis_shard::{Context, Event, Kind, Long, Out, Request, Shard, ensure_patterns_in_slot, events};
 use predis_types::{Database, Epoch, PartitionId};
-use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
+use std::{borrow::Cow, collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 /// Where replies go: their bytes, the long strings between those, and what [`Serving::fill`] is still to put in.
 pub(super) type Output<'o> = (&'o mut BytesMut, &'o mut Vec<Long>, &'o mut Gaps);
@@ -58,17 +58,21 @@ impl Step<'_> {
     #[inline]
     pub(super) fn answer(&mut self, caller: &Caller, request: &Request<'_>, (bytes, long, gaps): Output<'_>) {
         let (start, protocol) = (bytes.len(), caller.protocol);
-        let out = Out { protocol, bytes, long, gaps: &mut gaps.left };
+        let mut out = Out { protocol, bytes, long, gaps: &mut gaps.left };
         let is_plain = caller.database == Database::FIRST
             && caller.reader.is_none()
+            && !caller.only_looks
             && self.ledger.heard.is_none()
             && !request.command.flags.contains(Flag::Movablekeys)
             && self.serving.level.load(Relaxed) >= Kind::LEVEL;
         if is_plain {
             self.shard.answer(&self.cx, request, self.ledger, out);
-        } else if let Err(error) = self
-            .checked(caller, request, |step, request| step.shard.answer(&step.cx, request, step.ledger, out))
-        {
+        } else if let Err(error) = self.checked(caller, request, |step, request| {
+            match caller.only_looks.then(|| step.shard.look(&step.cx, request, step.ledger)).flatten() {
+                Some(reply) => out.say(&request.command.shape(request.args.len(), reply, protocol)),
+                None => step.shard.answer(&step.cx, request, step.ledger, out),
+            }
+        }) {
             error.encode(protocol, bytes);
         }
         if !gaps.is_empty()
@@ -96,7 +100,7 @@ impl Step<'_> {
         let is_confined = matches!(command.id, CommandId::Sort | CommandId::SortRo) && !caller.is_colocated;
         let allowed = if is_confined { ensure_patterns_in_slot(request) } else { Ok(()) };
         allowed
-            .and(Kind::ensure_writable(command, serving.level.load(Relaxed)))
+            .and(Kind::ensure_writable(request, serving.level.load(Relaxed)))
             .map_err(|rule| Reply::error(format!("ERR {rule}")))?;
         Ok(serving.in_database(caller.database, request, |request| {
             let Some(sink) = serving.streams.sink() else { return carry_out(self, request) };
@@ -108,13 +112,17 @@ impl Step<'_> {
                 return carry_out(self, request);
             }
             let mut absent: Vec<&[u8]> = request.keys().filter(|key| !self.shard.has(tenant, key)).collect();
+            let lacked = self.shard.lacking_consumer(tenant, request);
             let done = carry_out(self, request);
+            let lacking: BTreeSet<&[u8]> = self.shard.lacking_consumer(tenant, request).into_iter().collect();
+            let joined = lacked.into_iter().filter(|key| !lacking.contains(key));
             absent.retain(|key| reads || self.shard.has(tenant, key));
             let (class, name) = if reads { (b'm', "keymiss") } else { (b'n', "new") };
             let effects = self.ledger.heard_from(self.ledger.named);
             let all: Vec<Event<'_>> = absent
                 .into_iter()
                 .map(|key| Event { class, name, key })
+                .chain(joined.map(|key| Event { class: b't', name: "xgroup-createconsumer", key }))
                 .chain(events(Some(request), effects))
                 .collect();
             sink.events(tenant, &all);

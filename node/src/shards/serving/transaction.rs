@@ -6,7 +6,7 @@ use super::{
     asked::{Call, Refused, Replied, Version},
     gaps::Gaps,
     rests::Withheld,
-    script::{Program, Run, TOO_MUCH},
+    script::{Deed, Program, Run, TOO_MUCH, Witness},
     serve::Serving,
     step::{Step, borrowed},
     turn::Turn,
@@ -44,6 +44,8 @@ pub struct Transaction<'a> {
     pub watched: &'a [(Bytes, Version)],
     /// The commands.
     pub tasks: &'a [Task<'a>],
+    /// Hears what is done, while the partition is locked.
+    pub witness: Witness<'a>,
 }
 
 /// How far a transaction is.
@@ -154,13 +156,14 @@ impl Progress<'_> {
         loop {
             let Replied { bytes, long } = &mut self.replied;
             if let Some(run) = &mut self.run {
-                run.go_on(step, locked_us)?.encode(self.caller.protocol, bytes);
+                run.go_on(step, locked_us, self.transaction.witness)?.encode(self.caller.protocol, bytes);
                 self.run.take().into_iter().for_each(|run| run.end(step.serving));
             }
             let Some(Task { call, program }) = self.transaction.tasks.get(self.starts.len()) else {
                 return Ok(());
             };
             self.starts.push(bytes.len());
+            (self.transaction.witness)(Deed::Begun(call));
             step.cx.rng = mix64(step.cx.rng);
             let excess = step.excess().filter(|_| call.spec.may_write() && !step.ledger.is_empty());
             let reply = match program {

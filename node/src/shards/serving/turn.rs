@@ -253,16 +253,17 @@ impl Turn<'_> {
             Reading::As(_) => return None,
         }
         let rng = guarded.random();
-        let reply = guarded.copy.as_mut().and_then(|copy| {
-            let pool = Memory::pool_of(copy, &self.table, self.caller.tenant)?;
-            let (shard, cx) = copy.on(self.caller.tenant, pool, self.now, rng);
-            self.serving.in_database(self.caller.database, &asked.request, |request| {
-                shard.read(&cx, request.command, request.args)
-            })
-        });
-        let reply = reply
-            .map(|reply| asked.request.command.shape(asked.request.args.len(), reply, self.caller.protocol));
-        Some(reply.map(|reply| reply.encode(self.caller.protocol, out)).ok_or(Refused::TryAgain))
+        let copy = guarded.copy.as_mut()?;
+        let Some(pool) = Memory::pool_of(copy, &self.table, self.caller.tenant) else {
+            return Some(Err(Refused::TryAgain));
+        };
+        let (shard, cx) = copy.on(self.caller.tenant, pool, self.now, rng);
+        let (Caller { database, protocol, .. }, request) = (self.caller, &asked.request);
+        let reply = self
+            .serving
+            .in_database(database, request, |request| shard.read(&cx, request.command, request.args))?;
+        request.command.shape(request.args.len(), reply, protocol).encode(protocol, out);
+        Some(Ok(()))
     }
 
     /// Whether it is to be ended before the next step: what it wrote takes more than the tenant may have, or it took long.

@@ -132,6 +132,9 @@ impl Work {
         step: &mut Step<'_>,
         database: Database,
     ) -> Result<(Answer, Option<Discarded>), Refused> {
+        if let (Work::Flush | Work::FlushDatabase, Some(sink)) = (self, step.serving.streams.sink()) {
+            sink.flushed(step.partition, step.cx.tenant);
+        }
         let (shard, cx, effects) = (&mut *step.shard, &step.cx, &mut *step.ledger);
         let answer = match self {
             Work::FlushDatabase => return Ok((Answer::Done, shard.flush_database(cx, database, effects))),

@@ -25,6 +25,9 @@ pub trait Sink: Send + Sync + 'static {
     /// The tenant's key was read, or looked for, for a client that keeps copies. The partition is locked.
     fn read(&self, _partition: PartitionId, _tenant: TenantId, _key: &[u8], _client: u64) {}
 
+    /// A client has the tenant's keys flushed, whether there are any or not. The partition is locked.
+    fn flushed(&self, _partition: PartitionId, _tenant: TenantId) {}
+
     /// Whether it wants a tenant's keyspace notifications.
     fn is_notified(&self, _tenant: TenantId) -> bool {
         false
@@ -67,6 +70,11 @@ fn kind_of(effect: &Effect<&[u8]>) -> usize {
 pub struct EffectCounts([AtomicU64; KINDS.len()]);
 
 impl EffectCounts {
+    /// Of all kinds.
+    pub fn total(&self) -> u64 {
+        self.0.iter().map(|count| count.load(Relaxed)).sum()
+    }
+
     /// Each kind's name and number, always in the same order.
     pub fn by_kind(&self) -> [(&'static str, u64); KINDS.len()] {
         std::array::from_fn(|kind| (KINDS[kind], self.0[kind].load(Relaxed)))

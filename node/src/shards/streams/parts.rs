@@ -105,8 +105,15 @@ impl Streams {
             return Some(Outgoing { partition: id, part, page: None, vouched, beat });
         };
         let begun_us = self.partitions.clock.mono_us();
+        let (known, this) = (&mut copy.leading_mut()?.unread, (to, head.copy, head.index));
+        known.retain(|page, _| page.0 != to || *page == this);
+        let mut unread = known.get(&this).cloned().unwrap_or_default();
         // With a device that has failed the node is about to end.
-        let (tenant, effects, next) = page(&copy.shard, head.from, self.config.page_bytes).ok()?;
+        let (tenant, effects, next) =
+            page(&copy.shard, head.from, &mut unread, self.config.page_bytes).ok()?;
+        if !unread.is_empty() {
+            copy.leading_mut()?.unread.insert((to, head.copy, head.index + 1), unread);
+        }
         let at_ms = copy.shard.time_ms();
         copy.leading_mut()?.lead.page_ends(to, head, next);
         drop(guarded);

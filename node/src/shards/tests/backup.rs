@@ -15,7 +15,7 @@ type Content = Vec<(TenantId, PageEntry)>;
 
 fn content(shard: &Shard) -> Content {
     let of = |tenant| {
-        let page = shard.iterate(tenant, HashPosition::START, usize::MAX).unwrap();
+        let page = shard.iterate(tenant, HashPosition::START, usize::MAX, u64::MAX).unwrap();
         page.entries.into_iter().map(move |entry| (tenant, entry))
     };
     shard.tenants().flat_map(of).collect()
@@ -283,4 +283,27 @@ fn with_too_few_copies_in_sync_nothing_is_put_under_quorum() {
     rig.shards.streams.set_min_in_sync(2);
     assert_eq!(rig.ask(0, Work::Put(vec![entry("a", "x", None)])), [Came::Refused(Refused::NoReplicas)]);
     assert!(rig.content().is_empty());
+}
+
+#[tokio::test]
+async fn a_large_collection_is_read_in_steps_and_given_out_whole() {
+    for seed in 0..12 {
+        let (rig, mut rng, mut rebuilt, mut steps) = (Rig::new(1), SplitMix64::new(seed), Rebuilt::new(), 0);
+        collections::fill_large(&rig);
+        let mut reading = rig.read();
+        loop {
+            match futures_util::FutureExt::now_or_never(reading.next()) {
+                Some(Some(piece)) => drop(rebuilt.take(piece.unwrap())),
+                Some(None) => break,
+                // Until the cut, others come between the steps.
+                None if rig.shards.backup.read_partition(PARTITION).is_err() => {
+                    collections::churn(&rig, rng.below(100), rng.below(1500));
+                    steps += 1;
+                }
+                None => {}
+            }
+        }
+        assert!(steps > 9 && rebuilt.pages <= 4, "seed {seed}: {steps} steps");
+        assert!(collections::sorted(&rebuilt.shard) == rig.sorted(), "seed {seed}");
+    }
 }

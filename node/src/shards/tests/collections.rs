@@ -1,6 +1,7 @@
 //! Collections among members of two versions, and within a budget.
 
 use super::*;
+use predis_types::packed::{Unpack, pack};
 
 #[test]
 fn a_type_is_written_once_all_members_know_it() {
@@ -9,6 +10,7 @@ fn a_type_is_written_once_all_members_know_it() {
     assert!(
         matches!(rig.call("HSET h a 1"), Came::Reply(Reply::Error(words)) if words.contains("all nodes are upgraded"))
     );
+    assert!(matches!(rig.call("COPY h h DB 1"), Came::Reply(Reply::Error(_))));
     assert_eq!(rig.call("HGET h a"), Came::Reply(Reply::Null));
     rig.shards.serving.set_level(5);
     assert_eq!(rig.call("HSET h a 1"), Came::Reply(Reply::Integer(1)));
@@ -44,5 +46,48 @@ fn a_turn_that_went_over_a_large_collection_is_over() {
         let asked = Asked { partition: PartitionId(0), request, reader: None, from_copy: false };
         turn.command(&asked, (&mut Default::default(), &mut Vec::new(), &mut Default::default())).unwrap();
         assert_eq!(turn.is_over(), is_over, "{line}");
+    }
+}
+
+/// Fills collections of each order that are many pages long.
+pub(super) fn fill_large(rig: &Rig) {
+    (0..1500).for_each(|number| (0..4).for_each(|kind| churn(rig, kind, number)));
+}
+
+/// Changes them in one of 100 ways.
+pub(super) fn churn(rig: &Rig, way: u64, number: u64) {
+    let long = format!("{number:0200}");
+    rig.ask(
+        0,
+        commands(&[&match (way, way % 12) {
+            (96, _) => "LTRIM list 700 703".to_owned(),
+            (97, _) => "ZREMRANGEBYRANK zset 3 -1".to_owned(),
+            (98, _) => "DEL hash".to_owned(),
+            (99, _) => "COPY list hash REPLACE".to_owned(),
+            (_, 0) => format!("RPUSH list {long}"),
+            (_, 1) => format!("HSET hash {number} {way}{long}"),
+            (_, 2) => format!("ZADD zset {way} {long}"),
+            (_, 3) => format!("XADD stream * f {long}"),
+            (_, 4) => format!("LPUSH list {long}"),
+            (_, 5) => format!("RPOP list {}", number / 4),
+            (_, 6) => format!("LSET list {number} other"),
+            (_, 7) => format!("HDEL hash {number}"),
+            (_, 8) => format!("ZREM zset {long}"),
+            (_, 9) => format!("XTRIM stream MAXLEN {}", 1000 + number),
+            _ => format!("EXPIRE list {}", 1 + number),
+        }]),
+    );
+}
+
+/// A shard's collections with their expiry, their fields sorted.
+pub(super) fn sorted(shard: &predis_shard::Shard) -> Vec<(bytes::Bytes, Option<u64>, Vec<u8>)> {
+    let entries = shard.iterate(TENANT, Default::default(), usize::MAX, u64::MAX).unwrap().entries;
+    let fields = |packed: &[u8]| pack(Unpack(packed).collect::<std::collections::BTreeSet<_>>());
+    entries.into_iter().map(|entry| (entry.key, entry.expire_at_ms, fields(entry.value.parts().1))).collect()
+}
+
+impl Rig {
+    pub(super) fn sorted(&self) -> Vec<(bytes::Bytes, Option<u64>, Vec<u8>)> {
+        sorted(&self.shards.partitions.all()[0].lock().copy.as_ref().unwrap().shard)
     }
 }

@@ -269,3 +269,24 @@ fn a_copy_that_cannot_read_a_change_leaves_the_set_and_is_made_anew() {
     pair.fail_over();
     assert_eq!(pair.second.ask(0, commands(&["GET a", "GET b"])), [text("1"), text("2")]);
 }
+
+#[test]
+fn large_collections_are_copied_in_pieces_while_they_change_and_calls_are_lost() {
+    for seed in 0..12 {
+        let (pair, mut rng, mut steps) = (Pair::new(), SplitMix64::new(seed), 0..80);
+        pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+        collections::fill_large(&pair.first);
+        pair.agree(ME, 2, members(2, &[ME]));
+        pair.tell(|| {
+            let mut below = |end| predis_types::Rng::below(&mut rng, end);
+            steps.next().inspect(|_| collections::churn(&pair.first, below(100), below(1500)));
+            below(5) == 0
+        });
+        assert!(
+            pair.first.shards.streams.counts().pages.load(std::sync::atomic::Ordering::Relaxed) > 9,
+            "seed {seed}"
+        );
+        pair.fail_over();
+        assert!(pair.second.sorted() == pair.first.sorted(), "seed {seed}");
+    }
+}

@@ -12,7 +12,8 @@ fn transact(rig: &Rig, watched: &[(&str, Version)], lines: &[&str]) -> Came {
     let tasks: Vec<Task<'_>> = calls.iter().map(|call| Task { call, program: None }).collect();
     let watched: Vec<(Bytes, Version)> =
         watched.iter().map(|(key, version)| (Bytes::copy_from_slice(key.as_bytes()), *version)).collect();
-    let transaction = Transaction { partition: PARTITION, watched: &watched, tasks: &tasks };
+    let transaction =
+        Transaction { witness: &|_| {}, partition: PARTITION, watched: &watched, tasks: &tasks };
     let done = finished(rig.shards.serving.transact(Caller::new(TENANT, Protocol::Resp3), &transaction));
     let whole =
         |(replied, _): (Replied, _)| [format!("*{}\r\n", lines.len()).as_bytes(), &replied.bytes].concat();

@@ -49,6 +49,15 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .role(Role::Admin),
+    CommandSpec::new(CommandId::AclDryrun, -4, Group::Server, "7.0.0")
+        .summary("Tells whether a user may run a command")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
+        .role(Role::Admin),
+    CommandSpec::new(CommandId::AclGenpass, -2, Group::Server, "6.0.0")
+        .summary("Draws a password")
+        .complexity("O(1)")
+        .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::AclHelp, 2, Group::Server, "6.0.0")
         .summary("Lists the subcommands")
         .complexity("O(1)")

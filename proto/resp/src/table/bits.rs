@@ -62,6 +62,17 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hyperloglog])
         .keys_between(1, -1, &[KeyFlag::Rw, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Pfdebug, 3, Group::Hyperloglog, "2.8.9")
+        .summary("Shows how a HyperLogLog lies, or makes it dense")
+        .complexity("O(1)")
+        .flags(&[Flag::Write, Flag::Denyoom, Flag::Admin])
+        .categories(&[Category::Hyperloglog])
+        .key(2, &[KeyFlag::Rw, KeyFlag::Access]),
+    CommandSpec::new(CommandId::Pfselftest, 1, Group::Hyperloglog, "2.8.9")
+        .summary("Checks the encodings and the estimate of HyperLogLogs")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin])
+        .categories(&[Category::Hyperloglog]),
     CommandSpec::new(CommandId::Pfmerge, -2, Group::Hyperloglog, "2.8.9")
         .summary("Notes in one HyperLogLog all that others have")
         .complexity("O(1) for each key")

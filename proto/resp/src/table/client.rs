@@ -48,6 +48,11 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
+    CommandSpec::new(CommandId::ClientNoTouch, 3, Group::Connection, "7.2.0")
+        .summary("Has the connection's reads count as no use of keys, or count again")
+        .complexity("O(1)")
+        .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
+        .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientKill, -3, Group::Connection, "2.4.0")
         .summary("Closes the connections that match")
         .complexity("O(N), N being the open connections")

@@ -35,6 +35,11 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(N), N being the arguments of the command")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
+    CommandSpec::new(CommandId::CommandGetkeysandflags, -3, Group::Server, "7.0.0")
+        .summary("Finds the keys in a whole command, and what is done with each")
+        .complexity("O(N), N being the arguments of the command")
+        .flags(&[Flag::Loading, Flag::Stale])
+        .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandList, -2, Group::Server, "7.0.0")
         .summary("Lists the commands' names")
         .complexity("O(N), N being the known commands")

@@ -24,6 +24,10 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Sets the statistics back to zero")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
+    CommandSpec::new(CommandId::ConfigRewrite, 2, Group::Server, "2.8.0")
+        .summary("Is refused: a node does not write its settings file")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::ConfigHelp, 2, Group::Server, "5.0.0")
         .summary("Lists the subcommands")
         .complexity("O(1)")

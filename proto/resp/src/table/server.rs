@@ -1,6 +1,6 @@
 //! Commands about the server and the whole key space. Knows nothing of what they do.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group, Role};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, Retry, Role};
 
 /// The rows of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
@@ -65,9 +65,22 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .summary("Has the connection sleep; all else is refused")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
-    CommandSpec::new(CommandId::Swapdb, 3, Group::Server, "4.0.0")
-        .summary("Is refused, as by every cluster")
+    CommandSpec::new(CommandId::Lolwut, -1, Group::Server, "5.0.0")
+        .summary("Tells the version")
         .complexity("O(1)")
+        .flags(&[Flag::Readonly, Flag::Fast]),
+    CommandSpec::new(CommandId::Shutdown, -1, Group::Server, "1.0.0")
+        .summary("Is refused: a signal stops a node")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::NoMulti, Flag::AllowBusy, Flag::Noscript, Flag::Loading, Flag::Stale]),
+    CommandSpec::new(CommandId::Module, -2, Group::Server, "4.0.0")
+        .summary("Commands about modules")
+        .complexity("Depends on the subcommand")
+        .subcommands(MODULE),
+    CommandSpec::new(CommandId::Swapdb, 3, Group::Server, "4.0.0")
+        .summary("Swaps two databases of a colocated tenant")
+        .complexity("O(N), N being the bytes of its keys")
+        .retry(Retry::Ambiguous)
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::Waitaof, 4, Group::Generic, "7.2.0")
@@ -76,4 +89,15 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Blocking])
         .categories(&[Category::Blocking, Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
+];
+
+static MODULE: &[CommandSpec] = &[
+    CommandSpec::new(CommandId::ModuleList, 2, Group::Server, "4.0.0")
+        .summary("Lists the modules, of which there are none")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript]),
+    CommandSpec::new(CommandId::ModuleHelp, 2, Group::Server, "5.0.0")
+        .summary("Lists the subcommands")
+        .complexity("O(1)")
+        .flags(&[Flag::Loading, Flag::Stale]),
 ];

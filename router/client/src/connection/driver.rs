@@ -4,7 +4,7 @@
 
 use super::{Link, Queue};
 use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder};
+use predis_resp::{LONG_BYTES, Reply, ReplyDecoder};
 use std::{io, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split},
@@ -43,7 +43,14 @@ async fn write(mut writer: WriteHalf<BoxedStream>, queue: &Queue) -> End {
         queue.filled().await;
         // Others that are ready to call get into the same write.
         tokio::task::yield_now().await;
-        sending = queue.take(sending);
+        let long;
+        (long, sending) = queue.take(sending);
+        for piece in long.iter().flat_map(|long| long.chunks(LONG_BYTES)) {
+            if write_all(&mut writer, piece, queue).await.is_err() {
+                return End::Gone;
+            }
+            tokio::task::yield_now().await;
+        }
         if write_all(&mut writer, &sending, queue).await.is_err() {
             return End::Gone;
         }
@@ -73,6 +80,7 @@ async fn read(
 ) -> End {
     let mut replies = Vec::new();
     loop {
+        let is_long = decoder.awaited_bytes() >= LONG_BYTES && input.len() >= decoder.awaited_bytes();
         loop {
             match decoder.decode(&mut input) {
                 // Answers nobody: a message of the node's own.
@@ -89,11 +97,21 @@ async fn read(
                 }
             }
         }
+        if is_long {
+            // The connection shall not keep the memory of a long string.
+            input = BytesMut::from(&input[..]);
+        }
         if queue.heard(&mut replies).is_err() {
             tracing::warn!("a node answers what nobody asked");
             return End::GaveUp;
         }
-        input.reserve(READ_BYTES);
+        let missing = decoder.awaited_bytes().saturating_sub(input.len());
+        if missing >= LONG_BYTES {
+            tokio::task::yield_now().await;
+        }
+        if input.capacity() - input.len() < missing || missing == 0 {
+            input.reserve(missing + READ_BYTES);
+        }
         match reader.read_buf(&mut input).await {
             Ok(0) | Err(_) => return End::Gone,
             Ok(_) => {}

@@ -18,6 +18,7 @@ pub(crate) use handshake::{Greeting, HandshakeError, Link, shake_hands};
 pub(crate) use queue::{Answer, Broken, Queue};
 
 use crate::near::Source;
+use queue::Args;
 use std::sync::Arc;
 use tokio::{sync::oneshot, task::AbortHandle, time::Instant};
 
@@ -51,7 +52,7 @@ impl Connection {
     /// Sends a command, once there is room. `due` is when it should be answered at the latest.
     pub(crate) async fn send(
         &self,
-        command: &[&[u8]],
+        command: Args<'_>,
         due: Instant,
     ) -> Result<oneshot::Receiver<Answer>, Closed> {
         loop {

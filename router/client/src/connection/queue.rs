@@ -4,8 +4,8 @@
 //! reach the call whose bytes came in its place. Knows nothing of sockets.
 
 use super::{Closed, End};
-use bytes::BytesMut;
-use predis_resp::{Reply, encode_command};
+use bytes::{Bytes, BytesMut};
+use predis_resp::{LONG_BYTES, Reply, encode_array_len, encode_bulk, encode_bulk_head};
 use std::{
     collections::VecDeque,
     sync::{
@@ -24,6 +24,9 @@ const MOST_UNSENT_BYTES: usize = 16 * 1024 * 1024;
 
 /// A buffer that grew beyond this is given back once it is sent.
 const KEPT_BYTES: usize = 256 * 1024;
+
+/// A command's arguments, and the same again if they have memory of their own.
+pub(crate) type Args<'a> = (&'a [&'a [u8]], &'a [Bytes]);
 
 /// What becomes of a call that was put into the queue.
 pub(crate) type Answer = Result<Reply, Broken>;
@@ -46,6 +49,8 @@ struct Waiting {
 
 struct Inner {
     open: bool,
+    /// What goes before `unsent`: long arguments where they lie, and what is between them.
+    long: Vec<Bytes>,
     unsent: BytesMut,
     /// How many bytes were ever to be sent.
     pushed: u64,
@@ -55,10 +60,23 @@ struct Inner {
 }
 
 impl Inner {
-    fn put(&mut self, command: &[&[u8]], due: Instant) -> oneshot::Receiver<Answer> {
-        let before = self.unsent.len();
-        encode_command(command, &mut self.unsent);
-        self.pushed += (self.unsent.len() - before) as u64;
+    fn unsent_bytes(&self) -> usize {
+        self.long.iter().map(Bytes::len).sum::<usize>() + self.unsent.len()
+    }
+
+    fn put(&mut self, (args, owned): Args<'_>, due: Instant) -> oneshot::Receiver<Answer> {
+        let before = self.unsent_bytes();
+        encode_array_len(args.len(), &mut self.unsent);
+        for (at, arg) in args.iter().enumerate() {
+            if let Some(long) = owned.get(at).filter(|long| long.len() >= LONG_BYTES) {
+                encode_bulk_head(long.len(), &mut self.unsent);
+                self.long.extend([self.unsent.split().freeze(), long.clone()]);
+                self.unsent.extend_from_slice(b"\r\n");
+            } else {
+                encode_bulk(arg, &mut self.unsent);
+            }
+        }
+        self.pushed += (self.unsent_bytes() - before) as u64;
         let (answer, receiver) = oneshot::channel();
         self.waiting.push_back(Waiting { ends_at: self.pushed, due, answer });
         receiver
@@ -80,6 +98,7 @@ impl Queue {
     pub(crate) fn new(most_waiting: usize) -> Queue {
         let inner = Inner {
             open: true,
+            long: Vec::new(),
             unsent: BytesMut::new(),
             pushed: 0,
             waiting: VecDeque::new(),
@@ -97,13 +116,13 @@ impl Queue {
     /// Puts a command in; `None` when there is no room yet.
     pub(super) fn push(
         &self,
-        command: &[&[u8]],
+        command: Args<'_>,
         due: Instant,
     ) -> Result<Option<oneshot::Receiver<Answer>>, Closed> {
         let Some(mut inner) = self.enter(1)? else { return Ok(None) };
         if let Some(parent) = crate::trace::header() {
             // Nobody waits for its answer, which from an older node is an error.
-            drop(inner.put(&[b"PREDIS.TRACE", parent.as_bytes()], due));
+            drop(inner.put((&[b"PREDIS.TRACE", parent.as_bytes()], &[]), due));
         }
         let answer = inner.put(command, due);
         self.leave(inner);
@@ -118,7 +137,7 @@ impl Queue {
         due: Instant,
     ) -> Result<Option<Vec<oneshot::Receiver<Answer>>>, Closed> {
         let Some(mut inner) = self.enter(commands.len())? else { return Ok(None) };
-        let answers = commands.iter().map(|command| inner.put(command, due)).collect();
+        let answers = commands.iter().map(|command| inner.put((command, &[]), due)).collect();
         self.leave(inner);
         Ok(Some(answers))
     }
@@ -129,7 +148,7 @@ impl Queue {
             return Err(Closed);
         }
         let crowded = inner.waiting.len() + count > self.most_waiting && !inner.waiting.is_empty();
-        Ok((!crowded && inner.unsent.len() <= MOST_UNSENT_BYTES).then_some(inner))
+        Ok((!crowded && inner.unsent_bytes() <= MOST_UNSENT_BYTES).then_some(inner))
     }
 
     fn leave(&self, inner: MutexGuard<'_, Inner>) {
@@ -155,12 +174,14 @@ impl Queue {
     }
 
     /// Everything that is to be sent, in exchange for a buffer whose bytes are sent.
-    pub(super) fn take(&self, mut sent: BytesMut) -> BytesMut {
+    pub(super) fn take(&self, mut sent: BytesMut) -> (Vec<Bytes>, BytesMut) {
         if sent.capacity() > KEPT_BYTES {
             sent = BytesMut::new();
         }
         sent.clear();
-        let taken = std::mem::replace(&mut self.lock().unsent, sent);
+        let mut inner = self.lock();
+        let taken = (std::mem::take(&mut inner.long), std::mem::replace(&mut inner.unsent, sent));
+        drop(inner);
         self.room.notify_waiters();
         taken
     }
@@ -206,7 +227,7 @@ impl Queue {
     pub(crate) fn close(&self, end: End) -> bool {
         let mut inner = self.lock();
         inner.open = false;
-        inner.unsent = BytesMut::new();
+        (inner.long, inner.unsent) = Default::default();
         let waiting = std::mem::take(&mut inner.waiting);
         drop(inner);
         let written = self.written.load(Ordering::Relaxed);

@@ -23,7 +23,7 @@ pub(crate) async fn watch_over(connection: Weak<Connection>, source: Arc<Source>
         let trust = near.settings.trust;
         let asked = async {
             let command: [&[u8]; 3] = [b"PARTITION", b"LEN", number.as_bytes()];
-            connection.send(&command, asked_at + trust).await.ok()?.await.ok()?.ok()
+            connection.send((&command, &[]), asked_at + trust).await.ok()?.await.ok()?.ok()
         };
         if let Ok(Some(Reply::Integer(_))) = timeout(trust, asked).await {
             source.proved(partition, asked_at, trust);

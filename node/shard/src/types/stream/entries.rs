@@ -4,13 +4,14 @@ use predis_resp::{CommandId, Reply, WrongArity};
 
 use super::layout::{ALL, Edit, Head, Id, id_of};
 use super::{STREAM, existing, lookup, parse_id, parse_ids, parse_range, read, say_entries, say_id};
+use crate::collection::ensure_fits;
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
 use crate::types::replies::removal;
 
-/// Trimming with `~` removes a multiple of so many entries, and a hundred times as many at most unless told.
+/// How many entries a node of a stream has in Redis.
 pub(super) const BATCH: usize = 100;
 
 #[derive(Clone, Copy)]
@@ -72,6 +73,9 @@ impl Options {
     /// Removes the oldest entries; how many.
     fn trim(&self, store: &mut Store<'_>, request: &Request<'_>) -> Result<i64, CommandError> {
         let Some(keep) = self.keep else { return Ok(0) };
+        let batch =
+            store.tuning.stream_node_max_entries.load(std::sync::atomic::Ordering::Relaxed).clamp(1, 10_000)
+                as usize;
         let stream = lookup(store, request)?;
         let all = stream.entries(ALL);
         let mut count = match keep {
@@ -79,11 +83,11 @@ impl Options {
             Keep::From(id) => stream.entries(id..=Id::MAX).start - all.start,
         };
         if self.is_rough {
-            count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * BATCH)) };
+            count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * batch)) };
             // Batches are counted from the first entry that was ever added.
-            let gone = (stream.head().added as usize).saturating_sub(all.len()) % BATCH;
+            let gone = (stream.head().added as usize).saturating_sub(all.len()) % batch;
             if count < all.len() {
-                count = count.saturating_sub((gone + count) % BATCH);
+                count = count.saturating_sub((gone + count) % batch);
             }
         }
         let edit = removal(stream.0.range(all).take(count));
@@ -120,7 +124,8 @@ pub(super) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     let (id, mut edit) = (least.max(head.last + 1), Edit(Vec::with_capacity(128)));
     edit.head(Head { last: id, added: head.added.saturating_add(1), ..head });
     edit.entry(stream, id, args);
-    store.edit_packed(request.key(), STREAM, &edit.0)?;
+    ensure_fits(stream.0, STREAM, &edit.0)?;
+    store.commit_edit(request.key(), STREAM, &edit.0);
     options.trim(store, request).map(|_| say_id(id))
 }
 

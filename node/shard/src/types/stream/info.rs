@@ -13,10 +13,6 @@ use crate::types::replies::bulk;
 
 type Fact = (&'static str, Reply);
 
-fn map(facts: impl IntoIterator<Item = Fact>) -> Reply {
-    Reply::Map(facts.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
-}
-
 fn number(number: u64) -> Reply {
     Reply::Integer(number as i64)
 }
@@ -48,13 +44,15 @@ fn full_group(stream: Stream<'_>, (name, group): (&[u8], Group), count: usize) -
     };
     let consumers = stream.consumers(name).map(|(name, consumer)| {
         let active = consumer.active_ms.map_or(Reply::Integer(-1), number);
-        map([("name", bulk(name)), ("seen-time", number(consumer.seen_ms)), ("active-time", active)]
-            .into_iter()
-            .chain(pending(Some(name))))
+        Reply::map(
+            [("name", bulk(name)), ("seen-time", number(consumer.seen_ms)), ("active-time", active)]
+                .into_iter()
+                .chain(pending(Some(name))),
+        )
     });
     let facts =
         [("name", bulk(name))].into_iter().chain(progress(&Counts::of(stream), group)).chain(pending(None));
-    map(facts.chain([("consumers", Reply::Array(consumers.collect()))]))
+    Reply::map(facts.chain([("consumers", Reply::Array(consumers.collect()))]))
 }
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
@@ -95,7 +93,7 @@ pub(super) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
             ("groups", Reply::Array(stream.groups().map(|group| full_group(stream, group, count)).collect())),
         ]),
     }
-    Ok(map(facts))
+    Ok(Reply::map(facts))
 }
 
 /// `XINFO GROUPS key`
@@ -105,9 +103,11 @@ pub(super) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     let groups = stream.groups().map(|(name, group)| {
         let (consumers, pending) =
             (length(stream.consumers(name).count()), length(stream.pending_count(name, None)));
-        map([("name", bulk(name)), ("consumers", consumers.into()), ("pending", pending.into())]
-            .into_iter()
-            .chain(progress(&counts, group)))
+        Reply::map(
+            [("name", bulk(name)), ("consumers", consumers.into()), ("pending", pending.into())]
+                .into_iter()
+                .chain(progress(&counts, group)),
+        )
     });
     Ok(Reply::Array(groups.collect()))
 }
@@ -118,7 +118,7 @@ pub(super) fn consumers(store: &mut Store<'_>, request: &Request<'_>) -> Result<
     find_group(stream, request, request.args[2], group)?;
     let since = |at_ms| number(now_ms.saturating_sub(at_ms));
     let consumers = stream.consumers(group).map(|(name, consumer)| {
-        map([
+        Reply::map([
             ("name", bulk(name)),
             ("pending", length(stream.pending_count(group, Some(name))).into()),
             ("idle", since(consumer.seen_ms)),

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
+use predis_types::TenantId;
 
 use super::groups::{Counts, see};
 use super::layout::{ALL, Edit, Id, Pending, Stream, id_of};
@@ -11,6 +12,7 @@ use super::{STREAM, find_group, id_text, parse_id, say_entries, say_entry};
 use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
+use crate::shard::Shard;
 use crate::store::Store;
 use crate::types::replies::key_name;
 
@@ -180,4 +182,22 @@ pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     }
     store.effects.worked(count);
     Ok(if said.is_empty() { Reply::Null } else { Reply::Map(said) })
+}
+
+impl Shard {
+    /// The keys of a request that have not the consumer which it reads or claims for.
+    pub fn lacking_consumer<'a>(&self, tenant: TenantId, request: &Request<'a>) -> Vec<&'a [u8]> {
+        let reader = match request.command.id {
+            CommandId::Xreadgroup => options(request).ok().and_then(|options| options.reader),
+            CommandId::Xclaim | CommandId::Xautoclaim => Some((request.args[2], request.args[3])),
+            _ => None,
+        };
+        let Some(((group, consumer), keyspace)) = reader.zip(self.tenants.get(tenant)) else {
+            return Vec::new();
+        };
+        let find = |key| {
+            Stream(keyspace.seek(keyspace.hash(key), key)?.1.fields(STREAM).ok()?).consumer(group, consumer)
+        };
+        request.keys().filter(|key| find(key).is_none()).collect()
+    }
 }

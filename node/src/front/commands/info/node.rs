@@ -72,6 +72,10 @@ pub(super) fn memory(request: &Request<'_>, fields: &mut Fields) {
         fields.put("used_memory_rss_human", human(resident));
     }
     fields.put("number_of_cached_scripts", request.front.scripts.count(request.session.tenant()));
+    // Whoever removes a key frees it.
+    for name in ["lazyfree_pending_objects", "lazyfreed_objects", "mem_not_counted_for_evict"] {
+        fields.put(name, 0);
+    }
     fields.put("maxmemory", limit);
     fields.put("maxmemory_human", human(limit));
     fields.put("maxmemory_copies", budget.and_then(|budget| budget.replica_limit_bytes).unwrap_or(0));
@@ -79,7 +83,10 @@ pub(super) fn memory(request: &Request<'_>, fields: &mut Fields) {
 }
 
 pub(super) fn persistence(request: &Request<'_>, fields: &mut Fields) {
-    request.front.serving.saves.facts().into_iter().for_each(|(name, value)| fields.put(name, value));
+    // Other tenants learn nothing of how much is written.
+    let serving = &request.front.serving;
+    let effects = request.is_of_cluster().then(|| serving.shards.streams.effect_counts().total());
+    serving.saves.facts(effects).for_each(|(name, value)| fields.put(name, value));
     for name in ["async_loading", "aof_enabled", "aof_rewrite_in_progress"] {
         fields.put(name, 0);
     }

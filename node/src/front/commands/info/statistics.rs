@@ -35,6 +35,11 @@ fn traffic(request: &Request<'_>, fields: &mut Fields) {
     fields.put("instantaneous_output_kbps", kilobits(rates.net_out_bytes));
     fields.put("rejected_connections", stats.connections_refused());
     fields.put("client_query_buffer_limit_disconnections", stats.clients_cut_off());
+    for (name, total) in
+        ["keys", "items", "prefixes"].into_iter().zip(request.front.serving.tracking.totals())
+    {
+        fields.put(&format!("tracking_total_{name}"), total);
+    }
     fields.put("total_error_replies", stats.error_replies());
     fields.put("total_reads_processed", stats.reads());
     fields.put("total_writes_processed", stats.writes());
@@ -58,7 +63,7 @@ pub(super) fn commands(request: &Request<'_>, fields: &mut Fields) {
 }
 
 pub(super) fn errors(request: &Request<'_>, fields: &mut Fields) {
-    for (code, count) in request.front.stats().errors() {
+    for (code, count) in request.front.stats().errors_by_name() {
         fields.put(&format!("errorstat_{code}"), format_args!("count={count}"));
     }
 }

@@ -1,0 +1,112 @@
+"""Measures what very little and very much take.
+
+usage: sizes.py PREDIS [PART ...]
+
+empty       memory and processor time of a node that nobody uses
+slots       what CLUSTER SLOTS of three nodes says
+long_value  what a SET of 500 MB adds to resident memory, and how long 100 MB through the proxy keep another client waiting
+collection  how long a list and a hash of two million elements keep their partition, when copied and deleted
+"""
+
+import argparse
+import concurrent.futures
+import pathlib
+import re
+import time
+from collections.abc import Callable
+
+import lab
+import types_lab
+from types_lab import Client, ask
+
+
+def proc(node: lab.Server) -> pathlib.Path:
+    """Where the kernel tells of a node."""
+    return pathlib.Path(f"/proc/{node.child.pid}")
+
+
+def peak_mb(node: lab.Server) -> float:
+    """The most resident memory so far."""
+    return int(re.findall(r"VmHWM:\s*(\d+)", (proc(node) / "status").read_text())[0]) * 1024 / 1e6
+
+
+def longest_wait_ms(port: int, words: types_lab.Words, work: Callable[..., object], *args: object) -> float:
+    """Of a command that is sent again and again while another process works."""
+    longest_s = 0.0
+    with concurrent.futures.ProcessPoolExecutor(1) as pool, Client(port) as client:
+        working = pool.submit(work, *args)
+        while not working.done():
+            begun = time.monotonic()
+            client.must(*words)
+            longest_s = max(longest_s, time.monotonic() - begun)
+            time.sleep(0.001)
+        working.result()
+    return longest_s * 1000
+
+
+def set_and_get(port: int) -> None:
+    """A value of 100 MB."""
+    ask(port, "SET", "k", bytes(10**8))
+    ask(port, "GET", "k")
+
+
+def empty(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """Over 20 seconds."""
+    with types_lab.cluster(args, folder, 1, []) as (node,):
+        used_ns = []
+        for pause_s in (12, 20):
+            time.sleep(pause_s)
+            used_ns.append(sum(int(path.read_text().split()[0]) for path in proc(node).glob("task/*/schedstat")))
+        print(f"empty: {node.rss_bytes() / 1e6:.0f} MB, {(used_ns[1] - used_ns[0]) / 20e9:.2%} of a core")
+
+
+def slots(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """For three numbers of partitions."""
+    for count in (256, 2048, 4096):
+        with types_lab.cluster(args, folder, 3, ["--partitions", str(count)]) as nodes:
+            print(f"slots: {len(ask(nodes[0].resp, 'CLUSTER', 'SLOTS'))} ranges of {count} partitions")
+
+
+def long_value(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """Among three nodes."""
+    with types_lab.cluster(args, folder, 3, types_lab.QUORUM) as nodes:
+        owner, before = types_lab.primary(nodes, "k"), [peak_mb(node) for node in nodes]
+        ask(owner.resp, "SET", "k", bytes(5 * 10**8))
+        added = {node: peak_mb(node) - mb for node, mb in zip(nodes, before, strict=True)}
+        print(f"long_value: {added.pop(owner):.0f} MB at the owner, {max(added.values()):.0f} MB at the replica")
+        port = min(added, key=added.__getitem__).proxy
+        waits = sorted(round(longest_wait_ms(port, ["PING"], set_and_get, port)) for _ in range(5))
+        print(f"long_value: a PING at the proxy waits {waits} ms at most")
+
+
+def collection(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """The replica is killed, and gets its copy anew."""
+    with types_lab.cluster(args, folder, 3, ["--partitions", "1", "--copies", "3"]) as nodes:
+        owner = types_lab.primary(nodes, "k")
+        for first in range(0, 2_000_000, 10_000):
+            ask(owner.resp, "RPUSH", "list", *range(first, first + 10_000))
+            ask(owner.resp, "HSET", "hash", *(first + at // 2 for at in range(20_000)))
+        replica = next(node for node in nodes[1:] if node is not owner)
+        replica.kill()
+        replica.start()
+        waited = longest_wait_ms(owner.resp, ["GET", "k"], time.sleep, 15)
+        types_lab.start(args.predis, nodes)
+        print(f"collection: a GET waits {waited:.0f} ms at most while a copy is made")
+        for words in ("RENAME hash other", "DEL other", "DEL list"):
+            begun = time.monotonic()
+            ask(owner.resp, *words.split())
+            print(f"collection: {words} takes {(time.monotonic() - begun) * 1000:.0f} ms")
+            time.sleep(3)
+
+
+def main() -> None:
+    """Runs the parts."""
+    parts = {part.__name__: part for part in (empty, slots, long_value, collection)}
+    args = types_lab.arguments(types_lab.parser(__doc__, 13401, parts))
+    with lab.workplace("sizes") as folder:
+        for part in args.parts:
+            parts[part](args, folder)
+
+
+if __name__ == "__main__":
+    main()

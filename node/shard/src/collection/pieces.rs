@@ -1,0 +1,53 @@
+//! A large collection read a piece at a time, while it changes. A field that is there throughout is in exactly one piece.
+
+use std::ops::Range;
+
+use predis_types::packed::pack;
+
+use super::{Fields, Order};
+use crate::hashing::{HashPosition, KeyHasher};
+
+/// The fields that are still to be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Left {
+    From(HashPosition),
+    /// Read from the last on, so that what is appended meanwhile cannot outrun the reader.
+    Named(Range<Vec<u8>>),
+}
+
+impl Fields<'_> {
+    /// All that there are now.
+    pub(crate) fn all_left(self, order: Order) -> Left {
+        let name = |rank| self.at(rank).unwrap_or_default().0;
+        match order {
+            Order::Name => Left::Named(name(0).to_vec()..[name(self.len().saturating_sub(1)), &[0]].concat()),
+            _ => Left::From(HashPosition::START),
+        }
+    }
+
+    /// About so many bytes of what is left, packed, and what is left then.
+    pub(crate) fn piece(self, left: Left, bytes: u64, hasher: KeyHasher) -> (Vec<u8>, Option<Left>) {
+        let count = match self {
+            Fields::Packed(_) => usize::MAX,
+            Fields::Table(table) => (bytes.saturating_mul(self.len() as u64) / table.cost()).max(1) as usize,
+        };
+        let (pairs, left) = match left {
+            Left::From(from) => {
+                let (mut pairs, next) = self.page(from, count);
+                if let Fields::Packed(_) = self {
+                    pairs.retain(|(name, _)| HashPosition::of_hash(hasher.hash(name)) >= from);
+                }
+                (pairs, next.map(Left::From))
+            }
+            Left::Named(names) => {
+                let [first, end] =
+                    [&names.start, &names.end].map(|bound| self.rank(|(name, _)| name < &bound[..]));
+                let pairs = self.take(first..end, count, true);
+                let lowest =
+                    pairs.last().filter(|_| pairs.len() < end - first).map(|(name, _)| name.to_vec());
+                (pairs, lowest.map(|lowest| Left::Named(names.start..lowest)))
+            }
+        };
+        (pack(pairs.into_iter().map(|(name, value)| (name, Some(value)))), left)
+    }
+}
