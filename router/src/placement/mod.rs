@@ -9,7 +9,7 @@
 //!    few nodes may make the share of seats uneven, because promise 1 comes first; primaries stay even;
 //! 3. what is within these bounds stays: a join or a leave moves about as many seats as it must;
 //! 4. distinct regions, as a promise where the shares allow it and as a wish otherwise;
-//! 5. the ring's order of preference, among what is equal by all of the above.
+//! 5. an order of preference that keeps neighbouring partitions together, among what is equal by all of the above.
 //!
 //! Shares are whole partitions, so the greatest node exceeds the mean by up to one partition: max/mean of
 //! primaries is at most 1.05 from about 20 partitions a node on. 256 partitions do that for 12 nodes;
@@ -22,19 +22,15 @@ mod layout;
 mod measure;
 mod offers;
 mod paths;
+mod preference;
 mod primaries;
 mod quota;
 mod seats;
 
 pub use measure::{Balance, Moves};
 
-use crate::Ring;
 use layout::Layout;
-use predis_types::{NodeId, PartitionId};
-
-/// A run of neighbouring partitions has one point on the ring, so the ranges that clients are told grow with the nodes alone.
-const RUNS_PER_NODE: usize = 4;
-const LEAST_RUNS: usize = 16;
+use predis_types::NodeId;
 
 /// A node as placement sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,10 +56,7 @@ pub fn place(nodes: &[PlacementNode], copies: u8, current: &[Vec<NodeId>]) -> Ve
     if layout.copies == 0 {
         return vec![Vec::new(); current.len()];
     }
-    let ring = Ring::new(layout.nodes.iter().map(|node| (node.id, node.weight)));
-    let run =
-        current.len().div_ceil((RUNS_PER_NODE * layout.nodes.len()).next_power_of_two().max(LEAST_RUNS));
-    let ranks: Vec<Vec<u16>> = (0..current.len()).map(|p| ranks(&ring, &layout, p / run)).collect();
+    let ranks = preference::ranks(&layout, current.len());
     let before: Vec<Vec<usize>> =
         current.iter().map(|seats| seats.iter().filter_map(|&id| layout.index(id)).collect()).collect();
 
@@ -77,17 +70,6 @@ pub fn place(nodes: &[PlacementNode], copies: u8, current: &[Vec<NodeId>]) -> Ve
     let mut primaries = primaries::Primaries::new(&layout, &ranks, &seats, &was);
     primaries.balance();
     primaries.ordered().map(|held| held.into_iter().map(|at| layout.nodes[at].id).collect()).collect()
-}
-
-/// Every node's place in a run's order of preference, by node index.
-fn ranks(ring: &Ring, layout: &Layout, run: usize) -> Vec<u16> {
-    let mut ranks = vec![u16::MAX; layout.nodes.len()];
-    for (rank, id) in ring.preference(PartitionId(run as u16)).into_iter().enumerate() {
-        if let Some(at) = layout.index(id) {
-            ranks[at] = rank as u16;
-        }
-    }
-    ranks
 }
 
 #[cfg(test)]

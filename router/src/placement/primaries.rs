@@ -91,7 +91,8 @@ impl<'a> Primaries<'a> {
         let best = seats.iter().enumerate().min_by_key(|&(order, &at)| {
             let count = self.of[at].len();
             let bounds = self.layout.primaries[at];
-            let beyond = (count + 1).saturating_sub(bounds.most);
+            // By how much does not count: seats that are full would take turns, partition by partition.
+            let beyond = count >= bounds.most;
             let new = !self.seats.was_held(partition, at);
             (
                 beyond,

@@ -193,13 +193,13 @@ impl<'a> Seats<'a> {
         self.of[node].len() as isize - self.layout.seats[node].most as isize
     }
 
-    fn fill_cost(&self, partition: usize, node: usize) -> (usize, isize, bool, u16) {
+    fn fill_cost(&self, partition: usize, node: usize) -> (usize, u8, bool, u16) {
         let seats = &self.held[partition];
         let shortfall = self.layout.shortfall(seats.iter().copied().chain([node]));
         let count = self.of[node].len();
         let bounds = self.layout.seats[node];
-        // Below the least: first. Below the most: next. Beyond: the least exceeded.
-        let room = if count < bounds.least { -1 } else { self.excess(node).max(-1) + 1 };
+        // By how much one is beyond does not count: nodes that are full would take turns, partition by partition.
+        let room = u8::from(count >= bounds.least) + u8::from(count >= bounds.most);
         (shortfall, room, self.shares_region(seats.iter().copied(), node), self.ranks[partition][node])
     }
 

@@ -91,10 +91,16 @@ fn ranges_of_slots_grow_with_nodes_and_not_with_partitions() {
                 region: String::new(),
                 eligible: true,
             };
-            let most = 12 * *ids.end() as usize;
+            let most = 14 * *ids.end() as usize;
             seats = place(&ids.clone().map(node).collect::<Vec<_>>(), 2, &seats);
             let ranges = seats.chunk_by(|one, next| one[0] == next[0]).count();
-            println!("{partitions} {zones} {ids:?} {ranges} {most}");
+            assert!(ranges <= most, "{partitions} partitions, {zones} zones, nodes {ids:?}: {ranges} ranges");
         }
     }
+}
+
+#[test]
+fn an_even_placement_stays_however_scattered_it_is() {
+    let scattered: Vec<_> = (0..256).map(|at| vec![NodeId(at % 4 + 1), NodeId((at + 1) % 4 + 1)]).collect();
+    assert_eq!(place(&nodes(&["", "", "", ""]), 2, &scattered), scattered);
 }
