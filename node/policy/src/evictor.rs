@@ -8,7 +8,7 @@ use std::ops::Range;
 use crate::kind::PolicyKind;
 use crate::learned::{self, Hint, Look, Unheeded};
 use crate::lineup::Lineup;
-use crate::policy::{CLASSES, Key, Policy, Verdict};
+use crate::policy::{CLASSES, History, Key, Policy, Verdict};
 use crate::pool::Pool;
 use crate::rank::Rank;
 use crate::seen::{Deed, Seen};
@@ -211,6 +211,15 @@ impl Evictor {
         let now = self.policy.expires(pool, key, rank, tick);
         if now != rank {
             self.moved(pool, (key.hash, &|| key.cost), (rank, now));
+        }
+        now
+    }
+
+    /// The key with this hash has a history elsewhere, which counts where the policy keeps its like.
+    pub fn recall(&mut self, pool: &Pool, (hash, rank): (u64, Rank), history: History, tick: u64) -> Rank {
+        let now = pool.kind().with_history(rank, history, tick);
+        if now != rank {
+            self.note(now, hash);
         }
         now
     }

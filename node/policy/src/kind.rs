@@ -13,7 +13,7 @@ use crate::lfu::{self, Lfu};
 use crate::lirs::{self, Lirs};
 use crate::lru::{self, Lru};
 use crate::noeviction::Noeviction;
-use crate::policy::Policy;
+use crate::policy::{History, Policy};
 use crate::pool::{Pool, Usage};
 use crate::random::Random;
 use crate::rank::Rank;
@@ -178,6 +178,19 @@ impl PolicyKind {
         }
         let is_kept = self == PolicyKind::Lfu || self == PolicyKind::VolatileLfu && rank.class() != KEPT;
         is_kept.then(|| lfu::uses(rank))
+    }
+
+    /// Where an entry stands with this history, at a tick. What is not kept changes nothing.
+    pub(crate) fn with_history(self, rank: Rank, history: History, tick: u64) -> Rank {
+        match history {
+            History::Idle(ticks) if self.last_use(rank).is_some() => {
+                Rank::new(rank.class(), tick.saturating_sub(ticks) << lru::TIES)
+            }
+            History::Uses(uses) if self != PolicyKind::Learned && self.uses(rank).is_some() => {
+                lfu::with_uses(rank, uses)
+            }
+            _ => rank,
+        }
     }
 
     /// The empty state for one partition.

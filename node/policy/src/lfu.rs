@@ -28,6 +28,11 @@ pub(crate) fn uses(rank: Rank) -> u64 {
     rank.order() >> STAMP_BITS
 }
 
+/// The rank of one that was used so often, last at the same time.
+pub(crate) fn with_uses(rank: Rank, uses: u64) -> Rank {
+    Rank::new(rank.class(), uses.min(MAX_USES) << STAMP_BITS | rank.order() & ((1 << STAMP_BITS) - 1))
+}
+
 impl Policy for Lfu {
     fn enters(&mut self, _: &Pool, _: Key, tick: u64) -> Rank {
         self.rank(1, tick)

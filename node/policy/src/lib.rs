@@ -51,7 +51,7 @@ mod wtinylfu;
 pub use evictor::{Entries, Eviction, Evictor, Shown};
 pub use kind::{PolicyKind, UnknownPolicy};
 pub use learned::{Hint, Lesson, Model, Unheeded};
-pub use policy::{CLASSES, Key};
+pub use policy::{CLASSES, History, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;
 pub use seen::{Deed, Seen};

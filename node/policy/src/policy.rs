@@ -20,6 +20,15 @@ pub struct Key {
     pub expire_at_ms: Option<u64>,
 }
 
+/// What is said of a key that comes from elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum History {
+    /// It was not used for so many ticks.
+    Idle(u64),
+    /// It was used so often.
+    Uses(u64),
+}
+
 /// What is to become of the entry whose turn it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
