@@ -116,13 +116,13 @@ impl Data {
         self.cost.of_entry(&entry)
     }
 
-    #[inline]
+    #[inline(never)]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
         self.seek(hash, key).map(|(at, _)| at)
     }
 
     /// The same, and what is there.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn seek(&self, hash: u64, key: &[u8]) -> Option<(Place, Entry<'_>)> {
         let mut found = None;
         let place = self.index.find(hash, |place| {

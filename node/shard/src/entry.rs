@@ -6,7 +6,7 @@ use bytes::Bytes;
 use predis_policy::Rank;
 use predis_types::planted::{self, Bug};
 
-use crate::collection::{Fields, Table};
+use crate::collection::{Fields, Leaf, Table};
 use crate::error::CommandError;
 use crate::record::{Form, Record};
 use crate::tier::Resident;
@@ -84,7 +84,7 @@ impl<'a> Entry<'a> {
     }
 
     fn any_fields(&self) -> Fields<'a> {
-        self.table().map_or_else(|| Fields::Packed(self.record.payload()), Fields::Table)
+        self.table().map_or_else(|| Fields::Leaf(Leaf(self.record.payload())), Fields::Table)
     }
 
     /// The table of a large collection.

@@ -3,7 +3,8 @@
 //! Does not know what any of them does. Commands that concern many partitions at once are methods of
 //! [`crate::Shard`] instead, which the node composes.
 
-use predis_resp::{CommandId, Reply, encode_array_len, encode_ok};
+use bytes::Bytes;
+use predis_resp::{CommandId, Reply, encode_array_len, encode_bulk, encode_ok};
 
 use crate::commands::{
     Answer, bit_field, bits, counter, expire, generic, hyperloglog, lcs, object, range, rename, string_get,
@@ -19,9 +20,14 @@ use crate::types;
 /// A command's function. The arguments, its name first, are as many as its arity allows.
 pub(crate) type Handler = fn(&mut Store<'_>, &Request<'_>) -> Result<Reply, CommandError>;
 
+/// The same of a command that lends strings to its answer.
+pub(crate) type Lender = for<'s> fn(&'s mut Store<'_>, &Request<'_>) -> Result<Answer<'s>, CommandError>;
+
 /// Whether a command is on the keys of one partition.
 pub(crate) fn is_on_keys(id: CommandId) -> bool {
-    matches!(id, CommandId::Get | CommandId::Mget | CommandId::Set) || handler(id).is_some()
+    matches!(id, CommandId::Get | CommandId::Mget | CommandId::Set)
+        || handler(id).is_some()
+        || types::lender(id).is_some()
 }
 
 /// Whether a command may take so long that others have their turn after it, and that a transaction cannot have many of them.
@@ -100,14 +106,14 @@ fn bring(store: &mut Store<'_>, &Request { command, args, .. }: &Request<'_>) ->
         Setnx | Setex | Psetex | Mset | Msetnx | Strlen | Del | Unlink | Exists | Type | Touch => false,
         Expire | Pexpire | Expireat | Pexpireat | Ttl | Pttl | Expiretime | Pexpiretime | Persist => false,
         ObjectRefcount | ObjectIdletime | ObjectFreq | MemoryUsage | PredisHint => false,
-        id => types::handler(id).is_none(),
+        id => types::handler(id).is_none() && types::lender(id).is_none(),
     };
     let keys = command.keys_of(args).take_while(|_| reads).filter_map(|index| args.get(index).copied());
     store.keyspace.bring(keys).map_err(|_| CommandError::DeviceFailed)
 }
 
 /// Runs any command but [`CommandId::Get`] and [`CommandId::Mget`], with as many arguments as its arity allows.
-fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Answer, CommandError> {
+fn run<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
     let command = request.command;
     if store.keyspace.tiered().is_some() {
         bring(store, request)?;
@@ -115,8 +121,10 @@ fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Answer, CommandEr
     if command.id == CommandId::Set {
         return string_set::set(store, request);
     }
-    let handler = handler(command.id).ok_or(CommandError::NotOnKeys(command.id.name()))?;
-    handler(store, request).map(Answer::Reply)
+    match handler(command.id) {
+        Some(handler) => handler(store, request).map(Answer::Reply),
+        None => types::lender(command.id).ok_or(CommandError::NotOnKeys(command.id.name()))?(store, request),
+    }
 }
 
 /// Runs the command; its reply as a value.
@@ -138,9 +146,12 @@ pub(crate) fn reply(store: &mut Store<'_>, request: &Request<'_>) -> Reply {
         }
         _ => run(store, request),
     };
+    let bulk = |string| Reply::Bulk(Bytes::copy_from_slice(string));
     match answer {
         Ok(Answer::Reply(reply)) => reply,
         Ok(Answer::Done) => Reply::ok(),
+        Ok(Answer::String(string)) => string.map_or(Reply::Null, bulk),
+        Ok(Answer::Strings(aggregate, strings)) => aggregate.of(strings.into_iter().map(bulk)),
         Err(error) => error.into(),
     }
 }
@@ -150,7 +161,12 @@ pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, mut out: Out<
     let &Request { command, args, .. } = request;
     let answer = match (command.check_arity(args.len()), command.id) {
         (Err(error), _) => Err(error.into()),
-        (_, CommandId::Get) => match string_get::get(store, request, |entry| out.put(entry)) {
+        (_, CommandId::Get) => match string_get::get(
+            store,
+            request,
+            #[inline(always)]
+            |entry| out.put(entry),
+        ) {
             Ok(()) => return,
             Err(error) => Err(error),
         },
@@ -158,11 +174,19 @@ pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, mut out: Out<
             encode_array_len(args.len() - 1, out.bytes);
             return string_get::mget(store, request, |entry| out.put(entry));
         }
+        // Without options it reads nothing and cannot fail.
+        (_, CommandId::Set) if args.len() == 3 => {
+            store.set(request.key(), request.value(2), None);
+            return encode_ok(out.bytes);
+        }
         _ => run(store, request),
     };
     match answer {
         Ok(Answer::Reply(reply)) => out.say(&command.shape(args.len(), reply, out.protocol)),
         Ok(Answer::Done) => encode_ok(out.bytes),
+        Ok(Answer::String(Some(string))) => encode_bulk(string, out.bytes),
+        Ok(Answer::String(None)) => out.say(&Reply::Null),
+        Ok(Answer::Strings(aggregate, strings)) => aggregate.encode(&strings, out.protocol, out.bytes),
         Err(error) => out.say(&error.into()),
     }
 }

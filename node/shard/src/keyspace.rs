@@ -16,7 +16,7 @@ mod sweep;
 pub use sweep::Met;
 
 use bytes::Bytes;
-use predis_policy::{Entries as _, Eviction, Evictor, Hint, Key, PolicyKind, Rank, Unheeded};
+use predis_policy::{Entries as _, Eviction, Evictor, Hint, History, Key, PolicyKind, Rank, Unheeded};
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -145,7 +145,7 @@ impl Keyspace {
     }
 
     /// The same, and what is there.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn seek(&self, hash: u64, key: &[u8]) -> Option<(Place, Entry<'_>)> {
         self.data.seek(hash, key)
     }
@@ -178,6 +178,12 @@ impl Keyspace {
         ticks: u64,
     ) -> Result<(), Unheeded> {
         self.evictor.hint((hash, self.data.arena.rank(at)), hint, cx.tick..cx.tick.saturating_add(ticks))
+    }
+
+    /// Tells the evictor of an entry's history elsewhere.
+    pub(crate) fn recall(&mut self, cx: &Context<'_>, (hash, at): (u64, Place), history: History) {
+        let rank = self.evictor.recall(cx.pool, (hash, self.data.arena.rank(at)), history, cx.tick);
+        self.data.set_rank(at, rank);
     }
 
     /// Lets the evictor judge its next candidate of a class; a victim is removed, and returned with what it cost.

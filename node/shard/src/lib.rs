@@ -34,6 +34,7 @@ mod machine;
 mod out;
 mod page;
 mod record;
+mod renaming;
 mod request;
 mod same;
 mod shard;

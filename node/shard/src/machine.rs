@@ -1,4 +1,4 @@
-//! What processors do that the language has no word for: fetching memory ahead, and comparing many bytes at once. Knows
+//! What processors do that the language has no word for: fetching memory ahead, and comparing or adding many bytes at once. Knows
 //! nothing of what lies there.
 
 /// The size of a line.
@@ -61,9 +61,32 @@ pub(crate) fn equal(bytes: &[u8; 16], byte: u8) -> u32 {
     bytes.iter().rev().fold(0, |bits, one| bits << 1 | u32::from(*one == byte))
 }
 
+/// The sum of some bytes, eight at a time.
+#[inline]
+pub(crate) fn sum(bytes: &[u8]) -> usize {
+    const EVEN: u64 = 0x00ff_00ff_00ff_00ff;
+    let add =
+        |word: u64| (((word & EVEN) + (word >> 8 & EVEN)).wrapping_mul(0x0001_0001_0001_0001) >> 48) as usize;
+    let (words, rest) = bytes.as_chunks::<8>();
+    let last = match bytes.last_chunk() {
+        // Two shifts: one by 64 would be none.
+        Some(last) => u64::from_le_bytes(*last) >> 8 >> (56 - 8 * rest.len()),
+        None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    };
+    words.iter().map(|word| add(u64::from_le_bytes(*word))).sum::<usize>() + add(last)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_byte_is_added_once() {
+        let bytes: Vec<u8> = (0..40).map(|index| 255 - index).collect();
+        for some in (0..=40).map(|len| &bytes[..len]) {
+            assert_eq!(sum(some), some.iter().map(|byte| usize::from(*byte)).sum());
+        }
+    }
 
     #[test]
     fn equal_bytes_have_their_bits() {

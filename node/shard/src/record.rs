@@ -141,6 +141,10 @@ impl<'a> Record<'a> {
             [key @ ..0x80, payload @ ..0x80, ..] => {
                 Record { bytes, body: HEAD_BYTES + 2, key: key.into(), payload: payload.into() }
             }
+            [key @ ..0x80, low, high @ ..0x80, ..] => {
+                let payload = usize::from(low & 0x7f) | usize::from(high) << 7;
+                Record { bytes, body: HEAD_BYTES + 3, key: key.into(), payload }
+            }
             _ => Record::with_long(bytes),
         }
     }
@@ -249,6 +253,14 @@ pub(crate) fn set_rank(bytes: &mut [u8], rank: Rank) {
 #[inline]
 pub(crate) fn may_expire(bytes: &[u8]) -> bool {
     bytes[0] & EXPIRES != 0
+}
+
+/// A record's value, to be changed where it lies.
+#[inline]
+pub(crate) fn payload_mut(bytes: &mut [u8]) -> &mut [u8] {
+    let record = Record::new(bytes);
+    let (at, len) = (record.key_at() + record.key, record.payload);
+    &mut bytes[at..at + len]
 }
 
 /// Puts a string in place of a value of the same length that lies here, if the expiry fits, too; whether it did.

@@ -3,7 +3,7 @@
 //! Knows nothing of which protocol a connection chose.
 
 use crate::number::{double_text, write_before};
-use crate::{Protocol, Reply};
+use crate::{Aggregate, Protocol, Reply};
 use bytes::{BufMut, BytesMut};
 
 /// Room for a type byte, a length and two line ends.
@@ -43,6 +43,18 @@ impl Reply {
             Reply::Verbatim { format, text } if resp3 => put_verbatim(*format, text, out),
             Reply::Verbatim { text, .. } => put_bulk(b'$', text, out),
         }
+    }
+}
+
+impl Aggregate {
+    /// Appends the reply that [`Aggregate::of`] makes of these bulk strings.
+    pub fn encode(self, strings: &[&[u8]], protocol: Protocol, out: &mut BytesMut) {
+        match (self, protocol) {
+            (Aggregate::Set, Protocol::Resp3) => put_len(b'~', strings.len(), out),
+            (Aggregate::Map, Protocol::Resp3) => put_len(b'%', strings.len() / 2, out),
+            _ => put_len(b'*', strings.len(), out),
+        }
+        strings.iter().for_each(|string| put_bulk(b'$', string, out));
     }
 }
 
@@ -87,13 +99,12 @@ fn put_header(kind: u8, value: i64, out: &mut BytesMut) {
     out.extend_from_slice(&line[start..]);
 }
 
-#[inline]
 fn put_len(kind: u8, len: usize, out: &mut BytesMut) {
     // No collection is longer than isize::MAX bytes.
     put_header(kind, len as i64, out);
 }
 
-#[inline]
+#[inline(always)]
 fn put_bulk(kind: u8, bytes: &[u8], out: &mut BytesMut) {
     out.reserve(bytes.len() + FRAME_BYTES);
     match bytes.len() {
@@ -147,6 +158,18 @@ mod tests {
         let mut out = BytesMut::new();
         reply.encode(protocol, &mut out);
         String::from_utf8(out.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn lent_strings_are_written_as_their_reply_is() {
+        let strings: [&[u8]; 4] = [b"a", b"", b"ten bytes.", b"d"];
+        for aggregate in [Aggregate::Array, Aggregate::Set, Aggregate::Map] {
+            for protocol in [Protocol::Resp2, Protocol::Resp3] {
+                let mut out = BytesMut::new();
+                aggregate.encode(&strings, protocol, &mut out);
+                assert_eq!(out, wire(&aggregate.of(strings.into_iter().map(Reply::bulk)), protocol));
+            }
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub use limits::{Limits, ReplyLimits};
 pub use lookup::{LookupError, WrongArity, find, lookup};
 pub use number::{IntegerText, double_text, parse_double, parse_integer};
 pub use protocol::Protocol;
-pub use reply::Reply;
+pub use reply::{Aggregate, Reply};
 pub use reply_decoder::ReplyDecoder;
 pub use request::{LONG_BYTES, Read, RequestDecoder};
 pub use spec::{CommandSpec, Deprecation, KeyRange, KeySpec};

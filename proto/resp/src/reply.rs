@@ -81,6 +81,28 @@ impl Reply {
     }
 }
 
+/// A kind of reply that holds others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aggregate {
+    /// [`Reply::Array`].
+    Array,
+    /// [`Reply::Set`].
+    Set,
+    /// [`Reply::Map`].
+    Map,
+}
+
+impl Aggregate {
+    /// The reply of these; of a map they are keys and values in turn.
+    pub fn of(self, mut items: impl Iterator<Item = Reply>) -> Reply {
+        match self {
+            Aggregate::Array => Reply::Array(items.collect()),
+            Aggregate::Set => Reply::Set(items.collect()),
+            Aggregate::Map => Reply::Map(std::iter::from_fn(|| items.next().zip(items.next())).collect()),
+        }
+    }
+}
+
 impl From<i64> for Reply {
     fn from(value: i64) -> Reply {
         Reply::Integer(value)

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use predis_types::packed::{Unpack, pack};
+use predis_types::packed::pack;
 use predis_types::{Rng, SplitMix64};
 
-use super::order::{Pair, pairs, seek};
+use super::leaf::{Leaf, Pairs};
+use super::order::Pair;
 use super::table::{Table, pair};
 use crate::arena::Place;
 use crate::data::Data;
@@ -15,14 +16,18 @@ use crate::hashing::HashPosition;
 /// The fields of one key.
 #[derive(Clone, Copy)]
 pub(crate) enum Fields<'a> {
-    Packed(&'a [u8]),
+    Leaf(Leaf<'a>),
     Table(&'a Table),
 }
 
 impl<'a> Fields<'a> {
+    /// Those of a key that is not there.
+    pub(crate) const NONE: Fields<'static> = Fields::Leaf(Leaf(&[]));
+
+    #[inline]
     pub(crate) fn len(self) -> usize {
         match self {
-            Fields::Packed(packed) => Unpack(packed).count(),
+            Fields::Leaf(leaf) => leaf.len(),
             Fields::Table(table) => table.len(),
         }
     }
@@ -31,13 +36,13 @@ impl<'a> Fields<'a> {
     pub(crate) fn work(self) -> usize {
         self.len()
             + super::work(match self {
-                Fields::Packed(packed) => packed.len(),
+                Fields::Leaf(leaf) => leaf.0.len(),
                 Fields::Table(table) => table.cost() as usize,
             })
     }
 
     pub(crate) fn is_empty(self) -> bool {
-        matches!(self, Fields::Packed([]))
+        self.len() == 0
     }
 
     fn hashed(self) -> Option<&'a Data> {
@@ -45,42 +50,52 @@ impl<'a> Fields<'a> {
     }
 
     pub(crate) fn get(self, name: &[u8]) -> Option<&'a [u8]> {
-        let packed = match self {
-            Fields::Packed(packed) => packed,
+        match self {
+            Fields::Leaf(leaf) => leaf.find(name).map(|(_, value)| value),
             Fields::Table(Table { hashed: Some(data), .. }) => {
-                return data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value());
+                data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value())
             }
-            Fields::Table(table) => table.tree.leaf_of(&|(known, _)| known <= name).0,
-        };
-        Unpack(packed).find(|(known, _)| crate::same::same(known, name))?.1
+            Fields::Table(table) => {
+                let (leaf, _) = table.tree.leaf_of(&|(known, _)| known <= name);
+                leaf.seek(|(known, _)| known < name)
+                    .1
+                    .filter(|(known, _)| *known == name)
+                    .map(|(_, value)| value)
+            }
+        }
     }
 
     /// How many fields of an ordered type come before something.
     pub(crate) fn rank(self, is_before: impl Fn(Pair<'_>) -> bool) -> usize {
         let (leaf, before) = match self {
-            Fields::Packed(packed) => (packed, 0),
+            Fields::Leaf(leaf) => (leaf, 0),
             Fields::Table(table) => table.tree.leaf_of(&is_before),
         };
-        before + seek(leaf, |pair| !is_before(pair)).1
+        before + leaf.seek(is_before).0
+    }
+
+    /// The fields from that of a rank to the end of its leaf.
+    fn from(self, rank: usize) -> Pairs<'a> {
+        let (leaf, before) = match self {
+            Fields::Leaf(leaf) => (leaf, rank),
+            Fields::Table(table) => table.tree.leaf_at(rank),
+        };
+        leaf.pairs().behind(before)
     }
 
     /// The fields of an ordered type that have these ranks. Of a value that begins with a score, only that may be there.
     pub(crate) fn range(self, ranks: Range<usize>) -> impl Iterator<Item = Pair<'a>> {
-        let mut leaf = pairs(&[]);
+        let mut leaf = Pairs::default();
         ranks.map_while(move |rank| {
             leaf.next().or_else(|| {
-                let (packed, before) = match self {
-                    Fields::Packed(packed) => (packed, rank),
-                    Fields::Table(table) => table.tree.leaf_at(rank),
-                };
-                leaf = pairs(packed);
-                leaf.nth(before)
+                leaf = self.from(rank);
+                leaf.next()
             })
         })
     }
 
     pub(crate) fn at(self, rank: usize) -> Option<Pair<'a>> {
-        self.range(rank..rank.saturating_add(1)).next()
+        self.from(rank).next()
     }
 
     /// Up to `count` of the fields that have these ranks, from their beginning or from their end.
@@ -116,7 +131,7 @@ impl<'a> Fields<'a> {
     /// Draws one after the other, each from all.
     pub(crate) fn draws(self, seed: u64) -> impl Iterator<Item = Pair<'a>> {
         let few: Vec<Pair<'a>> =
-            if self.len() <= super::PACKED_FIELDS { self.iter().collect() } else { Vec::new() };
+            if self.len() <= super::LEAF_FIELDS { self.iter().collect() } else { Vec::new() };
         let mut rng = SplitMix64::new(seed);
         std::iter::from_fn(move || match self.hashed() {
             Some(data) if few.is_empty() => data.random(rng.next_u64()).map(|at| pair(data, at)),
@@ -128,7 +143,11 @@ impl<'a> Fields<'a> {
     pub(crate) fn sample(self, count: usize, seed: u64) -> Vec<Pair<'a>> {
         if count <= self.len() / 16 {
             let mut drawn = BTreeSet::new();
-            return self.draws(seed).filter(|(name, _)| drawn.insert(name.as_ptr())).take(count).collect();
+            return self
+                .draws(seed)
+                .filter(|(name, _)| drawn.insert((name.as_ptr(), name.len())))
+                .take(count)
+                .collect();
         }
         let (mut all, mut rng): (Vec<_>, _) = (self.iter().collect(), SplitMix64::new(seed));
         while all.len() > count {

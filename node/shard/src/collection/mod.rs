@@ -1,11 +1,13 @@
 //! Collections: every type but strings is a map of fields, from names to values, in an [`Order`].
 //!
 //! ```text
-//!   small: packed in the key's record          large: a Table, which has a hash index, a counted tree, or both
+//!   small: a Leaf in the key's record          large: a Table, which has a hash index, a counted tree, or both
 //! ```
 //! Storage, budgets, replication and backups know no more of a type than its number. Does not know what fields mean.
 
+mod draft;
 mod fields;
+mod leaf;
 mod order;
 mod pieces;
 mod store;
@@ -18,67 +20,84 @@ use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::entry::Apart;
 use crate::hashing::KeyHasher;
-use order::{seek, splice};
+use crate::same::same;
+use draft::Draft;
 
 pub(crate) use fields::Fields;
+pub(crate) use leaf::Leaf;
 pub(crate) use order::{Order, Pair};
 pub(crate) use pieces::Left;
 pub(crate) use store::ensure_fits;
 pub(crate) use table::Table;
 
-/// The most fields of a collection, and what they may cost. RENAME and a restore set it in one step.
+/// The most fields of a collection, and what they may cost. COPY and a restore set it in one step.
 pub(crate) const MAX_FIELDS: usize = 1 << 21;
 const MAX_BYTES: usize = 512 << 20;
 
 /// Going over so many bytes takes about as long as going over one field.
 const BYTES_PER_FIELD: usize = 512;
 
-/// The most fields that are searched one by one.
-const PACKED_FIELDS: usize = 128;
+/// The most fields of a leaf: those of a hash or a set are searched one by one.
+const LEAF_FIELDS: usize = 128;
 
 /// The [work](crate::Journal::worked) of going over a field of so many bytes.
 pub(crate) fn work(size_bytes: usize) -> usize {
     1 + size_bytes / BYTES_PER_FIELD
 }
 
-/// A small collection with these fields set or removed, and by how many it has grown.
-pub(crate) fn edit<'a>(
-    packed: &'a mut Vec<u8>,
-    fields: &[u8],
-    order: Order,
-    hasher: KeyHasher,
-) -> (Content<'a>, i64) {
-    let (mut fields, mut grown) = (Unpack(fields), 0);
-    let Some(too_much) = fields.find(|field| put(packed, *field, order).map(|more| grown += more).is_none())
-    else {
-        return (Content::Inline(packed), grown);
+/// Where a small collection is after an edit.
+pub(crate) enum Edited {
+    InPlace,
+    Leaf(Vec<u8>),
+    Table(Box<Table>),
+}
+
+impl Edited {
+    /// What a record is to hold of one that had no place; a leaf is kept in `bytes` meanwhile.
+    pub(crate) fn into_content(self, bytes: &mut Vec<u8>) -> Content<'_> {
+        match self {
+            Edited::Table(table) => return Content::Apart(Apart::Table(table)),
+            Edited::Leaf(leaf) => *bytes = leaf,
+            Edited::InPlace => {}
+        }
+        Content::Inline(bytes)
+    }
+}
+
+/// Sets and removes fields of a small collection; also by how many it has grown.
+pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHasher) -> (Edited, i64) {
+    let (before, mut fields, mut has_shrunk) = (Leaf(leaf).len() as i64, Unpack(fields), false);
+    let mut draft = Draft::new(leaf, INLINE_BYTES);
+    while let Some(field @ (name, value)) = fields.next() {
+        let is_long = value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES);
+        has_shrunk |= !is_long && put(&mut draft, field, order);
+        if is_long || draft.exceeds(LEAF_FIELDS) {
+            let mut table = Box::new(Table::new(order, hasher));
+            table.put_all(draft.leaf().pairs().map(|(name, value)| (name, Some(value))));
+            table.put_all(is_long.then_some(field).into_iter().chain(fields));
+            let grown = table.len() as i64 - before;
+            return (Edited::Table(table), grown);
+        }
+    }
+    let grown = draft.leaf().len() as i64 - before;
+    (draft.finish(has_shrunk).map_or(Edited::InPlace, Edited::Leaf), grown)
+}
+
+/// Sets or removes a field; whether that leaves fewer bytes.
+#[inline]
+fn put(draft: &mut Draft<'_>, (name, value): Field<'_>, order: Order) -> bool {
+    let leaf = draft.leaf();
+    let (rank, old_bytes) = if order == Order::Name {
+        let (rank, next) = leaf.seek(|known| order.compare(known, (name, &[])).is_lt());
+        (rank, next.filter(|(known, _)| same(known, name)).map(|(_, old)| old.len()))
+    } else {
+        leaf.find(name).map_or((leaf.len(), None), |(rank, old)| (rank, Some(old.len())))
     };
-    let mut table = Box::new(Table::new(order, hasher));
-    table.put_all(Unpack(packed));
-    grown += table.put_all([too_much].into_iter().chain(fields));
-    (Content::Apart(Apart::Table(table)), grown)
-}
-
-/// Sets or removes a field; by how many the collection has grown. `None`, and nothing is done, if it would be small no more.
-fn put(packed: &mut Vec<u8>, (name, value): Field<'_>, order: Order) -> Option<i64> {
-    let (mut old, before, _) = seek(packed, |(known, _)| crate::same::same(known, name));
-    let (most_fields, most_bytes) = small(order);
-    // Each of the two lengths takes two bytes at most.
-    let is_much = |value: &[u8]| packed.len() - old.len() + name.len() + value.len() + 4 > most_bytes;
-    if value.is_some_and(|value| before >= most_fields || is_much(value)) {
-        return None;
+    if let (Order::Score, Some(value)) = (order, value) {
+        draft.put(rank, old_bytes, name, None);
+        draft.insert(draft.leaf().seek(|known| order.compare(known, (name, value)).is_lt()).0, (name, value));
+    } else {
+        draft.put(rank, old_bytes, name, value);
     }
-    let grown = i64::from(value.is_some()) - i64::from(!old.is_empty());
-    if let Some(value) = value.filter(|_| order != Order::Arrival) {
-        packed.drain(old);
-        let at = seek(packed, |known| order.compare(known, (name, value)).is_gt()).0.start;
-        old = at..at;
-    }
-    splice(packed, old, (name, value));
-    Some(grown)
-}
-
-/// The most fields and bytes of a small collection. A tree takes little more than they do, and is changed where it is.
-fn small(order: Order) -> (usize, usize) {
-    if order == Order::Name { (tree::LEAF_FIELDS, tree::LEAF_BYTES) } else { (PACKED_FIELDS, INLINE_BYTES) }
+    value.map(<[u8]>::len) < old_bytes
 }

@@ -28,13 +28,13 @@ impl Fields<'_> {
     /// About so many bytes of what is left, packed, and what is left then.
     pub(crate) fn piece(self, left: Left, bytes: u64, hasher: KeyHasher) -> (Vec<u8>, Option<Left>) {
         let count = match self {
-            Fields::Packed(_) => usize::MAX,
+            Fields::Leaf(_) => usize::MAX,
             Fields::Table(table) => (bytes.saturating_mul(self.len() as u64) / table.cost()).max(1) as usize,
         };
         let (pairs, left) = match left {
             Left::From(from) => {
                 let (mut pairs, next) = self.page(from, count);
-                if let Fields::Packed(_) = self {
+                if let Fields::Leaf(_) = self {
                     pairs.retain(|(name, _)| HashPosition::of_hash(hasher.hash(name)) >= from);
                 }
                 (pairs, next.map(Left::From))

@@ -5,7 +5,7 @@ use predis_types::packed::{Field, Unpack, pack};
 use super::{Fields, MAX_BYTES, MAX_FIELDS};
 use crate::arena::Place;
 use crate::cost;
-use crate::effect::Effect;
+use crate::effect::{Effect, Journal};
 use crate::error::CommandError;
 use crate::request::Key;
 use crate::store::Store;
@@ -15,13 +15,23 @@ use crate::value::Value;
 impl Store<'_> {
     /// The fields of what was found.
     fn fields(&self, at: Option<Place>, kind: Kind) -> Result<Fields<'_>, CommandError> {
-        at.map_or(Ok(Fields::Packed(&[])), |at| self.entry(at).fields(kind))
+        at.map_or(Ok(Fields::NONE), |at| self.entry(at).fields(kind))
     }
 
     /// The fields of a key, as by [`Store::read`].
     pub(crate) fn read_fields(&mut self, key: Key<'_>, kind: Kind) -> Result<Fields<'_>, CommandError> {
         let at = self.read(key);
         self.fields(at, kind)
+    }
+
+    /// The same, and whom to tell how many of them a command goes over.
+    pub(crate) fn lend_fields(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+    ) -> Result<(Fields<'_>, &mut dyn Journal), CommandError> {
+        let found = self.read(key).map(|at| self.keyspace.entry(at));
+        Ok((found.map_or(Ok(Fields::NONE), |entry| entry.fields(kind))?, self.effects))
     }
 
     /// The same for a command that goes over so many of them, or all if they are fewer.
@@ -31,11 +41,9 @@ impl Store<'_> {
         kind: Kind,
         count: usize,
     ) -> Result<Fields<'_>, CommandError> {
-        let at = self.read(key);
-        let fields = self.fields(at, kind)?;
-        let work = fields.work() * count.min(fields.len()) / fields.len().max(1);
-        self.effects.worked(work);
-        self.fields(at, kind)
+        let (fields, journal) = self.lend_fields(key, kind)?;
+        journal.worked(fields.work() * count.min(fields.len()) / fields.len().max(1));
+        Ok(fields)
     }
 
     /// The fields of a key, as by [`Store::lookup`].
@@ -91,9 +99,9 @@ impl Store<'_> {
         fields: &[u8],
         expire_at_ms: Option<u64>,
     ) -> Result<(), CommandError> {
-        ensure_fits(Fields::Packed(&[]), kind, fields)?;
+        ensure_fits(Fields::NONE, kind, fields)?;
         if !fields.is_empty() {
-            self.effects.worked(Fields::Packed(fields).work());
+            self.effects.worked(Unpack(fields).count() + super::work(fields.len()));
             self.commit(
                 key.hash,
                 Effect::Set { key: key.bytes, value: Value::Collection(kind, fields), expire_at_ms },
@@ -106,15 +114,22 @@ impl Store<'_> {
     }
 }
 
+fn cost_of(fields: Fields<'_>) -> u64 {
+    match fields {
+        Fields::Leaf(leaf) => leaf.0.len() as u64,
+        Fields::Table(table) => table.cost(),
+    }
+}
+
 /// Refuses edits after which a collection would be too large.
 pub(crate) fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
-    if matches!(before, Fields::Packed(_)) && edits.len() < MAX_FIELDS {
+    // A field takes two bytes of an edit at least, and then costs less than a hundred.
+    if edits.len() < MAX_FIELDS - before.len().min(MAX_FIELDS)
+        && cost_of(before) + 50 * edits.len() as u64 <= MAX_BYTES as u64
+    {
         return Ok(());
     }
-    let held = match before {
-        Fields::Packed(packed) => (super::PACKED_FIELDS.min(packed.len()), packed.len() as u64),
-        Fields::Table(table) => (before.len(), table.cost()),
-    };
+    let held = (before.len(), cost_of(before));
     let fits = |old_bytes: &dyn Fn(&[u8]) -> Option<usize>| {
         let (mut count, mut cost) = held;
         for (name, value) in Unpack(edits).filter_map(|(name, value)| Some((name, value?))) {

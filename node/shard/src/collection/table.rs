@@ -27,12 +27,12 @@ pub(super) fn pair(data: &Data, at: Place) -> Pair<'_> {
 }
 
 impl Table {
-    pub(super) fn new(order: Order, hasher: KeyHasher) -> Table {
+    pub(crate) fn new(order: Order, hasher: KeyHasher) -> Table {
         let hashed = (order != Order::Name).then(|| Box::new(Data::new(hasher, (Cost::Memory, false))));
         Table { hashed, tree: Tree::default(), order, cost: 0 }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.hashed.as_ref().map_or(self.tree.len(), |data| data.index.len())
     }
 
@@ -41,10 +41,9 @@ impl Table {
         cost::of_table(self.order) + self.cost
     }
 
-    /// Whether it has shrunk so far that it is to be packed again: well below where it became a table.
+    /// Whether it has shrunk so far that it is to be a leaf again: well below where it became a table.
     pub(crate) fn is_small(&self) -> bool {
-        let (fields, bytes) = super::small(self.order);
-        self.len() <= fields * 3 / 4 && self.cost <= bytes as u64 * 7 / 8
+        self.len() <= super::LEAF_FIELDS * 3 / 4 && self.cost <= cost::INLINE_BYTES as u64 * 7 / 8
     }
 
     /// Sets and removes fields; by how many it has grown.

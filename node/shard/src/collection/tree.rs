@@ -1,14 +1,16 @@
 //! Fields in order, found by what they are or by their rank: a B+ tree whose nodes count what is below them.
 //!
-//! Leaves are packed fields. There are no separators: a child is known by its first field. No node but the root is empty.
+//! There are no separators: a child is known by its first field. No node but the root is empty.
 
 use std::mem;
 
-use super::order::{Order, Pair, pairs, seek, splice};
+use super::LEAF_FIELDS;
+use super::draft::Draft;
+use super::leaf::{Leaf, written};
+use super::order::{Order, Pair};
 
-/// A leaf is split beyond these, unless it has one field alone.
-pub(super) const LEAF_FIELDS: usize = 32;
-pub(super) const LEAF_BYTES: usize = 2048;
+/// A leaf is split beyond this, unless it has one field alone. Allocators have this size.
+const LEAF_BYTES: usize = 2048;
 
 const CHILDREN: usize = 32;
 
@@ -19,7 +21,7 @@ pub(super) struct Tree {
 }
 
 enum Body {
-    Leaf(Vec<u8>),
+    Leaf(Box<[u8]>),
     Inner(Vec<Tree>),
 }
 
@@ -34,7 +36,7 @@ struct Change<'a> {
 
 impl Default for Tree {
     fn default() -> Tree {
-        Tree { len: 0, body: Body::Leaf(Vec::new()) }
+        Tree { len: 0, body: Body::Leaf(Box::default()) }
     }
 }
 
@@ -62,15 +64,15 @@ impl Tree {
 
     fn first(&self) -> Pair<'_> {
         match &self.body {
-            Body::Leaf(packed) => pairs(packed).next().unwrap_or_default(),
+            Body::Leaf(leaf) => Leaf(leaf).at(0).unwrap_or_default(),
             Body::Inner(children) => children[0].first(),
         }
     }
 
     /// The leaf in which fields stop being before something, and how many fields come before that leaf.
-    pub(super) fn leaf_of(&self, is_before: &dyn Fn(Pair<'_>) -> bool) -> (&[u8], usize) {
+    pub(super) fn leaf_of(&self, is_before: &dyn Fn(Pair<'_>) -> bool) -> (Leaf<'_>, usize) {
         match &self.body {
-            Body::Leaf(packed) => (packed, 0),
+            Body::Leaf(leaf) => (Leaf(leaf), 0),
             Body::Inner(children) => {
                 let at = child_of(children, is_before);
                 let (leaf, before) = children[at].leaf_of(is_before);
@@ -80,14 +82,14 @@ impl Tree {
     }
 
     /// The leaf with the field of this rank, and how many come before it there.
-    pub(super) fn leaf_at(&self, mut rank: usize) -> (&[u8], usize) {
+    pub(super) fn leaf_at(&self, mut rank: usize) -> (Leaf<'_>, usize) {
         match &self.body {
-            Body::Leaf(packed) => (packed, rank),
+            Body::Leaf(leaf) => (Leaf(leaf), rank),
             Body::Inner(children) => {
                 let child = children
                     .iter()
                     .find(|child| rank.checked_sub(child.len).map(|less| rank = less).is_none());
-                child.map_or((&[], 0), |child| child.leaf_at(rank))
+                child.map_or((Leaf(&[]), 0), |child| child.leaf_at(rank))
             }
         }
     }
@@ -109,7 +111,7 @@ impl Tree {
     /// Carries a change out; what was split off to the right.
     fn change(&mut self, change: &mut Change<'_>) -> Option<Tree> {
         let right = match &mut self.body {
-            Body::Leaf(packed) => change_leaf(packed, self.len, change),
+            Body::Leaf(leaf) => change_leaf(leaf, change),
             Body::Inner(children) => {
                 let at = child_of(children, |known| change.order.compare(known, change.pair).is_le());
                 if let Some(right) = children[at].change(change) {
@@ -140,34 +142,24 @@ impl Change<'_> {
     }
 }
 
-fn change_leaf(packed: &mut Vec<u8>, len: usize, change: &mut Change<'_>) -> Option<Tree> {
+fn change_leaf(bytes: &mut Box<[u8]>, change: &mut Change<'_>) -> Option<Tree> {
     let &mut Change { order, pair, removes, .. } = change;
-    let (mut old, rank, found) = seek(packed, |known| order.compare(known, pair).is_ge());
-    change.old_bytes =
-        found.filter(|known| order.compare(*known, pair).is_eq()).map(|(_, value)| value.len());
-    if change.old_bytes.is_none() {
-        old.end = old.start;
-    }
-    let needed = packed.len() - old.len() + pair.0.len() + pair.1.len() + 10;
-    if !removes && needed > packed.capacity() {
-        packed.reserve_exact(needed + needed.min(LEAF_BYTES) / 2 - packed.len());
-    }
-    splice(packed, old, (pair.0, (!removes).then_some(pair.1)));
-    let len = change.applied_to(len);
-    if len < 2 || len <= LEAF_FIELDS && packed.len() <= LEAF_BYTES {
-        if packed.capacity() > 2 * packed.len() + 256 {
-            packed.shrink_to_fit();
+    let (rank, next) = Leaf(bytes).seek(|known| order.compare(known, pair).is_lt());
+    change.old_bytes = next.filter(|known| order.compare(*known, pair).is_eq()).map(|(_, value)| value.len());
+    let (mut draft, value) = (Draft::new(bytes, LEAF_BYTES), (!removes).then_some(pair.1));
+    draft.put(rank, change.old_bytes, pair.0, value);
+    let (leaf, len) = (draft.leaf(), draft.leaf().len());
+    if len < 2 || !draft.exceeds(LEAF_FIELDS) {
+        if let Some(anew) = draft.finish(value.map(<[u8]>::len) < change.old_bytes) {
+            *bytes = anew.into();
         }
         return None;
     }
     // What grows at one end leaves full leaves behind.
-    let kept = if rank == 0 || rank + 1 == len { rank.max(1) } else { len / 2 };
-    let mut rest = predis_types::packed::Unpack(packed);
-    rest.nth(kept - 1);
-    let right = rest.0.to_vec();
-    // An allocator shrinks in place, and keeps what is left over.
-    *packed = packed[..packed.len() - right.len()].to_vec();
-    Some(Tree { len: len - kept, body: Body::Leaf(right) })
+    let kept = if rank == 0 || rank + 1 >= len { rank.clamp(1, len - 1) } else { len / 2 };
+    let right = written(leaf.pairs().behind(kept));
+    *bytes = written(leaf.pairs().take(kept)).into();
+    Some(Tree { len: len - kept, body: Body::Leaf(right.into()) })
 }
 
 /// Makes one of a child and the next, if that leaves room.
@@ -178,8 +170,7 @@ fn join(children: &mut Vec<Tree>, at: usize) {
         (Body::Leaf(left), Body::Leaf(right))
             if len <= LEAF_FIELDS * 3 / 4 && left.len() + right.len() <= LEAF_BYTES * 3 / 4 =>
         {
-            left.reserve_exact(right.len());
-            left.append(right);
+            *left = written(Leaf(left).pairs().chain(Leaf(right).pairs())).into();
         }
         (Body::Inner(left), Body::Inner(right)) if left.len() + right.len() <= CHILDREN * 3 / 4 => {
             left.append(right)

@@ -17,7 +17,7 @@ use crate::store::Store;
 const EMBEDDED_BYTES: usize = 44;
 
 /// A node's ticks are microseconds.
-const TICKS_PER_SECOND: u64 = 1_000_000;
+pub(crate) const TICKS_PER_SECOND: u64 = 1_000_000;
 
 /// For how many seconds a hint holds when nothing is said, and at most.
 const HINT_SECONDS: i64 = 300;

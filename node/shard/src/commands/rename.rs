@@ -21,6 +21,15 @@ fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), Comman
     Ok(())
 }
 
+/// The same, and deletes the entry's own key.
+fn relocate(store: &mut Store<'_>, at: Place, from: Key<'_>, to: Key<'_>) -> Result<(), CommandError> {
+    if !store.hand_on(from, to) {
+        duplicate(store, at, to)?;
+    }
+    store.delete(from);
+    Ok(())
+}
+
 /// Renames unless `only_new` and the new name is taken; whether it did. A key renamed to itself is not.
 fn rename_to(store: &mut Store<'_>, request: &Request<'_>, only_new: bool) -> Result<bool, CommandError> {
     let (from, to) = (request.key(), store.key(request.args[2]));
@@ -28,9 +37,7 @@ fn rename_to(store: &mut Store<'_>, request: &Request<'_>, only_new: bool) -> Re
     if from.bytes == to.bytes || (only_new && store.lookup(to).is_some()) {
         return Ok(false);
     }
-    duplicate(store, at, to)?;
-    store.delete(from);
-    Ok(true)
+    relocate(store, at, from, to).map(|()| true)
 }
 
 /// `RENAME key newkey`
@@ -51,16 +58,17 @@ fn in_database(number: &[u8], key: &[u8]) -> Result<Vec<u8>, CommandError> {
     Ok(database.stored(Database::split(key).1).into_owned())
 }
 
-/// Copies unless the new name is taken and not to be replaced; whether it did.
-fn copy_to(store: &mut Store<'_>, from: Key<'_>, to: &[u8], replaces: bool) -> Result<bool, CommandError> {
-    if from.bytes == to {
+/// Where the entry lies that is to get another key, unless that is taken and not to be replaced.
+fn source(
+    store: &mut Store<'_>,
+    from: Key<'_>,
+    to: Key<'_>,
+    replaces: bool,
+) -> Result<Option<Place>, CommandError> {
+    if from.bytes == to.bytes {
         return Err(CommandError::SameObject);
     }
-    let to = store.key(to);
-    match store.read(from) {
-        Some(at) if store.lookup(to).is_none() || replaces => duplicate(store, at, to).map(|()| true),
-        _ => Ok(false),
-    }
+    Ok(store.read(from).filter(|_| store.lookup(to).is_none() || replaces))
 }
 
 /// `COPY source destination [DB database] [REPLACE]`
@@ -73,14 +81,15 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
             _ => return Err(CommandError::Syntax),
         }
     }
-    Ok(i64::from(copy_to(store, request.key(), &to, replaces)?).into())
+    let to = store.key(&to);
+    let Some(at) = source(store, request.key(), to, replaces)? else { return Ok(Reply::Integer(0)) };
+    duplicate(store, at, to).map(|()| Reply::Integer(1))
 }
 
 /// `MOVE key database`
 pub(crate) fn move_key(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let is_copied = copy_to(store, request.key(), &in_database(request.args[2], request.args[1])?, false)?;
-    if is_copied {
-        store.delete(request.key());
-    }
-    Ok(i64::from(is_copied).into())
+    let to = in_database(request.args[2], request.args[1])?;
+    let (from, to) = (request.key(), store.key(&to));
+    let Some(at) = source(store, from, to, false)? else { return Ok(Reply::Integer(0)) };
+    relocate(store, at, from, to).map(|()| Reply::Integer(1))
 }

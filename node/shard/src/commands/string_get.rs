@@ -16,13 +16,17 @@ pub(crate) fn get<R>(
     request: &Request<'_>,
     say: impl FnOnce(Option<Entry<'_>>) -> R,
 ) -> Result<R, CommandError> {
-    store.read_as(request.key(), |found| {
-        let entry = found.map(|(_, entry)| entry);
-        if entry.is_some_and(|entry| !entry.form().is_string()) {
-            return Err(CommandError::WrongType);
-        }
-        Ok(say(entry))
-    })
+    store.read_as(
+        request.key(),
+        #[inline(always)]
+        |found| {
+            let entry = found.map(|(_, entry)| entry);
+            if entry.is_some_and(|entry| !entry.form().is_string()) {
+                return Err(CommandError::WrongType);
+            }
+            Ok(say(entry))
+        },
+    )
 }
 
 /// `MGET key [key ...]`: `say` is told what is there, key by key.

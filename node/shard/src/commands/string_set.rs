@@ -65,7 +65,7 @@ fn put(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_ms: Option
 }
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
-pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Answer, CommandError> {
+pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Answer<'static>, CommandError> {
     let key = request.key();
     let options = SetOptions::parse(&request.args[3..])?;
     let mut expire_at_ms = match &options.deadline {

@@ -100,7 +100,7 @@ impl Index {
     }
 
     /// The handle with this hash that `same` accepts.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, hash: u64, same: impl FnMut(u32) -> bool) -> Option<u32> {
         self.segments[self.segment_at(hash)].find(hash, same)
     }

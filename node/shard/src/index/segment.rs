@@ -87,7 +87,7 @@ impl Segment {
         if at < self.buckets.len() { at } else { at - self.buckets.len() }
     }
 
-    #[inline]
+    #[inline(always)]
     fn locate(&self, hash: u64, mut same: impl FnMut(u32) -> bool) -> Option<(usize, usize)> {
         let mut at = self.home(hash);
         let mut further = None;
@@ -104,7 +104,7 @@ impl Segment {
     }
 
     /// The place with this hash that `same` accepts.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, hash: u64, same: impl FnMut(u32) -> bool) -> Option<u32> {
         self.locate(hash, same).map(|(at, way)| self.buckets[at].places[way])
     }

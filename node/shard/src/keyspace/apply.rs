@@ -7,12 +7,10 @@ use bytes::Bytes;
 use predis_policy::{Entries as _, Key, Rank};
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::Unpack;
-use std::borrow::Cow;
 
 use crate::arena::Place;
-use crate::collection::{self, Fields};
+use crate::collection::{self, Edited, Fields, Leaf, Table};
 use crate::context::Context;
-use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::effect::{DeleteReason, Effect};
 use crate::entry::Apart;
@@ -121,13 +119,40 @@ impl Keyspace {
             self.due_fields.get_or_insert_default();
         }
         let found = self.data.find(hash, key).inspect(|at| self.touch(cx, hash, *at));
-        let mut packed = Vec::new();
-        let (content, len) = collection::edit(&mut packed, fields, kind.order(), self.data.hasher);
-        self.put(cx, (hash, key), found, (content, Form::of(kind)), expire_at_ms);
+        let (mut edited, len) = collection::edit(&mut [], fields, kind.order(), self.data.hasher);
+        if let Edited::Leaf(bytes) = &mut edited {
+            // What is set whole is mostly left as it is.
+            bytes.truncate(Leaf(bytes).size_bytes());
+        }
+        self.put(
+            cx,
+            (hash, key),
+            found,
+            (edited.into_content(&mut Vec::new()), Form::of(kind)),
+            expire_at_ms,
+        );
         len
     }
 
-    /// Changes a table where it is, and writes a small collection anew.
+    /// Has the second key hold the table of the first, which is left with an empty one.
+    pub(crate) fn move_table(
+        &mut self,
+        cx: &Context<'_>,
+        [from, to]: [request::Key<'_>; 2],
+        kind: Kind,
+        expire_at_ms: Option<u64>,
+    ) {
+        let Some(at) = self.data.find(from.hash, from.bytes) else { return };
+        let (before, empty) = (self.data.cost_of(at), Table::new(kind.order(), self.data.hasher));
+        let Some(table) = self.data.apart_mut(at) else { return };
+        let table = Content::Apart(std::mem::replace(table, Apart::Table(Box::new(empty))));
+        self.recount(cx, self.data.arena.rank(at), before, at);
+        let found = self.data.find(to.hash, to.bytes).inspect(|at| self.touch(cx, to.hash, *at));
+        self.put(cx, (to.hash, to.bytes), found, (table, Form::of(kind)), expire_at_ms);
+        self.changed(cx, to.hash, to.bytes);
+    }
+
+    /// Changes a collection where it is, unless it outgrows that place or has shrunk much.
     #[inline(never)]
     fn edit(
         &mut self,
@@ -141,26 +166,28 @@ impl Keyspace {
             let len = self.set_collection(cx, (hash, key), (kind, fields), None);
             return (len, len == 0);
         };
-        let expire_at_ms = entry.expire_at_ms();
+        let (expire_at_ms, len) = (entry.expire_at_ms(), entry.fields(kind).map_or(0, Fields::len) as i64);
+        let (before, hasher) = (entry.table().map(|_| self.data.cost_of(at)), self.data.hasher);
         self.touch(cx, hash, at);
-        let (before, mut packed) = (self.data.cost_of(at), Vec::new());
-        let (mut fields, mut grown) = (Cow::from(fields), None);
-        if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
-            let grown = *grown.insert(table.put_all(Unpack(&fields)));
+        let (edited, grown) = if let Some(before) = before
+            && let Some(Apart::Table(table)) = self.data.apart_mut(at)
+        {
+            let grown = table.put_all(Unpack(fields));
             if !table.is_small() {
                 self.recount(cx, self.data.arena.rank(at), before, at);
                 return (grown, false);
             }
-            fields = Fields::Table(table).pack().into();
+            (collection::edit(&mut [], &Fields::Table(table).pack(), kind.order(), hasher).0, grown)
         } else {
-            let old = self.data.arena.record(at).payload();
-            packed.reserve(old.len() + fields.len().min(INLINE_BYTES) + 10);
-            packed.extend_from_slice(old);
-        }
-        let (content, more) = collection::edit(&mut packed, &fields, kind.order(), self.data.hasher);
-        let is_empty = matches!(content, Content::Inline([]));
-        self.rewrite(cx, (hash, at, before), key, content, expire_at_ms, Form::of(kind));
-        (grown.unwrap_or(more), is_empty)
+            let leaf = record::payload_mut(self.data.arena.bytes_mut(at));
+            match collection::edit(leaf, fields, kind.order(), hasher) {
+                (Edited::InPlace, grown) => return (grown, len + grown == 0),
+                moved => moved,
+            }
+        };
+        let (found, mut bytes) = ((hash, at, before.unwrap_or_else(|| self.data.cost_of(at))), Vec::new());
+        self.rewrite(cx, found, key, edited.into_content(&mut bytes), expire_at_ms, Form::of(kind));
+        (grown, len + grown == 0)
     }
 
     /// Puts another value in place of one, where it fits so well that the entry costs what it did; whether it does.

@@ -277,3 +277,23 @@ fn records_that_may_no_longer_expire_cost_the_same_wherever_they_are_moved() {
     (0..7).for_each(|number| drop(rig.call(&format!("DEL other:{number}"))));
     assert_eq!((rig.pool.items(), rig.pool.used(), rig.shard.stats(rig.tenant).cost), (0, 0, 0));
 }
+
+#[test]
+fn a_restored_key_goes_by_its_history() {
+    for (kind, option, asked, said) in [
+        (PolicyKind::Lru, "IDLETIME 900", "OBJECT IDLETIME restored", 900),
+        (PolicyKind::Lfu, "FREQ 0", "OBJECT FREQ restored", 0),
+    ] {
+        let mut rig = Rig::with_budget(Cost::Object, kind, 1);
+        rig.now_ms += 1_000_000;
+        rig.call("SET before v");
+        let Reply::Bulk(payload) = rig.call("DUMP before") else { panic!("a payload") };
+        let mut args = vec!["RESTORE".into(), "restored".into(), "0".into(), payload];
+        args.extend(option.split(' ').map(Into::into));
+        assert_eq!((rig.run(&args), rig.call(asked)), (Reply::ok(), Reply::Integer(said)));
+        while let Some((_, class)) = rig.pool.victim().filter(|_| rig.pool.over()) {
+            rig.shard.evict(&cx!(rig), class, &mut rig.effects);
+        }
+        rig.script(&[("EXISTS before", ":1"), ("EXISTS restored", ":0")]);
+    }
+}

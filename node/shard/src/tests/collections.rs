@@ -150,3 +150,37 @@ fn a_collection_from_outside_must_be_whole() {
     assert_eq!(["\x01a\x01", "", "\x01a\x00", "\x01a\x01\x05"].map(is_sound), [true, false, false, false]);
     assert_eq!(Value::new(16, ""), None);
 }
+
+#[test]
+fn a_replica_keeps_a_table_only_if_it_has_the_fields_that_are_set() {
+    for (add, read) in [("HSET", "HSTRLEN"), ("ZADD", "ZSCORE"), ("RPUSH", "LINDEX")] {
+        for (differs, rename) in [(false, "RENAME a b"), (true, "RENAME a b"), (false, "MOVE a 1")] {
+            let (mut rig, mut replica) = (Rig::new(), Rig::new());
+            for copy in [&mut rig, &mut replica] {
+                copy.call(&format!(
+                    "{add} a{}",
+                    (0..2000).map(|at| format!(" {at} {at}")).collect::<String>()
+                ));
+                copy.script(&[("SET b old", "OK"), ("EXPIRE a 99", ":1")]);
+            }
+            if differs {
+                replica.call(&format!("{add} a 7 77"));
+            }
+            let said = rig.call(&format!("{read} a 77"));
+            rig.take_effects();
+            rig.call(rename);
+            let effects = rig.take_effects();
+            let effects: Vec<_> = effects.iter().map(|effect| effect.borrowed()).collect();
+            assert_eq!(replica.shard.apply_renaming(&cx!(replica), &effects), !differs, "{add}");
+            effects[usize::from(!differs)..]
+                .iter()
+                .for_each(|effect| replica.shard.apply(&cx!(replica), effect, None));
+            assert_eq!(rig.pool.used(), replica.pool.used());
+            for mut copy in [rig, replica].into_iter().filter(|_| rename.starts_with("RENAME")) {
+                assert_eq!(copy.call(&format!("{read} b 77")), said);
+                copy.script(&[("TTL b", ":99"), ("DEL a b", ":1")]);
+                assert_eq!(copy.pool.used(), 0);
+            }
+        }
+    }
+}

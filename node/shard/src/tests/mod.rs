@@ -3,6 +3,7 @@
 mod budget;
 mod collections;
 mod generate;
+mod leaves;
 mod long;
 mod model;
 mod model_agreement;

@@ -1,13 +1,15 @@
 //! DUMP and RESTORE: values of every type as [`predis_rdb`] has them.
 
+use predis_policy::History;
 use predis_rdb::{HashField, Object};
 use predis_resp::Reply;
 use predis_types::packed::pack;
 
 use super::{Kind, field_expiry, list, sorted_set, stream};
+use crate::commands::object::TICKS_PER_SECOND;
 use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
-use crate::request::Request;
+use crate::request::{Key, Request};
 use crate::store::Store;
 
 /// `DUMP key`
@@ -42,32 +44,32 @@ pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     Ok(Reply::bulk(predis_rdb::dump(&object)))
 }
 
-/// Whether a key that is there is replaced, and whether the time is one since the Unix epoch. A key's past counts for nothing.
-fn options(mut args: &[&[u8]]) -> Result<(bool, bool), CommandError> {
-    let (mut replaces, mut is_absolute, mut has_past) = (false, false, false);
+/// Whether a key that is there is replaced, whether the time is one since the Unix epoch, and the key's history.
+fn options(mut args: &[&[u8]]) -> Result<(bool, bool, Option<History>), CommandError> {
+    let (mut replaces, mut is_absolute, mut history) = (false, false, None);
     while let Ok(option) = next(&mut args) {
         match &*word(option) {
             b"REPLACE" => replaces = true,
             b"ABSTTL" => is_absolute = true,
-            b"IDLETIME" | b"FREQ" if std::mem::replace(&mut has_past, true) => {
-                return Err(CommandError::Syntax);
+            b"IDLETIME" if history.is_none() => {
+                let seconds = integer(next(&mut args)?)?;
+                ensure(seconds >= 0, "ERR Invalid IDLETIME value, must be >= 0")?;
+                history = Some(History::Idle((seconds as u64).saturating_mul(TICKS_PER_SECOND)));
             }
-            b"IDLETIME" => {
-                ensure(integer(next(&mut args)?)? >= 0, "ERR Invalid IDLETIME value, must be >= 0")?
+            b"FREQ" if history.is_none() => {
+                let uses = integer(next(&mut args)?)?;
+                ensure((0..=255).contains(&uses), "ERR Invalid FREQ value, must be >= 0 and <= 255")?;
+                history = Some(History::Uses(uses as u64));
             }
-            b"FREQ" => ensure(
-                (0..=255).contains(&integer(next(&mut args)?)?),
-                "ERR Invalid FREQ value, must be >= 0 and <= 255",
-            )?,
             _ => return Err(CommandError::Syntax),
         }
     }
-    Ok((replaces, is_absolute))
+    Ok((replaces, is_absolute, history))
 }
 
 /// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`
 pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (key, (replaces, is_absolute)) = (request.key(), options(&request.args[4..])?);
+    let (key, (replaces, is_absolute, history)) = (request.key(), options(&request.args[4..])?);
     let is_there = store.lookup(key).is_some();
     ensure(replaces || !is_there, "BUSYKEY Target key name already exists.")?;
     let ttl = integer(request.args[2])?;
@@ -84,10 +86,23 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         }
         return Ok(Reply::ok());
     }
-    let (kind, fields) = match &object {
+    set(store, key, &object, expire_at_ms)?;
+    if let Some((history, at)) = history.zip(store.lookup(key)) {
+        store.keyspace.recall(&store.cx, (key.hash, at), history);
+    }
+    Ok(Reply::ok())
+}
+
+fn set(
+    store: &mut Store<'_>,
+    key: Key<'_>,
+    object: &Object,
+    expire_at_ms: Option<u64>,
+) -> Result<(), CommandError> {
+    let (kind, fields) = match object {
         Object::String(string) => {
             store.set(key, &string[..], expire_at_ms);
-            return Ok(Reply::ok());
+            return Ok(());
         }
         Object::List(elements) => (Kind::LIST, list::pack(elements.iter().map(Vec::as_slice))),
         Object::Set(members) => (Kind::SET, pack(members.iter().map(|member| (&member[..], Some(&[][..]))))),
@@ -105,5 +120,5 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         ),
         Object::Stream(stream) => (Kind::STREAM, stream::import(stream)?),
     };
-    store.set_fields(key, kind, &fields, expire_at_ms).map(|()| Reply::ok())
+    store.set_fields(key, kind, &fields, expire_at_ms)
 }

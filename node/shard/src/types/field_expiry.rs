@@ -24,6 +24,7 @@ pub(super) const TYPE: Type = Type {
     group: Group::Hash,
     level: 6,
     handler,
+    lender: |_| None,
 };
 
 const NEVER: u64 = u64::MAX;

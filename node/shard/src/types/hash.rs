@@ -1,14 +1,14 @@
 //! Hashes: the fields are the user's own.
 
-use predis_resp::{CommandId, Group, IntegerText, Reply, WrongArity, parse_integer};
+use predis_resp::{Aggregate, CommandId, Group, IntegerText, Reply, WrongArity, parse_integer};
 
 use super::field_expiry::{self, kind_of, split};
 use super::replies::{self, bulk, ensure_short};
 use super::{Kind, Type};
 use crate::collection::Order;
-use crate::commands::{decimal, integer, length};
+use crate::commands::{Answer, decimal, integer, length};
 use crate::error::CommandError;
-use crate::execute::Handler;
+use crate::execute::{Handler, Lender};
 use crate::request::Request;
 use crate::store::Store;
 
@@ -19,6 +19,7 @@ pub(super) const TYPE: Type = Type {
     group: Group::Hash,
     level: 5,
     handler,
+    lender,
 };
 
 fn handler(id: CommandId) -> Option<Handler> {
@@ -32,7 +33,6 @@ fn handler(id: CommandId) -> Option<Handler> {
         },
         CommandId::Hincrby => hincrby,
         CommandId::Hincrbyfloat => hincrbyfloat,
-        CommandId::Hget => |store, request| Ok(value(store, request)?.map_or(Reply::Null, bulk)),
         CommandId::Hexists => |store, request| Ok(i64::from(value(store, request)?.is_some()).into()),
         CommandId::Hstrlen => {
             |store, request| Ok(length(value(store, request)?.map_or(0, <[u8]>::len)).into())
@@ -42,9 +42,16 @@ fn handler(id: CommandId) -> Option<Handler> {
             Ok(length(store.read_fields(request.key(), kind)?.len()).into())
         },
         CommandId::Hmget => hmget,
-        CommandId::Hgetall | CommandId::Hkeys | CommandId::Hvals => all,
         CommandId::Hrandfield => hrandfield,
         CommandId::Hscan => hscan,
+        _ => return None,
+    })
+}
+
+fn lender(id: CommandId) -> Option<Lender> {
+    Some(match id {
+        CommandId::Hget => |store, request| value(store, request).map(Answer::String),
+        CommandId::Hgetall | CommandId::Hkeys | CommandId::Hvals => all,
         _ => return None,
     })
 }
@@ -130,16 +137,16 @@ fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
 }
 
 /// `HGETALL key`, `HKEYS key`, `HVALS key`
-fn all(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+fn all<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
     let kind = kind_of(store, request.key());
     let fields = store
         .walk_fields(request.key(), kind, usize::MAX)?
         .iter()
         .map(|(name, value)| (name, split(kind, value).1));
     Ok(match request.command.id {
-        CommandId::Hkeys => Reply::Array(fields.map(|(name, _)| bulk(name)).collect()),
-        CommandId::Hvals => Reply::Array(fields.map(|(_, value)| bulk(value)).collect()),
-        _ => Reply::Map(fields.map(|(name, value)| (bulk(name), bulk(value))).collect()),
+        CommandId::Hkeys => Answer::Strings(Aggregate::Array, fields.map(|(name, _)| name).collect()),
+        CommandId::Hvals => Answer::Strings(Aggregate::Array, fields.map(|(_, value)| value).collect()),
+        _ => Answer::Strings(Aggregate::Map, fields.flat_map(<[_; 2]>::from).collect()),
     })
 }
 

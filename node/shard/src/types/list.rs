@@ -10,9 +10,9 @@ use super::ordinal::{self, Short};
 use super::replies::{self, bulk, is_second, ranks, removal};
 use super::{Kind, Type};
 use crate::collection::{Fields, Order, Pair, ensure_fits};
-use crate::commands::{at_least, ensure, integer, length, next, word};
+use crate::commands::{Answer, at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
-use crate::execute::Handler;
+use crate::execute::{Handler, Lender};
 use crate::request::{Key, Request};
 use crate::store::Store;
 
@@ -23,6 +23,7 @@ pub(super) const TYPE: Type = Type {
     group: Group::List,
     level: 6,
     handler,
+    lender,
 };
 
 const LIST: Kind = Kind::LIST;
@@ -43,13 +44,16 @@ fn handler(id: CommandId) -> Option<Handler> {
         Llen => |store, request| Ok(length(store.read_fields(request.key(), LIST)?.len()).into()),
         Lindex => lindex,
         Lset => lset,
-        Lrange => lrange,
         Ltrim => ltrim,
         Lrem => lrem,
         Linsert => linsert,
         Lpos => lpos,
         _ => return None,
     })
+}
+
+fn lender(id: CommandId) -> Option<Lender> {
+    (id == CommandId::Lrange).then_some(lrange)
 }
 
 fn position((mut name, _): Pair<'_>) -> (i64, u128) {
@@ -182,12 +186,12 @@ fn lset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `LRANGE key start stop`
-fn lrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+fn lrange<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
     let ends = (integer(request.args[2])?, integer(request.args[3])?);
-    let list = store.read_fields(request.key(), LIST)?;
-    let said: Vec<Reply> = list.range(ranks(ends, list.len())).map(|(_, element)| bulk(element)).collect();
-    store.effects.worked(said.len());
-    Ok(Reply::Array(said))
+    let (list, journal) = store.lend_fields(request.key(), LIST)?;
+    let ranks = ranks(ends, list.len());
+    journal.worked(ranks.len());
+    Ok(replies::array(ranks.len(), list.range(ranks).map(|(_, element)| element)))
 }
 
 /// `LTRIM key start stop`

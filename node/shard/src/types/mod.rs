@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 use predis_resp::{CommandId, CommandSpec, Flag, Group};
 
 use crate::collection::Order;
-use crate::execute::Handler;
+use crate::execute::{Handler, Lender};
 use crate::request::Request;
 
 pub(crate) use dump::{dump, restore};
@@ -48,6 +48,8 @@ struct Type {
     level: u32,
     /// The function of each of its commands.
     handler: fn(CommandId) -> Option<Handler>,
+    /// The same of those that lend their answer.
+    lender: fn(CommandId) -> Option<Lender>,
 }
 
 /// The type of a collection.
@@ -138,11 +140,21 @@ impl Kind {
     }
 }
 
-/// The function of a command of any type.
+/// The functions of all commands, by their ids.
+static FUNCTIONS: LazyLock<[(Option<Handler>, Option<Lender>); CommandId::ALL.len()]> = LazyLock::new(|| {
+    std::array::from_fn(|at| {
+        let id = CommandId::ALL[at];
+        let handler = TYPES.iter().find_map(|row| (row.handler)(id)).or_else(|| geo::handler(id));
+        (handler, TYPES.iter().find_map(|row| (row.lender)(id)))
+    })
+});
+
+/// The function of a command of any type, unless it lends its answer.
 pub(crate) fn handler(id: CommandId) -> Option<Handler> {
-    static HANDLERS: LazyLock<[Option<Handler>; CommandId::ALL.len()]> = LazyLock::new(|| {
-        let find = |id| TYPES.iter().find_map(|row| (row.handler)(id)).or_else(|| geo::handler(id));
-        std::array::from_fn(|at| find(CommandId::ALL[at]))
-    });
-    HANDLERS[id as usize]
+    FUNCTIONS[id as usize].0
+}
+
+/// The function of one that does.
+pub(crate) fn lender(id: CommandId) -> Option<Lender> {
+    FUNCTIONS[id as usize].1
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use predis_resp::Reply;
+use predis_resp::{Aggregate, Reply};
 use predis_types::Database;
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::pack;
@@ -11,7 +11,7 @@ use predis_types::packed::pack;
 use super::Kind;
 use crate::collection::{MAX_FIELDS, Pair};
 use crate::commands::scan::{ScanOptions, key_matches};
-use crate::commands::{at_least, ensure, integer, length, word};
+use crate::commands::{Answer, at_least, ensure, integer, length, word};
 use crate::error::CommandError;
 use crate::hashing::HashPosition;
 use crate::request::{Key, Request};
@@ -19,6 +19,13 @@ use crate::store::Store;
 
 pub(super) fn bulk(bytes: &[u8]) -> Reply {
     Reply::Bulk(Bytes::copy_from_slice(bytes))
+}
+
+/// So many strings as an array.
+pub(super) fn array<'a>(len: usize, strings: impl Iterator<Item = &'a [u8]>) -> Answer<'a> {
+    let mut all = Vec::with_capacity(len);
+    all.extend(strings);
+    Answer::Strings(Aggregate::Array, all)
 }
 
 /// Refuses a reply of strings of these lengths before it is made: a short request may name a long field many times.

@@ -1,14 +1,14 @@
 //! Sets: a member is a field without a value.
 
-use predis_resp::{CommandId, Group, Reply, parse_integer};
+use predis_resp::{Aggregate, CommandId, Group, Reply, parse_integer};
 use predis_types::packed::{Field, pack};
 
 use super::replies::{self, bulk};
 use super::{Kind, Type};
-use crate::collection::{self, Fields, MAX_FIELDS, Order};
-use crate::commands::{at_least, length, next, word};
+use crate::collection::{self, Fields, MAX_FIELDS, Order, ensure_fits};
+use crate::commands::{Answer, at_least, length, next, word};
 use crate::error::CommandError;
-use crate::execute::Handler;
+use crate::execute::{Handler, Lender};
 use crate::request::Request;
 use crate::store::Store;
 
@@ -19,6 +19,7 @@ pub(super) const TYPE: Type = Type {
     group: Group::Set,
     level: 5,
     handler,
+    lender,
 };
 
 const SET: Kind = Kind::SET;
@@ -43,10 +44,14 @@ fn handler(id: CommandId) -> Option<Handler> {
         CommandId::Smismember => smismember,
         CommandId::Srandmember => srandmember,
         CommandId::Sscan => |store, request| replies::scan(store, request, SET, |(member, _)| [bulk(member)]),
-        CommandId::Smembers | CommandId::Sinter | CommandId::Sunion | CommandId::Sdiff => answer_combined,
         CommandId::Sinterstore | CommandId::Sunionstore | CommandId::Sdiffstore => store_combined,
         _ => return None,
     })
+}
+
+fn lender(id: CommandId) -> Option<Lender> {
+    use CommandId::*;
+    matches!(id, Smembers | Sinter | Sunion | Sdiff).then_some(answer_combined)
 }
 
 fn field(member: &[u8]) -> Field<'_> {
@@ -64,9 +69,9 @@ fn has(set: Fields<'_>, member: &[u8]) -> Reply {
 /// `SADD key member [member ...]`. Adding what is there is no change.
 fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let set = store.lookup_fields(request.key(), SET)?;
-    let new: Vec<Field<'_>> =
-        request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field).collect();
-    store.edit(request.key(), SET, new).map(Reply::Integer)
+    let new = pack(request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field));
+    ensure_fits(set, SET, &new)?;
+    Ok(Reply::Integer(store.commit_edit(request.key(), SET, &new)))
 }
 
 /// The one argument that may follow the key.
@@ -122,8 +127,7 @@ fn combine<'s>(
     let places: Vec<_> =
         store.prefetch(keys.iter().copied()).into_iter().map(|key| store.read(key)).collect();
     let Store { keyspace, effects, .. } = store;
-    let sets =
-        places.into_iter().map(|at| at.map_or(Ok(Fields::Packed(&[])), |at| keyspace.entry(at).fields(SET)));
+    let sets = places.into_iter().map(|at| at.map_or(Ok(Fields::NONE), |at| keyspace.entry(at).fields(SET)));
     let mut sets: Vec<Fields<'s>> = sets.collect::<Result<_, _>>()?;
     let mut allowed = 3 * MAX_FIELDS;
     let mut spend = |work: usize| {
@@ -154,12 +158,12 @@ fn combine<'s>(
 }
 
 /// `SMEMBERS key`; `SINTER`, `SUNION`, `SDIFF key [key ...]`
-fn answer_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+fn answer_combined<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
     let mut members = combine(store, request.command.id, &request.args[1..])?;
     if members.len() <= SORTED_INTEGERS && members.iter().all(|member| parse_integer(member).is_some()) {
         members.sort_by_cached_key(|member| parse_integer(member));
     }
-    Ok(Reply::Set(members.into_iter().map(bulk).collect()))
+    Ok(Answer::Strings(Aggregate::Set, members))
 }
 
 /// `SINTERCARD numkeys key [key ...] [LIMIT limit]`

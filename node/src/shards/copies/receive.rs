@@ -99,12 +99,12 @@ impl Copies {
         let now = Moment { told: Told { steady_ms: change.at_ms, ..now.told }, ..now };
         let (shard, cx) = copy.on(change.tenant, pool, now, rng);
         let torn = planted::active(Bug::ChangeTorn);
-        for effect in change.effects.iter().take(if torn { 1 } else { usize::MAX }) {
+        for (at, effect) in change.effects.iter().enumerate().take(if torn { 1 } else { usize::MAX }) {
             let later = |cursor: Cursor| {
                 let position = effect.key().map(|key| shard.position(key).bits());
                 position.is_some_and(|position| Cursor { tenant: change.tenant, position } >= cursor)
             };
-            if !cursor.is_some_and(later) {
+            if !cursor.is_some_and(later) && !shard.apply_renaming(&cx, &change.effects[at..]) {
                 let owned = match effect {
                     Effect::Set { value: Value::String(value), .. } => laid.keep(value),
                     _ => None,

@@ -120,7 +120,7 @@ pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     let mut sources = Vec::with_capacity(places.len());
     for entry in places.into_iter().map(|at| at.map(|at| store.keyspace.entry(at))) {
         let fields =
-            entry.map_or(Ok(Fields::Packed(&[])), |entry| entry.fields(ZSET).or(entry.fields(Kind::SET)))?;
+            entry.map_or(Ok(Fields::NONE), |entry| entry.fields(ZSET).or(entry.fields(Kind::SET)))?;
         sources.push(Source { fields, weight: 1.0 });
     }
     let Options { aggregate, with_scores, limit } = options(id, args, &mut sources)?;

@@ -10,10 +10,10 @@ use predis_types::packed;
 
 use super::replies::{self, bulk, removal};
 use super::{Kind, Type, ordinal};
-use crate::collection::{Fields, Order, Pair};
+use crate::collection::{Fields, Order, Pair, ensure_fits};
 use crate::commands::{double, ensure, length, word};
 use crate::error::CommandError;
-use crate::execute::Handler;
+use crate::execute::{Handler, Lender};
 use crate::request::{Key, Request};
 use crate::store::Store;
 
@@ -24,6 +24,7 @@ pub(super) const TYPE: Type = Type {
     group: Group::SortedSet,
     level: 6,
     handler,
+    lender,
 };
 
 const ZSET: Kind = Kind::SORTED_SET;
@@ -57,13 +58,20 @@ fn handler(id: CommandId) -> Option<Handler> {
                 [bulk(member), Reply::bulk(double_text(score(value)))]
             })
         },
-        Zrange | Zrangestore | Zrevrange | Zrangebyscore | Zrevrangebyscore | Zrangebylex
-        | Zrevrangebylex => range::zrange,
         Zcount | Zlexcount => range::count,
         Zremrangebyrank | Zremrangebyscore | Zremrangebylex => range::remove,
         Zunion | Zinter | Zdiff | Zunionstore | Zinterstore | Zdiffstore | Zintercard => combine::run,
         _ => return None,
     })
+}
+
+fn lender(id: CommandId) -> Option<Lender> {
+    use CommandId::*;
+    matches!(
+        id,
+        Zrange | Zrangestore | Zrevrange | Zrangebyscore | Zrevrangebyscore | Zrangebylex | Zrevrangebylex
+    )
+    .then_some(range::zrange)
 }
 
 /// A member and its score.
@@ -158,7 +166,8 @@ impl Adding {
                 given.extend((members.len() > 1).then_some((member, new)));
             }
         }
-        let added = store.edit_packed(key, ZSET, &fields)?;
+        ensure_fits(set, ZSET, &fields)?;
+        let added = store.commit_edit(key, ZSET, &fields);
         Ok(if self.increments {
             last
         } else {

@@ -5,12 +5,12 @@ use std::ops::Range;
 use predis_resp::{CommandId, Reply};
 
 use super::{ZSET, pack, say, score, scored};
-use crate::collection::Fields;
-use crate::commands::{ensure, integer, length, next, word};
+use crate::collection::{Fields, Pair};
+use crate::commands::{Answer, ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
-use crate::types::replies::{ranks, removal};
+use crate::types::replies::{array, ranks, removal};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
@@ -79,10 +79,20 @@ impl Span<'_> {
         };
         start..end.max(start)
     }
+
+    /// Its members, of which so many are passed over and so many taken.
+    fn take<'s>(&self, set: Fields<'s>, (offset, count): (usize, usize), backwards: bool) -> Vec<Pair<'s>> {
+        let Range { start, end } = self.ranks(set);
+        let passed = offset.min(end - start);
+        set.take(if backwards { start..end - passed } else { start + passed..end }, count, backwards)
+    }
 }
 
 /// `ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`, ZRANGESTORE, and the older forms.
-pub(super) fn zrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(super) fn zrange<'s>(
+    store: &'s mut Store<'_>,
+    request: &Request<'_>,
+) -> Result<Answer<'s>, CommandError> {
     use CommandId::*;
     let id = request.command.id;
     let (stores, is_general) = (id == Zrangestore, matches!(id, Zrange | Zrangestore));
@@ -113,23 +123,21 @@ pub(super) fn zrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
         Span::Ranks(stop, start) if backwards => Span::Ranks(!stop, !start),
         span => span,
     };
-    let set = store.read_fields(if stores { store.key(args[0]) } else { request.key() }, ZSET)?;
-    let Range { start, end } = span.ranks(set);
     // A negative offset passes over all, and a negative count takes all.
-    let passed = if by == By::Rank { 0 } else { (offset as usize).min(end - start) };
-    let taken = set.take(
-        if backwards { start..end - passed } else { start + passed..end },
-        count as usize,
-        backwards,
-    );
-    let len = taken.len();
+    let limit = (if by == By::Rank { 0 } else { offset as usize }, count as usize);
     if stores {
-        let fields = pack(taken.into_iter().map(scored));
-        return store.set_fields(request.key(), ZSET, &fields, None).map(|()| length(len).into());
+        let taken = span.take(store.read_fields(store.key(args[0]), ZSET)?, limit, backwards);
+        let (len, fields) = (length(taken.len()), pack(taken.into_iter().map(scored)));
+        return store.set_fields(request.key(), ZSET, &fields, None).map(|()| Reply::Integer(len).into());
     }
-    let said = taken.into_iter().map(|field| say(scored(field), with_scores)).collect();
-    store.effects.worked(len);
-    Ok(Reply::Array(said))
+    let (set, journal) = store.lend_fields(request.key(), ZSET)?;
+    let taken = span.take(set, limit, backwards).into_iter();
+    journal.worked(taken.len());
+    Ok(if with_scores {
+        Reply::Array(taken.map(|field| say(scored(field), true)).collect()).into()
+    } else {
+        array(taken.len(), taken.map(|(member, _)| member))
+    })
 }
 
 /// `ZCOUNT`, `ZLEXCOUNT key min max`

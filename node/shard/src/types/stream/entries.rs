@@ -123,7 +123,7 @@ pub(super) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     )?;
     let (id, mut edit) = (least.max(head.last + 1), Edit(Vec::with_capacity(128)));
     edit.head(Head { last: id, added: head.added.saturating_add(1), ..head });
-    edit.entry(stream, id, args);
+    edit.entry(stream.usual_names(), id, args);
     ensure_fits(stream.0, STREAM, &edit.0)?;
     store.commit_edit(request.key(), STREAM, &edit.0);
     options.trim(store, request).map(|_| say_id(id))

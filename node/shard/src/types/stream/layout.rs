@@ -121,7 +121,7 @@ impl<'a> Stream<'a> {
         Head { last: take_id(value), max_deleted: take_id(value), added: take(value) }
     }
 
-    fn usual_names(self) -> Option<&'a [u8]> {
+    pub(super) fn usual_names(self) -> Option<&'a [u8]> {
         self.0.at(1).filter(|(name, _)| *name == NAMES).map(|(_, names)| names)
     }
 
@@ -213,18 +213,17 @@ impl Edit {
         self.put(&HEAD, Some(with_number(with_id(with_id(Short::new(), last), max_deleted), added)));
     }
 
-    /// Adds an entry of these names and values.
-    pub(super) fn entry(&mut self, stream: Stream<'_>, id: Id, contents: &[&[u8]]) {
+    /// Adds an entry of these names and values to a stream with these usual names; the usual names, if they begin with it.
+    pub(super) fn entry(&mut self, usual: Option<&[u8]>, id: Id, contents: &[&[u8]]) -> Option<Short> {
         let from = |first: usize| contents.iter().copied().skip(first).step_by(2);
-        let names = stream.usual_names();
         // Every entry that is read repeats them, so they must be short.
-        let founds = names.is_none() && from(0).map(|name| name.len() + 1).sum::<usize>() <= 256;
-        if founds {
-            self.put(&NAMES, Some(tagged(0, from(0))));
-        }
-        let is_usual = founds || names.is_some_and(|names| texts(names).eq(from(0)));
+        let founds = usual.is_none() && from(0).map(|name| name.len() + 1).sum::<usize>() <= 256;
+        let founded =
+            founds.then(|| tagged(0, from(0))).inspect(|names| self.put(&NAMES, Some(names.clone())));
+        let is_usual = founds || usual.is_some_and(|names| texts(names).eq(from(0)));
         let entry = if is_usual { tagged(1, from(1)) } else { tagged(0, contents.iter().copied()) };
         self.put(&with_id(Short::new(), id), Some(entry));
+        founded
     }
 
     pub(super) fn remove_entry(&mut self, id: Id) {

@@ -10,7 +10,7 @@ mod read;
 
 use std::ops::RangeInclusive;
 
-use predis_resp::{CommandId, Group, Reply};
+use predis_resp::{CommandId, Group, IntegerText, Reply};
 
 use super::replies::bulk;
 use super::{Kind, Type};
@@ -32,6 +32,7 @@ pub(super) const TYPE: Type = Type {
     group: Group::Stream,
     level: 6,
     handler,
+    lender: |_| None,
 };
 
 const STREAM: Kind = Kind::STREAM;
@@ -102,7 +103,10 @@ fn id_text(id: Id) -> String {
 }
 
 fn say_id(id: Id) -> Reply {
-    Reply::bulk(id_text(id))
+    let (Ok(ms), Ok(sequence)) = (i64::try_from(id >> 64), i64::try_from(id as u64)) else {
+        return Reply::bulk(id_text(id));
+    };
+    Reply::bulk([IntegerText::new(ms).as_bytes(), b"-", IntegerText::new(sequence).as_bytes()].concat())
 }
 
 /// An entry, which may have been deleted.

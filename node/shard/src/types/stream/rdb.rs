@@ -35,19 +35,11 @@ pub(in crate::types) fn export(fields: Fields<'_>) -> rdb::Stream {
 
 /// Its packed fields.
 pub(in crate::types) fn import(stream: &rdb::Stream) -> Result<Vec<u8>, CommandError> {
-    // The head and the usual names are kept apart, where the entries behind them find them.
-    let (mut first, mut edit) = (Edit::default(), Edit::default());
-    first.head(Head {
-        last: stream.last_id,
-        max_deleted: stream.max_deleted_id,
-        added: stream.entries_added,
-    });
+    let (mut edit, mut usual) = (Edit::default(), None);
+    edit.head(Head { last: stream.last_id, max_deleted: stream.max_deleted_id, added: stream.entries_added });
     for (id, contents) in &stream.entries {
-        let (so_far, begun) = (Stream(Fields::Packed(&first.0)), edit.0.len());
-        edit.entry(so_far, *id, &contents.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        if Fields::Packed(&edit.0[begun..]).len() > 1 {
-            first.0.extend(edit.0.drain(begun..));
-        }
+        let contents: Vec<&[u8]> = contents.iter().map(Vec::as_slice).collect();
+        usual = edit.entry(usual.as_deref(), *id, &contents).or(usual);
     }
     for group in &stream.groups {
         edit.group(&group.name, Some(Group { last: group.last_id, read: group.entries_read }));
@@ -63,5 +55,5 @@ pub(in crate::types) fn import(stream: &rdb::Stream) -> Result<Vec<u8>, CommandE
             }
         }
     }
-    Ok([first.0, edit.0].concat())
+    Ok(edit.0)
 }

@@ -1,0 +1,197 @@
+//! Some fields in one run of bytes: a small collection, or a leaf of a large one's tree.
+//!
+//! ```text
+//!   | count | form of names | form of values | lengths of names | lengths of values | name value name value ... | room |
+//! ```
+//! A form is the length that all have, and then there are no lengths; or it says that each takes one byte, or four. Lengths lie
+//! together, so a field is reached by a sum and found by halving. This never leaves the node: [packed](predis_types::packed)
+//! fields do.
+
+use super::order::Pair;
+use crate::same::same;
+
+pub(super) const HEAD_BYTES: usize = 3;
+
+/// The forms that are no length.
+const IN_BYTES: u8 = 254;
+const IN_WORDS: u8 = 255;
+
+/// How many bytes a length takes.
+#[inline]
+pub(super) fn width(form: u8) -> usize {
+    usize::from(form == IN_BYTES) + 4 * usize::from(form == IN_WORDS)
+}
+
+#[inline]
+pub(super) fn holds(form: u8, length: usize) -> bool {
+    match form {
+        IN_BYTES => length <= u8::MAX.into(),
+        IN_WORDS => true,
+        all => length == all.into(),
+    }
+}
+
+/// The shortest form that holds these lengths.
+fn form_of(lengths: impl Iterator<Item = usize>) -> u8 {
+    let (least, most) = lengths.fold((usize::MAX, 0), |(least, most), one| (one.min(least), one.max(most)));
+    match u8::try_from(most) {
+        Ok(all @ ..IN_BYTES) if least >= most => all,
+        Ok(_) => IN_BYTES,
+        Err(_) => IN_WORDS,
+    }
+}
+
+/// The lengths of names or of values, from some field on.
+#[derive(Clone, Copy, Default)]
+struct Lengths<'a> {
+    form: u8,
+    each: &'a [u8],
+}
+
+impl Lengths<'_> {
+    #[inline(always)]
+    fn next(&mut self) -> usize {
+        match self.form {
+            ..IN_BYTES => self.form.into(),
+            IN_BYTES => self.each.split_off_first().map_or(0, |length| usize::from(*length)),
+            IN_WORDS => self.pass_words(1),
+        }
+    }
+
+    /// Passes over so many; their sum.
+    #[inline(always)]
+    fn pass(&mut self, count: usize) -> usize {
+        match self.form {
+            ..IN_BYTES => count * usize::from(self.form),
+            IN_BYTES => crate::machine::sum(self.each.split_off(..count).unwrap_or_default()),
+            IN_WORDS => self.pass_words(count),
+        }
+    }
+
+    #[inline(always)]
+    fn pass_words(&mut self, count: usize) -> usize {
+        sum_of_words(self.each.split_off(..4 * count).unwrap_or_default())
+    }
+}
+
+#[inline(never)]
+fn sum_of_words(words: &[u8]) -> usize {
+    words.as_chunks().0.iter().map(|word| u32::from_le_bytes(*word) as usize).sum()
+}
+
+/// The fields of a leaf, from one on.
+#[derive(Clone, Default)]
+pub(super) struct Pairs<'a> {
+    names: Lengths<'a>,
+    values: Lengths<'a>,
+    /// With the room behind them.
+    bytes: &'a [u8],
+    left: usize,
+}
+
+impl Pairs<'_> {
+    /// Without the first so many.
+    #[inline(always)]
+    pub(super) fn behind(mut self, count: usize) -> Self {
+        let count = count.min(self.left);
+        self.bytes = &self.bytes[self.names.pass(count) + self.values.pass(count)..];
+        self.left -= count;
+        self
+    }
+}
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = Pair<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Pair<'a>> {
+        self.left = self.left.checked_sub(1)?;
+        Some((self.bytes.split_off(..self.names.next())?, self.bytes.split_off(..self.values.next())?))
+    }
+}
+
+/// Up to 255 fields. No bytes are a leaf without any.
+#[derive(Clone, Copy)]
+pub(crate) struct Leaf<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Leaf<'a> {
+    #[inline]
+    pub(super) fn len(self) -> usize {
+        self.0.first().map_or(0, |count| usize::from(*count))
+    }
+
+    #[inline(always)]
+    pub(super) fn pairs(self) -> Pairs<'a> {
+        let [count, names, values, ref rest @ ..] = *self.0 else { return Pairs::default() };
+        let left = usize::from(count);
+        let (of_names, rest) = rest.split_at(left * width(names));
+        let (of_values, bytes) = rest.split_at(left * width(values));
+        let [names, values] =
+            [(names, of_names), (values, of_values)].map(|(form, each)| Lengths { form, each });
+        Pairs { names, values, bytes, left }
+    }
+
+    #[inline]
+    pub(super) fn at(self, rank: usize) -> Option<Pair<'a>> {
+        self.pairs().behind(rank).next()
+    }
+
+    /// Where some of its fields begin.
+    #[inline]
+    pub(super) fn offset_of(self, pairs: &Pairs<'_>) -> usize {
+        self.0.len() - pairs.bytes.len()
+    }
+
+    /// What it takes without its room.
+    pub(crate) fn size_bytes(self) -> usize {
+        self.offset_of(&self.pairs().behind(usize::MAX))
+    }
+
+    /// The rank and the value of the field with this name, whatever their order.
+    pub(super) fn find(self, name: &[u8]) -> Option<(usize, &'a [u8])> {
+        let Pairs { names, mut values, mut bytes, left } = self.pairs();
+        if names.form >= IN_BYTES {
+            let found = self.pairs().enumerate().find(|(_, (known, _))| same(known, name));
+            return found.map(|(rank, (_, value))| (rank, value));
+        }
+        for rank in 0..if holds(names.form, name.len()) { left } else { 0 } {
+            let (known, value) = (bytes.split_off(..name.len())?, bytes.split_off(..values.next())?);
+            if same(known, name) {
+                return Some((rank, value));
+            }
+        }
+        None
+    }
+
+    /// How many fields come before something, and the first that does not.
+    #[inline]
+    pub(super) fn seek(self, is_before: impl Fn(Pair<'_>) -> bool) -> (usize, Option<Pair<'a>>) {
+        let (mut low, mut open, mut found) = (self.pairs(), self.len(), None);
+        for step in 0.. {
+            let Some(last) = open.checked_sub(1) else { break };
+            // Queues and logs are used at their ends.
+            let passed = [0, last].get(step).copied().unwrap_or(open / 2);
+            let mut rest = low.clone().behind(passed);
+            match rest.next() {
+                Some(pair) if is_before(pair) => (low, open) = (rest, last - passed),
+                other => (found, open) = (other, passed),
+            }
+        }
+        (self.len() - low.left, found)
+    }
+}
+
+/// A leaf of these fields, without room.
+pub(super) fn written<'a>(pairs: impl Iterator<Item = Pair<'a>> + Clone) -> Vec<u8> {
+    let columns = [0, 1].map(|column| pairs.clone().map(move |(name, value)| [name, value][column].len()));
+    let (count, forms) = (pairs.clone().count(), columns.clone().map(form_of));
+    let fields_bytes: usize = columns.clone().into_iter().flatten().sum();
+    let mut bytes =
+        Vec::with_capacity(HEAD_BYTES + count * (width(forms[0]) + width(forms[1])) + fields_bytes);
+    bytes.extend([count as u8, forms[0], forms[1]]);
+    for (lengths, form) in columns.into_iter().zip(forms).filter(|(_, form)| *form >= IN_BYTES) {
+        bytes.extend(lengths.flat_map(|length| (length as u32).to_le_bytes().into_iter().take(width(form))));
+    }
+    pairs.flat_map(<[_; 2]>::from).for_each(|part| bytes.extend_from_slice(part));
+    bytes
+}

@@ -1,0 +1,73 @@
+//! A large collection that gets another name keeps its table: building that anew would hold the partition for seconds.
+//!
+//! Its effects are a set and a delete all the same, which any copy can apply, however far it is.
+
+use predis_types::mix64;
+use predis_types::packed::{Field, Unpack};
+
+use crate::collection::Fields;
+use crate::effect::{Effect, Effects};
+use crate::request::Key;
+use crate::store::Store;
+use crate::types::Kind;
+use crate::value::Value;
+use crate::{Context, Shard};
+
+/// Fewer fields are set anew in less than a millisecond.
+const LEAST_FIELDS: usize = 1024;
+
+impl Store<'_> {
+    /// A key's fields, if they are so many.
+    fn many_fields(&self, key: Key<'_>) -> Option<(Kind, Fields<'_>, Option<u64>)> {
+        let (_, entry) = self.keyspace.seek(key.hash, key.bytes)?;
+        let table = entry.table().filter(|table| table.len() >= LEAST_FIELDS)?;
+        Some((entry.form().kind()?, Fields::Table(table), entry.expire_at_ms()))
+    }
+
+    /// Gives one key the collection and the expiry of another, if that is large; whether it is. The other is to be deleted next.
+    pub(crate) fn hand_on(&mut self, from: Key<'_>, to: Key<'_>) -> bool {
+        let Some((kind, fields, expire_at_ms)) = self.many_fields(from) else { return false };
+        let (work, packed) = (fields.work(), fields.pack());
+        self.keyspace.move_table(&self.cx, [from, to], kind, expire_at_ms);
+        self.effects.worked(work);
+        self.effects.record(
+            &Effect::Set { key: to.bytes, value: Value::Collection(kind, &packed), expire_at_ms },
+            None,
+        );
+        true
+    }
+
+    /// The same for any order of the same fields. Nobody who lacks the cluster's secret finds others that have it.
+    fn digest<'f>(&self, fields: impl Iterator<Item = Field<'f>>) -> u64 {
+        let of = |(name, value): Field<'_>| {
+            mix64(self.keyspace.hash(name)) ^ value.map_or(0, |value| self.keyspace.hash(value))
+        };
+        fields.map(|field| mix64(of(field))).fold(0, u64::wrapping_add)
+    }
+}
+
+impl Shard {
+    /// Applies the first of these effects, if it sets a large collection that the key holds which the second deletes; whether it does.
+    pub fn apply_renaming(&mut self, cx: &Context<'_>, effects: &[Effect<&[u8]>]) -> bool {
+        let [
+            Effect::Set { key: to, value: Value::Collection(kind, packed), expire_at_ms },
+            Effect::Delete { key: from, .. },
+            ..,
+        ] = *effects
+        else {
+            return false;
+        };
+        self.with(cx, &mut Effects::new(), |store| {
+            let keys = [from, to].map(|key| store.key(key));
+            let is_held = from != to
+                && store.many_fields(keys[0]).is_some_and(|(held, fields, _)| {
+                    let fields = fields.iter().map(|(name, value)| (name, Some(value)));
+                    held == kind && store.digest(fields) == store.digest(Unpack(packed))
+                });
+            if is_held {
+                store.keyspace.move_table(&store.cx, keys, kind, expire_at_ms);
+            }
+            is_held
+        })
+    }
+}
