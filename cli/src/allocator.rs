@@ -2,6 +2,7 @@
 
 use mimalloc::MiMalloc;
 use predis_node::Status;
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use std::{sync::Arc, time::Duration};
 
 /// Keys, and what is told of them, are many small pieces that come and go on all threads.
@@ -14,9 +15,23 @@ const SHRUNK_BYTES: u64 = 8 << 20;
 /// For so many seconds afterwards it is collected: what was flushed is freed in the background.
 const SECONDS: u32 = 4;
 
-/// Gives memory back whenever the node's keys have shrunk.
-pub(crate) async fn give_back(status: Arc<Status>) {
-    let (mut most, mut owed) = (0, 0);
+/// From so many bytes of keys on huge pages pay: fewer misses in the processor's tables, for some MiB that are not used yet.
+const HUGE_FROM_BYTES: u64 = 1 << 20;
+
+/// Has the system give no huge pages; whether it would have.
+pub(crate) fn begin_small() -> bool {
+    transparent_huge_pages_are_disabled() == Ok(false) && disable_transparent_huge_pages(true).is_ok()
+}
+
+/// Allows huge pages once the node has keys, and gives memory back whenever these have shrunk.
+pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
+    while began_small && status.used_bytes() < HUGE_FROM_BYTES {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+    if began_small && let Err(error) = disable_transparent_huge_pages(false) {
+        tracing::warn!(%error, "huge pages cannot be allowed again");
+    }
+    let (mut most, mut owed) = (status.used_bytes(), 0);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let used = status.used_bytes();

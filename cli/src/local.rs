@@ -75,7 +75,7 @@ impl LocalNode {
     pub(crate) fn boot(config: NodeConfig, io: Io) -> Result<LocalNode, Failure> {
         let runtime = threads::start(&config.name).map_err(Failure::failed)?;
         let node = runtime.block_on(predis_node::boot(config, io)).map_err(boot_failure)?;
-        runtime.spawn(crate::allocator::give_back(node.status().clone()));
+        runtime.spawn(crate::allocator::tend(node.status().clone(), false));
         Ok(LocalNode { runtime, node })
     }
 

@@ -13,6 +13,7 @@
 pub mod access;
 mod agent;
 mod boot;
+mod cadence;
 pub mod config;
 pub mod front;
 mod grpc;

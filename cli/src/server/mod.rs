@@ -53,6 +53,7 @@ impl ServerArgs {
 /// Runs a node until a signal or a failure ends it.
 pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
     let sources = args.sources();
+    let began_small = crate::allocator::begin_small();
     let resolved = sources.resolve().map_err(Failure::usage)?;
     let filter = logging::filter(&resolved.file.log).map_err(Failure::usage)?;
     let refilter = logging::start(resolved.file.log_format, filter);
@@ -78,7 +79,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         };
         let addrs = node.addresses();
         tracing::info!(resp = addrs.resp, grpc = addrs.grpc, metrics = addrs.metrics, "listening");
-        tokio::spawn(crate::allocator::give_back(node.status().clone()));
+        tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));
         tokio::spawn(founding::compare(&node, &resolved));
         let drain_limit = Duration::from_secs(resolved.file.drain_timeout.into());
         serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit).await

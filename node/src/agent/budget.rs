@@ -1,6 +1,6 @@
 //! Keeps the shards' budget what the node's tunables say, and leaves room for copies on nodes that have less.
 
-use crate::serving::Serving;
+use crate::{cadence::beat, serving::Serving};
 use std::{sync::Arc, time::Duration};
 
 /// How often it is looked how full replicas are: rarely enough for their answers to show the last change.
@@ -14,10 +14,12 @@ pub async fn budget(serving: Arc<Serving>) -> String {
         if serving.shards.memory.bytes() != bytes {
             serving.shards.memory.set_bytes(bytes);
         }
-        match tokio::time::timeout(LOOK, wanted.changed()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(_)) => return "nobody holds the node's tunables any more".to_owned(),
-            Err(_) => serving.shards.memory.leave_room(),
+        tokio::select! {
+            biased;
+            changed = wanted.changed() => if changed.is_err() {
+                return "nobody holds the node's tunables any more".to_owned();
+            },
+            () = beat(&*serving.clock, LOOK) => serving.shards.memory.leave_room(),
         }
     }
 }

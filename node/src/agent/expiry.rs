@@ -1,6 +1,6 @@
 //! The active expiry cycle: bounded work, at a pace that follows what is due.
 
-use crate::serving::Serving;
+use crate::{cadence::beat, serving::Serving};
 use std::{sync::Arc, time::Duration};
 
 /// How many keys of one partition a step removes at most, so that no request waits long for the lock.
@@ -21,6 +21,7 @@ pub async fn expire(serving: Arc<Serving>) -> String {
         let step = serving.shards.memory.expire(limit);
         let now_ms = serving.time.now_ms();
         let due = step.next_due_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));
-        tokio::time::sleep(due.unwrap_or(IDLE).clamp(BUSY, IDLE)).await;
+        let soon = due.filter(|due| *due < IDLE).map(|due| tokio::time::sleep(due.max(BUSY)));
+        soon.unwrap_or_else(|| beat(&*serving.clock, IDLE)).await;
     }
 }

@@ -4,7 +4,7 @@
 //! outcome is told back. Whether everybody in sync has everything is the shards' business.
 
 use super::follow::min_in_sync;
-use crate::{serving::Serving, shards::HandOverAction, supervisor::Move};
+use crate::{cadence::beat, serving::Serving, shards::HandOverAction, supervisor::Move};
 use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND};
 use predis_raft::ProposeError;
 use predis_replica::{Ask, AskOutcome};
@@ -26,7 +26,7 @@ pub async fn give_away(serving: Arc<Serving>, mut wanted: mpsc::UnboundedReceive
                 moves.into_iter().flat_map(begin).collect()
             }
             () = serving.shards.copies.hand_over_drained() => serving.shards.copies.poll_hand_overs(),
-            () = tokio::time::sleep(POLL) => serving.shards.copies.poll_hand_overs(),
+            () = beat(&*serving.clock, POLL) => serving.shards.copies.poll_hand_overs(),
         };
         carry_out(&serving, actions).await;
     }

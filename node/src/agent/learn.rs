@@ -1,6 +1,6 @@
 //! Learning in the background: policies draw conclusions, shadows see the traffic, and trials end when their time is over.
 
-use crate::serving::Serving;
+use crate::{cadence::beat, serving::Serving};
 use predis_meta::Action;
 use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
@@ -25,14 +25,14 @@ pub async fn learn(serving: Arc<Serving>) -> String {
                 state.config().get(DRIFT_THRESHOLDS).and_then(|text| text.parse().ok()).unwrap_or_default(),
             );
         }
-        tokio::time::sleep(PACE).await;
+        beat(&*serving.clock, PACE).await;
     }
 }
 
 /// Ends trials whose time is over while this node leads: they must not need a trainer for that.
 pub async fn end_trials(serving: Arc<Serving>) -> String {
     loop {
-        tokio::time::sleep(TRIALS).await;
+        beat(&*serving.clock, TRIALS).await;
         let (state, now_ms) = (serving.meta.published().state, serving.clock.wall_ms());
         let over = state
             .models()

@@ -276,7 +276,7 @@ impl Front {
     async fn tick(self: Arc<Self>) {
         let mut version = 0;
         loop {
-            tokio::time::sleep(TICK).await;
+            crate::cadence::beat(&*self.serving.clock, TICK).await;
             let now_us = self.serving.clock.mono_us();
             self.stats.sample(now_us);
             self.collector.expire(now_us);

@@ -138,7 +138,7 @@ pub async fn serve(
         let accepted = accept(listener.as_mut()).await;
         Some((Ok::<_, io::Error>(accepted), listener))
     });
-    let access = shared.access.clone();
+    let (access, clock) = (shared.access.clone(), shared.clock.clone());
     let admin = change::Admin::new(shared.clone());
     let cluster = ClusterServer::new(cluster::Cluster::new(admin.clone(), stop.clone()));
     let topology = topology::Topology::new(shared.meta.clone(), access.clone(), stop.clone());
@@ -182,7 +182,7 @@ pub async fn serve(
         });
     tokio::select! {
         served = server => served,
-        never = report(&status, &reporter) => match never {},
+        never = report(&status, &*clock, &reporter) => match never {},
     }
 }
 
@@ -204,14 +204,14 @@ async fn say_what_is_served(reporter: &HealthReporter) {
 }
 
 /// Has the health service say of the whole node what `/readyz` says.
-async fn report(status: &Status, reporter: &HealthReporter) -> Infallible {
+async fn report(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> Infallible {
     loop {
         let health = match status.ready() {
             Ok(()) => ServingStatus::Serving,
             Err(_) => ServingStatus::NotServing,
         };
         reporter.set_service_status("", health).await;
-        tokio::time::sleep(REPORT).await;
+        crate::cadence::beat(clock, REPORT).await;
     }
 }
 

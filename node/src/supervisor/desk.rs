@@ -120,7 +120,7 @@ impl Desk {
     /// Watches for moments in which this process, or its machine, stood still. Never ends.
     pub async fn watch_time(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(PULSE).await;
+            crate::cadence::beat(&*self.clock, PULSE).await;
             drop(self.lock());
         }
     }

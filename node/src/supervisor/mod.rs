@@ -122,7 +122,7 @@ impl Supervisor {
             }
             if leadership.is_me {
                 self.tend().await;
-                tokio::time::sleep(self.profile.supervise).await;
+                crate::cadence::beat(&*self.clock, self.profile.supervise).await;
             } else {
                 // Nothing to do until leadership changes.
                 self.meta.leadership_changed(leadership).await;
