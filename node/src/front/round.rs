@@ -79,6 +79,7 @@ impl<'b> Requests<'b> {
         self.ends.len()
     }
 
+    #[inline]
     pub(super) fn get(&self, index: usize) -> &[&'b [u8]] {
         let begin = if index == 0 { 0 } else { self.ends[index - 1] };
         &self.args[begin..self.ends[index]]
@@ -317,8 +318,7 @@ impl Connection {
     /// Adds the reply of a command that was executed.
     pub(super) async fn say(&mut self, spec: &CommandSpec, reply: &Reply) -> io::Result<()> {
         if let Reply::Error(message) = reply {
-            self.front.stats.stripe(self.session.id).failed(spec.id, Some(message));
-            self.disconnect_for(message);
+            self.note_failure(spec, message);
         }
         let protocol = self.session.protocol();
         Out { protocol, bytes: &mut self.output, long: &mut self.long, gaps: &mut Vec::new() }.say(reply);
@@ -335,13 +335,18 @@ impl Connection {
     }
 
     /// Counts the error that the output has from there on, if it is one.
+    #[inline]
     pub(super) fn note_error(&self, spec: &CommandSpec, start: usize) {
-        if let Some((b'-', line)) = self.output[start..].split_first() {
-            let line = line.split(|byte| *byte == b'\r').next().unwrap_or_default();
-            let line = String::from_utf8_lossy(line);
-            self.front.stats.stripe(self.session.id).failed(spec.id, Some(&line));
-            self.disconnect_for(&line);
+        if let Some((b'-', rest)) = self.output[start..].split_first() {
+            let line = rest.split(|byte| *byte == b'\r').next().unwrap_or_default();
+            self.note_failure(spec, &String::from_utf8_lossy(line));
         }
+    }
+
+    #[cold]
+    fn note_failure(&self, spec: &CommandSpec, line: &str) {
+        self.front.stats.stripe(self.session.id).failed(spec.id, Some(line));
+        self.disconnect_for(line);
     }
 
     /// Adds the error of a command that was not executed.

@@ -46,6 +46,11 @@ pub fn key_slot(key: &[u8]) -> Slot {
 
 #[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
+    // Most keys have none, and sixteen bytes are compared at once where nothing ends the search early.
+    let has_brace = |some: &[u8; 16]| some.iter().fold(false, |has, byte| has | (*byte == b'{'));
+    if key.last_chunk().is_some_and(|last| !has_brace(last) && !key.as_chunks().0.iter().any(has_brace)) {
+        return key;
+    }
     let Some(open) = key.iter().position(|&b| b == b'{') else { return key };
     let inner = &key[open + 1..];
     match inner.iter().position(|&b| b == b'}') {
@@ -82,8 +87,9 @@ impl PartitionCount {
     }
 
     /// The partition that a slot lies in.
+    #[inline]
     pub fn partition_of(self, slot: Slot) -> PartitionId {
-        PartitionId(slot.0 / (SLOTS / self.0))
+        PartitionId((u32::from(slot.0) * u32::from(self.0) / u32::from(SLOTS)) as u16)
     }
 
     /// The slots of a partition, as numbers.

@@ -33,6 +33,9 @@ fn steps_for(written_bytes: usize) -> usize {
 /// Whether room must be made, with all that any thread added before it asked taken into account by one of them
 /// at least: the fence keeps two threads that each charge one class and read the other from both missing it.
 pub(in crate::shards) fn is_over(pool: &Pool) -> bool {
+    if pool.budget() == u64::MAX {
+        return false;
+    }
     fence(Ordering::SeqCst);
     pool.over()
 }

@@ -41,6 +41,7 @@ pub(in crate::shards) struct Guarded {
 
 impl Guarded {
     /// What `predis_replica` decides requests by.
+    #[inline]
     pub(in crate::shards) fn local(&self, identity: Replica, lease_valid: bool, now_us: u64) -> Local {
         let hold = |hand_over: &HandOver| hand_over.hold(self.owner.epoch, now_us);
         Local {

@@ -209,7 +209,7 @@ impl Turn<'_> {
     }
 
     /// Begins a step, if it may be carried out; in which epoch.
-    #[inline]
+    #[inline(always)]
     fn begin(&mut self, guarded: &Guarded, writes: bool) -> Result<Epoch, Refused> {
         let Serving { partitions, streams, .. } = self.serving;
         let decision = decide(&partitions.look_with(guarded, self.lease_valid), &guarded.owner);

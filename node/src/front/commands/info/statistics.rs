@@ -35,6 +35,7 @@ fn traffic(request: &Request<'_>, fields: &mut Fields) {
     fields.put("instantaneous_output_kbps", kilobits(rates.net_out_bytes));
     fields.put("rejected_connections", stats.connections_refused());
     fields.put("client_query_buffer_limit_disconnections", stats.clients_cut_off());
+    fields.put("migrate_cached_sockets", 0);
     for (name, total) in
         ["keys", "items", "prefixes"].into_iter().zip(request.front.serving.tracking.totals())
     {
