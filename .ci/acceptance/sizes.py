@@ -5,13 +5,18 @@ usage: sizes.py PREDIS [PART ...]
 empty       memory and processor time of a node that nobody uses
 slots       what CLUSTER SLOTS of three nodes says
 long_value  what a SET of 500 MB adds to resident memory, and how long 100 MB through the proxy keep another client waiting
-collection  how long a list and a hash of two million elements keep their partition, when copied and deleted
+collection  how long a list and a hash of two million elements keep their partition, when copied, renamed and deleted
+full        processor time of a SET into a full node, for three numbers of partitions
+proxy       processor time of the proxy endpoint for the node's own keys, as a part of that of its cluster port
+give_back   resident memory some seconds after a lower maxmemory, and after FLUSHALL
 """
 
 import argparse
 import concurrent.futures
 import pathlib
 import re
+import statistics
+import subprocess
 import time
 from collections.abc import Callable
 
@@ -28,6 +33,19 @@ def proc(node: lab.Server) -> pathlib.Path:
 def peak_mb(node: lab.Server) -> float:
     """The most resident memory so far."""
     return int(re.findall(r"VmHWM:\s*(\d+)", (proc(node) / "status").read_text())[0]) * 1024 / 1e6
+
+
+def used_ns(node: lab.Server) -> int:
+    """The processor time of all threads."""
+    return sum(int(path.read_text().split()[0]) for path in proc(node).glob("task/*/schedstat"))
+
+
+def bench_us(args: argparse.Namespace, node: lab.Server, port: int, keys: int, requests: int = 400_000) -> float:
+    """The node's processor time for each SET of 64 bytes, with 16 ahead."""
+    options = ["--ratio", "0:1", "--pipeline", 16, "--value-size", 64, "--keys", keys, "--requests", requests]
+    command, before_ns = [args.predis, "bench", "--addr", f"127.0.0.1:{port}", "--seed", time.time_ns(), *options], used_ns(node)
+    subprocess.run([str(word) for word in command], capture_output=True, timeout=120, check=True)
+    return (used_ns(node) - before_ns) / 1000 / requests
 
 
 def longest_wait_ms(port: int, words: types_lab.Words, work: Callable[..., object], *args: object) -> float:
@@ -53,11 +71,10 @@ def set_and_get(port: int) -> None:
 def empty(args: argparse.Namespace, folder: pathlib.Path) -> None:
     """Over 20 seconds."""
     with types_lab.cluster(args, folder, 1, []) as (node,):
-        used_ns = []
-        for pause_s in (12, 20):
-            time.sleep(pause_s)
-            used_ns.append(sum(int(path.read_text().split()[0]) for path in proc(node).glob("task/*/schedstat")))
-        print(f"empty: {node.rss_bytes() / 1e6:.0f} MB, {(used_ns[1] - used_ns[0]) / 20e9:.2%} of a core")
+        time.sleep(12)
+        before_ns = used_ns(node)
+        time.sleep(20)
+        print(f"empty: {node.rss_bytes() / 1e6:.0f} MB, {(used_ns(node) - before_ns) / 20e9:.2%} of a core")
 
 
 def slots(args: argparse.Namespace, folder: pathlib.Path) -> None:
@@ -99,9 +116,36 @@ def collection(args: argparse.Namespace, folder: pathlib.Path) -> None:
             time.sleep(3)
 
 
+def full(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """Every key is new. The first two runs fill the node."""
+    for count in (256, 2048, 16384):
+        with types_lab.cluster(args, folder, 1, ["--copies", "1", "--partitions", str(count)]) as (node,):
+            ask(node.resp, "CONFIG", "SET", "maxmemory", "64mb")
+            took = [bench_us(args, node, node.resp, 10**9) for _ in range(5)]
+            print(f"full: {statistics.median(took[2:]):.1f} us with {count} partitions")
+
+
+def proxy(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """The median of five rounds."""
+    with types_lab.cluster(args, folder, 1, ["--copies", "1"]) as (node,):
+        parts = [bench_us(args, node, node.proxy, 10**5) / bench_us(args, node, node.resp, 10**5) for _ in range(5)]
+        print(f"proxy: {statistics.median(parts):.2f}")
+
+
+def give_back(args: argparse.Namespace, folder: pathlib.Path) -> None:
+    """Nobody writes meanwhile."""
+    with types_lab.cluster(args, folder, 1, ["--copies", "1"]) as (node,):
+        bench_us(args, node, node.resp, 10**9, 2_000_000)
+        for words in ("CONFIG SET maxmemory 100mb", "FLUSHALL"):
+            before = node.rss_bytes()
+            ask(node.resp, *words.split())
+            time.sleep(10)
+            print(f"give_back: {before / 1e6:.0f} MB, and {node.rss_bytes() / 1e6:.0f} MB 10 s after {words}")
+
+
 def main() -> None:
     """Runs the parts."""
-    parts = {part.__name__: part for part in (empty, slots, long_value, collection)}
+    parts = {part.__name__: part for part in (empty, slots, long_value, collection, full, proxy, give_back)}
     args = types_lab.arguments(types_lab.parser(__doc__, 13401, parts))
     with lab.workplace("sizes") as folder:
         for part in args.parts:

@@ -26,8 +26,8 @@ import types_lab
 from types_lab import Client, Endpoint, Words
 
 KEYS = 1000
-# How many elements each has, and how many keys are measured.
-SHAPES = {"hash": (10, 80_000), "set": (50, 25_000), "zset": (50, 20_000), "list": (100, 15_000), "stream": (1000, 400)}
+# How many elements each has, and how many keys are measured: so many that what a server takes once is a few per cent.
+SHAPES = {"hash": (10, 400_000), "set": (50, 125_000), "zset": (50, 100_000), "list": (100, 75_000), "stream": (1000, 2000)}
 SCRIPT = (
     "redis.call('HSET', KEYS[1], 'a', ARGV[1]) redis.call('HINCRBY', KEYS[1], 'n', 1) return redis.call('HGET', KEYS[1], 'a')"
 )
