@@ -46,8 +46,11 @@ pub fn key_slot(key: &[u8]) -> Slot {
 
 #[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // Most keys have none, and sixteen bytes are compared at once where nothing ends the search early.
-    let has_brace = |some: &[u8; 16]| some.iter().fold(false, |has, byte| has | (*byte == b'{'));
+    // Most keys have none: eight bytes are looked at at once, for one that the brace makes zero.
+    let has_brace = |some: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*some) ^ u64::from_ne_bytes([b'{'; 8]);
+        word.wrapping_sub(u64::from_ne_bytes([1; 8])) & !word & u64::from_ne_bytes([0x80; 8]) != 0
+    };
     if key.last_chunk().is_some_and(|last| !has_brace(last) && !key.as_chunks().0.iter().any(has_brace)) {
         return key;
     }
@@ -129,6 +132,16 @@ impl From<PartitionCount> for u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tag_is_found_wherever_it_stands() {
+        for (before, after) in (0..30).flat_map(|before| (0..30).map(move |after| (before, after))) {
+            assert_eq!(
+                hash_tag(format!("{}{{t}}{}", "z".repeat(before), "|".repeat(after)).as_bytes()),
+                b"t"
+            );
+        }
+    }
 
     #[test]
     fn slots_agree_with_the_cluster_specification() {

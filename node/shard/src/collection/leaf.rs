@@ -149,18 +149,18 @@ impl<'a> Leaf<'a> {
 
     /// The rank and the value of the field with this name, whatever their order.
     pub(super) fn find(self, name: &[u8]) -> Option<(usize, &'a [u8])> {
-        let Pairs { names, mut values, mut bytes, left } = self.pairs();
-        if names.form >= IN_BYTES {
-            let found = self.pairs().enumerate().find(|(_, (known, _))| same(known, name));
-            return found.map(|(rank, (_, value))| (rank, value));
-        }
-        for rank in 0..if holds(names.form, name.len()) { left } else { 0 } {
-            let (known, value) = (bytes.split_off(..name.len())?, bytes.split_off(..values.next())?);
-            if same(known, name) {
-                return Some((rank, value));
+        let Pairs { mut names, mut values, bytes, left } = self.pairs();
+        // A loop for each usual form, which then asks for none.
+        match (names.form, values.form) {
+            (form, _) if !holds(form, name.len()) => None,
+            (..IN_BYTES, all @ ..IN_BYTES) => {
+                search(bytes, (0..left).map(|_| (name.len(), all.into())), name)
             }
+            (..IN_BYTES, IN_BYTES) => {
+                search(bytes, values.each.iter().map(|one| (name.len(), (*one).into())), name)
+            }
+            _ => search(bytes, (0..left).map(|_| (names.next(), values.next())), name),
         }
-        None
     }
 
     /// How many fields come before something, and the first that does not.
@@ -179,6 +179,27 @@ impl<'a> Leaf<'a> {
         }
         (self.len() - low.left, found)
     }
+}
+
+/// Looks for a name among fields whose names and values have these lengths. Names that are alike mostly differ at their ends.
+#[inline(always)]
+fn search<'a>(
+    bytes: &'a [u8],
+    lengths: impl Iterator<Item = (usize, usize)>,
+    name: &[u8],
+) -> Option<(usize, &'a [u8])> {
+    let (last, mut end) = (name.last_chunk::<4>(), 0);
+    for (rank, (name_bytes, value_bytes)) in lengths.enumerate() {
+        end += name_bytes;
+        if name_bytes == name.len()
+            && last.is_none_or(|last| bytes[end - 4..end] == *last)
+            && same(&bytes[end - name_bytes..end], name)
+        {
+            return Some((rank, &bytes[end..end + value_bytes]));
+        }
+        end += value_bytes;
+    }
+    None
 }
 
 /// A leaf of these fields, without room.

@@ -72,8 +72,7 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
         let is_long = value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES);
         has_shrunk |= !is_long && put(&mut draft, field, order);
         if is_long || draft.exceeds(LEAF_FIELDS) {
-            let mut table = Box::new(Table::new(order, hasher));
-            table.put_all(draft.leaf().pairs().map(|(name, value)| (name, Some(value))));
+            let mut table = Box::new(Table::of(draft.leaf(), order, hasher));
             table.put_all(is_long.then_some(field).into_iter().chain(fields));
             let grown = table.len() as i64 - before;
             return (Edited::Table(table), grown);

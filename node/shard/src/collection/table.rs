@@ -3,6 +3,7 @@
 use predis_policy::Rank;
 use predis_types::packed::Field;
 
+use super::leaf::Leaf;
 use super::order::{Order, Pair, score};
 use super::tree::Tree;
 use crate::arena::Place;
@@ -30,6 +31,19 @@ impl Table {
     pub(crate) fn new(order: Order, hasher: KeyHasher) -> Table {
         let hashed = (order != Order::Name).then(|| Box::new(Data::new(hasher, (Cost::Memory, false))));
         Table { hashed, tree: Tree::default(), order, cost: 0 }
+    }
+
+    /// With the fields of a small collection.
+    pub(super) fn of(leaf: Leaf<'_>, order: Order, hasher: KeyHasher) -> Table {
+        let mut table = Table::new(order, hasher);
+        if order == Order::Name {
+            table.tree = Tree::from(leaf);
+            table.cost =
+                leaf.pairs().map(|(name, value)| cost::of_field(order, name.len(), value.len())).sum();
+        } else {
+            table.put_all(leaf.pairs().map(|(name, value)| (name, Some(value))));
+        }
+        table
     }
 
     pub(crate) fn len(&self) -> usize {

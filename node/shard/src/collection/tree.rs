@@ -40,6 +40,13 @@ impl Default for Tree {
     }
 }
 
+impl From<Leaf<'_>> for Tree {
+    /// One that is too large is split when it is changed.
+    fn from(leaf: Leaf<'_>) -> Tree {
+        Tree { len: leaf.len(), body: Body::Leaf(leaf.0[..leaf.size_bytes()].into()) }
+    }
+}
+
 /// The child in which fields stop being before something.
 #[inline]
 fn child_of(children: &[Tree], is_before: impl Fn(Pair<'_>) -> bool) -> usize {
@@ -156,7 +163,7 @@ fn change_leaf(bytes: &mut Box<[u8]>, change: &mut Change<'_>) -> Option<Tree> {
         return None;
     }
     // What grows at one end leaves full leaves behind.
-    let kept = if rank == 0 || rank + 1 >= len { rank.clamp(1, len - 1) } else { len / 2 };
+    let kept = if !removes && (rank == 0 || rank + 1 == len) { rank.max(1) } else { len / 2 };
     let right = written(leaf.pairs().behind(kept));
     *bytes = written(leaf.pairs().take(kept)).into();
     Some(Tree { len: len - kept, body: Body::Leaf(right.into()) })

@@ -148,7 +148,7 @@ impl Partitions {
     }
 
     /// The same with a lease that was read before.
-    #[inline]
+    #[inline(always)]
     pub(in crate::shards) fn look_with(&self, guarded: &Guarded, lease_valid: bool) -> Local {
         // Only a hand-over asks for the time.
         let now_us = if guarded.hand_over.is_some() { self.clock.mono_us() } else { 0 };
