@@ -61,8 +61,9 @@ impl Shard {
             let keys = [from, to].map(|key| store.key(key));
             let is_held = from != to
                 && store.many_fields(keys[0]).is_some_and(|(held, fields, _)| {
-                    let fields = fields.iter().map(|(name, value)| (name, Some(value)));
-                    held == kind && store.digest(fields) == store.digest(Unpack(packed))
+                    let own = fields.iter().map(|(name, value)| (name, Some(value)));
+                    (held, fields.len()) == (kind, Unpack(packed).count())
+                        && store.digest(own) == store.digest(Unpack(packed))
                 });
             if is_held {
                 store.keyspace.move_table(&store.cx, keys, kind, expire_at_ms);
