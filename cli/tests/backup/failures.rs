@@ -134,5 +134,5 @@ fn what_is_no_backup_is_said_to_be_none() {
     }
     fs::write(directory.path().join("index.json"), "{\"format\": 9}").unwrap();
     let said = refused(&mut here(&format!("backup show {path}")), 1);
-    assert!(said.contains("index.json is of format 9, and this program reads up to 2"), "{said}");
+    assert!(said.contains("index.json is of format 9, and this program reads up to 3"), "{said}");
 }

@@ -86,7 +86,7 @@ async fn make(cluster: &Cluster) -> Made {
 /// What is said of a backup, and where it is refused; its cluster's id and how many keys it has.
 fn inspect(cluster: &Cluster, directory: &str) -> (String, Value) {
     let shown = json(&mut here(&format!("backup show {directory}")));
-    assert_eq!((&shown["format"], shown["files"].as_array().unwrap().len()), (&2.into(), 16));
+    assert_eq!((&shown["format"], shown["files"].as_array().unwrap().len()), (&3.into(), 16));
     let acme = &shown["tenants"][1];
     assert_eq!((&acme["name"], &acme["ack"]), (&"acme".into(), &"quorum".into()));
     assert_eq!(shown["settings"]["min-in-sync"], "auto");

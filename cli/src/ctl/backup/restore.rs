@@ -164,7 +164,8 @@ impl Restoring<'_> {
     async fn all(&self, checked: Vec<Checked>, overwrite: bool) -> Result<BTreeMap<u32, Home>, Failure> {
         let status = look(&self.members, self.backup.index(), overwrite).await?;
         let homes = self.homes(&status).await?;
-        for (tenant, home) in self.backup.index().tenants.iter().zip(homes.values()) {
+        for tenant in &self.backup.index().tenants {
+            let home = &homes[&tenant.id];
             for text in tenant.libraries.iter().cloned() {
                 let request =
                     WriteLibraryRequest { token: self.token, tenant: home.id, text, replace: overwrite };

@@ -3,6 +3,7 @@
 use http_body_util::{BodyExt, Full};
 use predis_proto::admin::{
     BackupPart, CountBackupReply, Cut, LessonReply, ListModelsReply, Model, Node, Partition, StatusReply,
+    Tenant,
 };
 use predis_types::ClusterId;
 use prost::Message;
@@ -97,6 +98,7 @@ fn status(calls: &BTreeSet<String>, addr: SocketAddr) -> Vec<u8> {
         partition_count: 1,
         partitions_in_place: Some(1),
         partitions: vec![Partition { primary: 1, ..Partition::default() }],
+        tenants: vec![Tenant { name: "default".into(), ..Tenant::default() }],
         ..StatusReply::default()
     }
     .encode_to_vec()
