@@ -1,6 +1,6 @@
 //! What can be wrong with a file of a backup. Does not know its name: whoever opened it does.
 
-use crate::FORMAT;
+use crate::frame::FORMAT;
 
 /// Why a file is not what it should be.
 #[derive(Debug, thiserror::Error)]

@@ -6,10 +6,13 @@
 //! ```
 //! An announced length allocates nothing by itself. Does not know what is in a frame.
 
-use crate::{Damage, FORMAT};
+use crate::Damage;
 use bytes::Bytes;
 use predis_types::limits::MAX_MESSAGE_BYTES;
 use std::io::{self, Read};
+
+/// The format of a backup in which these files last changed.
+pub(crate) const FORMAT: u32 = 2;
 
 /// What every file begins with.
 pub(crate) const MAGIC: &[u8; 8] = b"PREDISBK";

@@ -210,7 +210,7 @@ fn what_is_foreign_newer_or_missing_is_said_by_name() {
 
     let text = String::from_utf8(index).unwrap();
     for (from, to, words) in [
-        ("\"format\": 2", "\"format\": 3", "index.json is of format 3, and this program reads up to 2"),
+        ("\"format\": 3", "\"format\": 4", "index.json is of format 4, and this program reads up to 3"),
         ("\"default\"", "\"defaults\"", "index.json is damaged: it fails its checksum"),
         ("\"files\"", "\"filed\"", "index.json is damaged: unknown field"),
         ("{", "", "index.json is damaged"),
