@@ -31,7 +31,7 @@ async fn parameters_are_found_by_patterns() {
         assert_eq!(value(&mut client, name).await, expected, "{name}");
     }
     assert_eq!(client.call("CONFIG GET nonsense").await, Reply::Array(vec![]));
-    assert_eq!(items(client.call("CONFIG GET max* maxmemory").await).len(), 6, "each once");
+    assert_eq!(items(client.call("CONFIG GET max* maxmemory").await).len(), 10, "each once");
     client.call("HELLO 3").await;
     assert_eq!(client.call("CONFIG GET timeout").await, Reply::Map(vec![(bulk("timeout"), bulk("0"))]));
 }

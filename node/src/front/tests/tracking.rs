@@ -50,7 +50,7 @@ async fn expiry_flushes_and_lost_partitions_are_told() {
     writer.call("SET b 1").await;
     reader.call("GET b").await;
     assert_eq!(writer.call("FLUSHALL").await, Reply::ok());
-    assert_eq!(reader.reply().await, invalidated(&["b"]));
+    assert_eq!(reader.reply().await, Reply::Push(vec![bulk("invalidate"), Reply::Null]));
     reader.call("GET b").await;
     let partition = rig.serving.shards.partitions.count().partition_of(predis_types::key_slot(b"b"));
     rig.give_away(&[partition.0]).await;
@@ -89,7 +89,10 @@ async fn modes_decide_what_is_told() {
 async fn what_cannot_be_tracked_is_said() {
     let rig = Rig::new().await;
     let mut old = rig.client();
-    assert!(old.error("CLIENT TRACKING ON").await.starts_with("ERR CLIENT TRACKING needs RESP3"));
+    for line in ["CLIENT TRACKING ON", "GET k", "SET k v"] {
+        assert!(!old.call(line).await.is_error(), "{line}");
+    }
+    assert_eq!(old.call("PING").await, Reply::simple("PONG"), "RESP2 has no way to tell it");
     let mut client = rig.client();
     client.call("HELLO 3").await;
     for (line, words) in [

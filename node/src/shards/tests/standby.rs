@@ -98,7 +98,7 @@ fn a_copy_shows_what_is_committed_and_how_old_it_is() {
         Came::Refused(Refused::Moved(ME.node)),
         "to whom a copy will not do"
     );
-    assert_eq!(pair.read("SET k x"), Came::Refused(Refused::TryAgain), "nobody sends writes this way");
+    assert_eq!(pair.read("SET k x"), Came::Refused(Refused::Moved(ME.node)), "a copy takes no write");
     assert_eq!(pair.replica.shards.serving.standby(), Standby { copies: 1, readable: 1, stale_us: Some(0) });
 }
 
