@@ -41,8 +41,8 @@ def used_ns(node: lab.Server) -> int:
 
 
 def bench_us(args: argparse.Namespace, node: lab.Server, port: int, keys: int, requests: int = 400_000) -> float:
-    """The node's processor time for each SET of 64 bytes, with 16 ahead."""
-    options = ["--ratio", "0:1", "--pipeline", 16, "--value-size", 64, "--keys", keys, "--requests", requests]
+    """The node's processor time for each SET, with 16 ahead."""
+    options = ["--ratio", "0:1", "--pipeline", 16, "--distribution", "uniform", "--keys", keys, "--requests", requests]
     command, before_ns = [args.predis, "bench", "--addr", f"127.0.0.1:{port}", "--seed", time.time_ns(), *options], used_ns(node)
     subprocess.run([str(word) for word in command], capture_output=True, timeout=120, check=True)
     return (used_ns(node) - before_ns) / 1000 / requests
