@@ -6,7 +6,7 @@ use predis_proto::admin::{
     AddTokenRequest, CreateUserRequest, ListUsersRequest, NewToken, RevokeTokenRequest, StatusRequest,
     cluster_client::ClusterClient, users_client::UsersClient,
 };
-use predis_types::{Secret, TokenDigest};
+use predis_types::{Secret, TokenDigest, limits::MAX_TOKENS};
 use std::{
     fmt::Display,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -15,9 +15,6 @@ use std::{
 /// How long one call may take, and one attempt at all of them.
 const CALL: Duration = Duration::from_secs(3);
 const ATTEMPT: Duration = Duration::from_secs(15);
-
-/// As many as a cluster lets a user have.
-const MAX_TOKENS: usize = 8;
 
 /// A node, and what is expected of its cluster.
 pub struct Target {

@@ -23,7 +23,6 @@ mod io;
 mod lease;
 mod life;
 mod links;
-mod lock;
 mod metrics;
 mod node;
 mod readiness;

@@ -6,11 +6,11 @@
 //! Notes of one node arrive in order, and at most once: those for a member that cannot be reached, or does not keep up, are dropped
 //! and counted. Does not know what they mean.
 
-use crate::{lock::lock, serving::Serving};
+use crate::serving::Serving;
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic, replica_client::ReplicaClient};
 use predis_shard::Kind;
-use predis_types::{NodeId, TenantId, limits::MAX_MESSAGE_BYTES};
+use predis_types::{NodeId, TenantId, limits::MAX_MESSAGE_BYTES, lock};
 use std::{
     collections::BTreeMap,
     sync::{

@@ -7,12 +7,13 @@ use crate::{
     export::{self, Item, Lane},
     history::History,
     incidents::Incidents,
-    lock, remediation,
+    remediation,
     rules::{self, Acts},
     signals::{self, Signals},
     snapshot::{Cluster, Snapshot},
 };
 use predis_client::AdminChannel;
+use predis_types::lock;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

@@ -10,10 +10,9 @@ use crate::{
     contents::{Header, Trailer, changes_of, page_of},
     file_name,
     frame::{Kind, head, prefix},
-    index::hex,
 };
 use bytes::Bytes;
-use predis_types::{ClusterId, PartitionCount};
+use predis_types::{ClusterId, PartitionCount, hex};
 use sha2::{Digest, Sha256};
 use std::{
     cell::Cell,

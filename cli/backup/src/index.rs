@@ -98,7 +98,7 @@ impl Index {
 
     fn sum(&self) -> serde_json::Result<String> {
         let bare = Index { checksum: String::new(), ..self.clone() };
-        Ok(hex(&Sha256::digest(serde_json::to_vec(&bare)?)))
+        Ok(predis_types::hex(&Sha256::digest(serde_json::to_vec(&bare)?)))
     }
 
     /// Reads an index and holds it against its rules.
@@ -146,9 +146,4 @@ impl Index {
         let at = self.tenants.binary_search_by_key(&id, |tenant| tenant.id).ok()?;
         self.tenants.get(at)
     }
-}
-
-/// Lower-case hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -8,9 +8,8 @@ use crate::{
     contents::{Contents, Header, Item, changes_of, set_of},
     fate::Fates,
     frame::{Frame, Frames, Kind},
-    index::hex,
 };
-use predis_types::{PartitionId, key_slot};
+use predis_types::{PartitionId, hex, key_slot};
 use sha2::{Digest, Sha256};
 use std::{
     fs::File,

@@ -79,7 +79,7 @@ impl Authority {
         let key = KeyPair::generate()?;
         // Two authorities never share a name, so that an error names the right one.
         let digest = Sha256::digest(key.subject_public_key_info());
-        let name: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+        let name = predis_types::hex(&digest[..4]);
         let mut params = params(&format!("predis authority {name}"), validity(days));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -85,8 +85,7 @@ pub(crate) fn run(EvidenceArgs { out, source, cluster }: &EvidenceArgs) -> Resul
             None => missing.push(format!("{name}: it takes --source")),
         }
     }
-    let digest =
-        |text: &str| Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let digest = |text: &str| predis_types::hex(&Sha256::digest(text));
     (index["sha256"], index["missing"]) =
         (files.iter().map(|(name, text)| (name, digest(text))).collect(), json!(missing));
     files.push(("index.json".to_owned(), format!("{index:#}")));

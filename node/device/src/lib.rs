@@ -21,9 +21,3 @@ pub use counts::{Counts, Histogram};
 pub use queue::DeviceQueue;
 pub use ring::{Ring, RingError, Rings};
 pub use ticket::Ticket;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

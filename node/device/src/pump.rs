@@ -1,9 +1,9 @@
 //! What keeps a device at work. The driver is called without the backlog's lock: one that hangs holds up nobody else.
 
 use crate::backlog::{Backlog, Job};
-use crate::lock;
 use bytes::Bytes;
 use predis_kernels::{Device, Error, Nvml};
+use predis_types::lock;
 use std::{
     io,
     sync::{Arc, Mutex, Weak},

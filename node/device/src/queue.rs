@@ -2,7 +2,6 @@
 
 use crate::backlog::{Backlog, Job};
 use crate::counts::Counts;
-use crate::lock;
 use crate::pump::{self, Pump};
 use crate::ticket::Ticket;
 use bytes::Bytes;
@@ -10,7 +9,7 @@ use predis_kernels::{
     About, Address, Batch, Device, Error, MAX_KEY_BYTES, MAX_VALUE_BYTES, Query, Record, Rows, Slots,
 };
 use predis_shard::{DeviceFailed, Resident, Space, Tier};
-use predis_types::Clock;
+use predis_types::{Clock, lock};
 use std::{
     io,
     sync::{

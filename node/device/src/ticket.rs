@@ -1,8 +1,8 @@
 //! What a job will come to, for tasks and threads that wait for it.
 
-use crate::lock;
 use bytes::Bytes;
 use predis_kernels::Error;
+use predis_types::lock;
 use std::{
     ops::Range,
     sync::{Arc, Condvar, Mutex},

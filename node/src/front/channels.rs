@@ -6,14 +6,13 @@
 use super::error::Error;
 use super::notifications::Classes;
 use super::session::{Door, Session};
-use crate::lock::lock;
 use crate::relay::Relay;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use predis_proto::replica::{Note, Topic};
 use predis_resp::Reply;
 use predis_shard::glob_matches;
-use predis_types::TenantId;
+use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::{
     Arc, Mutex,

@@ -1,7 +1,6 @@
 //! What EVAL and FCALL name. Scripts are a cache: a node that lacks one asks the others. Libraries are agreed on.
 
 use super::Front;
-use crate::lock::lock;
 use crate::relay::note;
 use crate::shards::{Call, Program};
 use bytes::Bytes;
@@ -9,7 +8,7 @@ use predis_meta::ClusterState;
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, parse_integer};
 use predis_script::{Library, Machine, Script, sha1};
-use predis_types::TenantId;
+use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

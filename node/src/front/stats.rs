@@ -11,8 +11,8 @@ pub use super::rates::Totals;
 
 use super::histogram::Histogram;
 use super::rates::Rates;
-use crate::lock::lock;
 use predis_resp::CommandId;
+use predis_types::lock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::{array, collections::BTreeMap};

@@ -12,12 +12,11 @@
 mod broadcast;
 
 use super::session::Session;
-use crate::lock::lock;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use predis_resp::{Protocol, Reply};
 use predis_shard::{Effect, Effects};
-use predis_types::{Database, PartitionCount, PartitionId, TenantId};
+use predis_types::{Database, PartitionCount, PartitionId, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -3,7 +3,7 @@
 mod chart;
 mod views;
 
-use crate::{lock, roi, snapshot::answer, watch::Ops};
+use crate::{roi, snapshot::answer, watch::Ops};
 use axum::{
     Router,
     extract::State,
@@ -15,7 +15,7 @@ use predis_client::AdminChannel;
 use predis_proto::admin::{
     InsightsRequest, ListAuditRequest, SampledKey, audit_client::AuditClient, cluster_client::ClusterClient,
 };
-use predis_types::{Secret, TokenDigest};
+use predis_types::{Secret, TokenDigest, lock};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, VecDeque},

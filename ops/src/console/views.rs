@@ -1,8 +1,9 @@
 //! What the cluster's page shows, as JSON.
 
 use super::chart;
-use crate::{forecast, lock, watch::Ops};
+use crate::{forecast, watch::Ops};
 use predis_proto::admin::{Event, SampledKey};
+use predis_types::lock;
 use serde_json::{Value, json};
 
 const CHARTS: [(&str, &[&str]); 12] = [

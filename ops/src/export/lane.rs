@@ -6,7 +6,7 @@ use super::{
     Item, Takes,
     http::{Answer, Endpoint, Post},
 };
-use crate::lock;
+use predis_types::lock;
 use serde::Serialize;
 use std::{
     collections::VecDeque,

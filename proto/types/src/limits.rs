@@ -24,3 +24,6 @@ pub const MAX_COPIES: u8 = 5;
 
 /// The longest name of a node, zone, region, tenant or configuration key, in bytes.
 pub const MAX_NAME_BYTES: usize = 64;
+
+/// The most tokens a user may have.
+pub const MAX_TOKENS: usize = 8;

@@ -5,9 +5,12 @@
 
 use crate::{
     ClusterInfo, ClusterState, MAX_AUDIT_ENTRIES, Model, ModelStatus, OLDEST_WRITTEN, PartitionState,
-    limits::{MAX_SEATS, MAX_TOKENS},
+    limits::MAX_SEATS,
 };
-use predis_types::{Epoch, Incarnation, TenantId, limits::MAX_COPIES};
+use predis_types::{
+    Epoch, Incarnation, TenantId,
+    limits::{MAX_COPIES, MAX_TOKENS},
+};
 use std::collections::BTreeSet;
 
 type Checked = Result<(), String>;

@@ -24,9 +24,6 @@ pub const RESERVED_USERS: usize = 128;
 /// The longest name of who proposes, in bytes: a user's, and what says that it is one.
 pub const MAX_ACTOR_BYTES: usize = 80;
 
-/// The most tokens a user may have.
-pub const MAX_TOKENS: usize = 8;
-
 /// The most dynamic settings a cluster may have.
 pub const MAX_CONFIG_KEYS: usize = 1024;
 

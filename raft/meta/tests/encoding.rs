@@ -12,9 +12,12 @@ use files::compare;
 use predis_meta::{
     Action, ClusterState, DecodeError, InSyncChange, NewToken, OLDEST_WRITTEN, PlacementChange,
     PlacementKind, UserRole, VERSION, decode_command, decode_state, encode_command, encode_state,
-    limits::{MAX_FOUNDING_USERS, MAX_PLACEMENT_CHANGES, MAX_SEATS, MAX_TOKENS},
+    limits::{MAX_FOUNDING_USERS, MAX_PLACEMENT_CHANGES, MAX_SEATS},
 };
-use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, limits::MAX_COPIES};
+use predis_types::{
+    Epoch, Incarnation, NodeId, PartitionId, Replica,
+    limits::{MAX_COPIES, MAX_TOKENS},
+};
 use samples::{FULL, actions, command, create, replica, state_after, user};
 use std::collections::BTreeSet;
 

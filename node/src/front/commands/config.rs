@@ -7,9 +7,10 @@ use super::Request;
 use super::parameters::{Change, INERT, PARAMETERS, Parameter, named};
 use crate::front::error::{Error, quoted};
 use crate::front::glob;
-use crate::{front::notifications, lock::lock, saving::SAVE};
+use crate::{front::notifications, saving::SAVE};
 use predis_meta::{Action, Expect};
 use predis_resp::{CommandId, Reply};
+use predis_types::lock;
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {

@@ -1,10 +1,10 @@
 //! SLOWLOG, LATENCY, MONITOR, MEMORY STATS and PREDIS.TRACE.
 
 use super::{Request, is, text};
-use crate::front::{error::Error, insight::lock, process};
+use crate::front::{error::Error, process};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
-use predis_types::TraceParent;
+use predis_types::{TraceParent, lock};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// The one event that LATENCY knows.

@@ -1,10 +1,9 @@
 //! Hot and big keys, of one command in 128 over the last ten to twenty seconds.
 
-use super::lock;
 use crate::{front::session::Session, serving::Serving};
 use predis_proto::admin::SampledKey;
 use predis_resp::{CommandSpec, parse_integer};
-use predis_types::{TenantId, mix64};
+use predis_types::{TenantId, lock, mix64};
 use std::{
     cmp::Reverse,
     collections::BTreeMap,

@@ -9,10 +9,10 @@ mod spans;
 pub(super) use slow::Slow;
 
 use super::{Front, connection::Connection, session::Session};
-pub(super) use crate::lock::lock;
 use crate::shards::Deed;
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
+use predis_types::lock;
 use std::sync::{
     Mutex, Weak,
     atomic::{AtomicBool, Ordering::Relaxed},

@@ -1,10 +1,9 @@
 //! This node's parts of callers' traces, kept until somebody takes them. They name no key.
 
-use super::lock;
 use crate::front::{Front, connection::Connection};
 use predis_proto::admin::Span;
 use predis_resp::{CommandSpec, Flag};
-use predis_types::{TraceParent, key_slot};
+use predis_types::{TraceParent, key_slot, lock};
 use std::sync::{
     Mutex,
     atomic::{AtomicU64, Ordering::Relaxed},

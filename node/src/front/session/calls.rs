@@ -2,8 +2,8 @@
 //! something.
 
 use super::Session;
-use crate::lock::lock;
 use predis_resp::Reply;
+use predis_types::lock;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::task::{Context, Poll};

@@ -20,7 +20,7 @@ impl Session {
         let age = seconds(now_us.saturating_sub(self.created_us));
         let memory = query + free + output + size_of::<Session>() as u64;
         let ([sub, psub, ssub], db) = (
-            crate::lock::lock(&self.subscriptions).names.each_ref().map(|names| names.len()),
+            predis_types::lock(&self.subscriptions).names.each_ref().map(|names| names.len()),
             self.database().number(),
         );
         let written = write!(

@@ -121,7 +121,7 @@ impl Session {
     /// Adds what it is to be told to its output.
     pub(in crate::front) fn take_pushes(&self, out: &mut BytesMut) {
         if self.was_pushed.load(Relaxed) {
-            out.extend_from_slice(&std::mem::take(&mut *crate::lock::lock(&self.pushes)));
+            out.extend_from_slice(&std::mem::take(&mut *predis_types::lock(&self.pushes)));
         }
     }
 }

@@ -7,11 +7,11 @@
 
 use super::{Client, Tracking};
 use crate::front::{Door, Front};
-use crate::{lock::lock, relay::note};
+use crate::relay::note;
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_shard::Effects;
-use predis_types::{Database, TenantId};
+use predis_types::{Database, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{
     Arc, Mutex,

@@ -3,7 +3,6 @@
 //! Does not know files, nor whether a partition may go on from one.
 
 use super::update::Copies;
-use crate::lock::lock;
 use crate::shards::{
     memory::Memory,
     partitions::{Following, Guarded, ShardCopy, Stream},
@@ -12,7 +11,7 @@ use bytes::Bytes;
 use predis_changes::{ChangeError, later, of_page, page, read};
 use predis_replica::{Cursor, Follow, Freshness, Members, Ownership};
 use predis_shard::{DeviceFailed, Unread};
-use predis_types::{Epoch, PartitionId, Sequence};
+use predis_types::{Epoch, PartitionId, Sequence, lock};
 use serde::{Deserialize, Serialize};
 
 /// What is known of a saved copy; see `SavedCopy` in `replica.proto`.

@@ -4,12 +4,11 @@
 //! Called now and then by a task of the node; does not know how often.
 
 use super::tenancy::Memory;
-use crate::lock::lock;
 use crate::shards::{
     partitions::{Partition, ShardCopy},
     streams::Occasion,
 };
-use predis_types::TenantId;
+use predis_types::{TenantId, lock};
 
 /// What one step did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

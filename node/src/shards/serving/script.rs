@@ -6,13 +6,12 @@ use super::{
     step::{Step, borrowed},
     work::Work,
 };
-use crate::lock::lock;
 use crate::shards::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup, parse_integer};
 use predis_script::{Flags, Input, Job, Machine, Script};
 use predis_shard::Shard;
-use predis_types::{PartitionId, ScanCursor, TenantId, key_slot, limits::MAX_BULK_BYTES, mix64};
+use predis_types::{PartitionId, ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, lock, mix64};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// For so long a script keeps its thread and its lock at a time, in microseconds.
@@ -76,8 +75,8 @@ pub(super) struct Run<'a> {
     next: Input,
     call: &'a Call,
     caller: Caller,
-    /// Of those that it was given: all that it uses must be in this one's slot.
-    first_key: Option<&'a [u8]>,
+    /// Of the keys that it was given: all that it uses must be there.
+    slot: Option<Slot>,
     may_write: bool,
     /// Whether its first write is refused without room.
     needs_room: bool,
@@ -234,7 +233,7 @@ impl<'a> Run<'a> {
             }),
             call,
             caller,
-            first_key: (keys > 0).then(|| &call.args[3][..]),
+            slot: (keys > 0).then(|| key_slot(&call.args[3])),
             may_write: call.spec.may_write() && flags.is_none_or(Flags::writes),
             needs_room: flags.is_none(),
             has_written: false,
@@ -343,9 +342,7 @@ impl<'a> Run<'a> {
         }
         let args = borrowed(args);
         let request = step.shard.request(spec, &args);
-        let is_near =
-            |key: &[u8]| self.first_key.is_some_and(|given| given == key || key_slot(given) == key_slot(key));
-        let is_local = self.caller.is_colocated || request.keys().all(is_near);
+        let is_local = self.caller.is_colocated || request.keys().all(|key| Some(key_slot(key)) == self.slot);
         ensure(
             is_local,
             "ERR Script attempted to access keys that do not hash to the same slot as its KEYS",

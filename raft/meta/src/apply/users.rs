@@ -4,9 +4,9 @@
 
 use crate::{
     ClusterState, NewToken, NewUser, Outcome, Rejected, User, UserRole,
-    limits::{self, MAX_TENANT_USERS, MAX_TOKENS, MAX_USERS, RESERVED_USERS, ensure, ensure_room},
+    limits::{self, MAX_TENANT_USERS, MAX_USERS, RESERVED_USERS, ensure, ensure_room},
 };
-use predis_types::TenantId;
+use predis_types::{TenantId, limits::MAX_TOKENS};
 use std::collections::BTreeSet;
 
 pub(super) fn create(state: &mut ClusterState, at_ms: u64, user: &NewUser) -> Result<Outcome, Rejected> {
