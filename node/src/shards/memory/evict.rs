@@ -25,6 +25,9 @@ const BYTES_PER_STEP: usize = 64;
 /// How many a connection's thread looks at before others on it have their turn: some tenths of a millisecond.
 const AT_ONCE: usize = 128;
 
+/// How many the housekeeping looks at in one step: some milliseconds.
+const TRIM_STEPS: usize = 1_024;
+
 /// How many candidates are looked at for what the caller wrote.
 fn steps_for(written_bytes: usize) -> usize {
     STEPS + written_bytes / BYTES_PER_STEP
@@ -32,6 +35,7 @@ fn steps_for(written_bytes: usize) -> usize {
 
 /// Whether room must be made, with all that any thread added before it asked taken into account by one of them
 /// at least: the fence keeps two threads that each charge one class and read the other from both missing it.
+#[inline]
 pub(in crate::shards) fn is_over(pool: &Pool) -> bool {
     if pool.budget() == u64::MAX {
         return false;
@@ -48,7 +52,8 @@ pub(in crate::shards) struct Owed {
 }
 
 impl Memory {
-    /// Begins with [`Memory::make_room`]; what is left of it, if that takes long.
+    /// Evicts until the tenant keeps its budget; what is left of that, if it takes long. The work is bounded by a constant and
+    /// by what was written, which suffices for a tenant that kept its budget before.
     pub(in crate::shards) fn begin_room(&self, tenant: TenantId, written_bytes: usize) -> Option<Owed> {
         let steps = steps_for(written_bytes) - AT_ONCE;
         self.evict_some(tenant, AT_ONCE).then_some(Owed { tenant, steps })
@@ -65,16 +70,13 @@ impl Memory {
         }
     }
 
-    /// Evicts until the tenant keeps its budget. The work is bounded by a constant and by what was written, which
-    /// suffices for a tenant that kept its budget before; what a shrunken budget leaves over, the next calls do.
-    pub(in crate::shards) fn make_room(&self, tenant: TenantId, written_bytes: usize) {
-        self.evict_some(tenant, steps_for(written_bytes));
-    }
-
     /// Looks at so many candidates, or fewer if the tenant keeps its budget before; whether there is more to do.
     fn evict_some(&self, tenant: TenantId, steps: usize) -> bool {
+        let (mut version, mut tenants) = (self.tenants.version(), self.tenants.load());
         for _ in 0..steps {
-            let tenants = self.tenants.load();
+            if version != self.tenants.version() {
+                (version, tenants) = (self.tenants.version(), self.tenants.load());
+            }
             let Some(pool) = tenants.pool(tenant) else { return false };
             if !pool.over() {
                 return false;
@@ -87,22 +89,26 @@ impl Memory {
         true
     }
 
-    /// Makes room for every tenant, after budgets shrank.
+    /// Makes room for every tenant, after budgets shrank; what that leaves over, [`Memory::trim_on`] does.
     pub(in crate::shards) fn trim(&self) {
-        let mut beyond = false;
+        self.trim_some(STEPS);
+    }
+
+    /// Whether more room can be made at once.
+    fn trim_some(&self, steps: usize) -> bool {
+        let (mut beyond, mut goes_on) = (false, false);
         for tenant in self.tenants() {
-            self.make_room(tenant, 0);
+            goes_on |= self.evict_some(tenant, steps);
             beyond |= self.tenants.load().pool(tenant).is_some_and(|pool| pool.over());
         }
         self.beyond.store(beyond, Relaxed);
+        goes_on
     }
 
     /// Goes on where the last trim stopped. Otherwise whoever is beyond a budget is in the middle of a write and makes
-    /// its own room: two who do that at once may evict one key too many.
-    pub(in crate::shards) fn trim_on(&self) {
-        if self.beyond.load(Relaxed) {
-            self.trim();
-        }
+    /// its own room: two who do that at once may evict one key too many. Whether there is more to do at once.
+    pub(in crate::shards) fn trim_on(&self) -> bool {
+        self.beyond.load(Relaxed) && self.trim_some(TRIM_STEPS)
     }
 
     /// Lets a partition judge its next candidate; false when it cannot now. A tail that is not backed by a keyspace on

@@ -39,7 +39,9 @@ impl Memory {
                 self.expire_in(partition, limit_per_shard, &mut step);
             }
         }
-        self.trim_on();
+        if self.trim_on() {
+            step.note(0);
+        }
         step
     }
 

@@ -205,11 +205,9 @@ fn a_budget_that_shrank_by_much_is_reached_step_by_step() {
     }
     rig.shards.memory.set_bytes(Some(BUDGET));
     assert!(rig.used() > BUDGET, "one call does not stop the node for as long as that takes");
-    let steps = (0..10).take_while(|_| {
-        rig.shards.memory.expire(10);
-        rig.used() > BUDGET
-    });
-    assert!(steps.count() < 10);
+    let steps = (0..100).take_while(|_| rig.shards.memory.expire(10).next_due_ms == Some(0)).count();
+    assert!((2..100).contains(&steps), "{steps} short steps, each of which asks for the next at once");
+    assert!(rig.used() <= BUDGET);
     assert_accounted(&rig);
 }
 
