@@ -34,11 +34,15 @@ impl<'a> Fields<'a> {
 
     /// The [work](crate::Journal::worked) of going over all of them.
     pub(crate) fn work(self) -> usize {
-        self.len()
-            + super::work(match self {
-                Fields::Leaf(leaf) => leaf.0.len(),
-                Fields::Table(table) => table.cost() as usize,
-            })
+        self.len() + super::work(self.cost() as usize)
+    }
+
+    /// What they take, in bytes.
+    pub(super) fn cost(self) -> u64 {
+        match self {
+            Fields::Leaf(leaf) => leaf.0.len() as u64,
+            Fields::Table(table) => table.cost(),
+        }
     }
 
     pub(crate) fn is_empty(self) -> bool {
@@ -57,10 +61,7 @@ impl<'a> Fields<'a> {
             }
             Fields::Table(table) => {
                 let (leaf, _) = table.tree.leaf_of(&|(known, _)| known <= name);
-                leaf.seek(|(known, _)| known < name)
-                    .1
-                    .filter(|(known, _)| *known == name)
-                    .map(|(_, value)| value)
+                leaf.place_of(|(known, _)| known.cmp(name)).1
             }
         }
     }

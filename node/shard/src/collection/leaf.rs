@@ -163,6 +163,16 @@ impl<'a> Leaf<'a> {
         }
     }
 
+    /// Where a field belongs that others `compare` with, and its value if it is there.
+    #[inline]
+    pub(super) fn place_of(
+        self,
+        compare: impl Fn(Pair<'_>) -> std::cmp::Ordering,
+    ) -> (usize, Option<&'a [u8]>) {
+        let (rank, next) = self.seek(|known| compare(known).is_lt());
+        (rank, next.filter(|known| compare(*known).is_eq()).map(|(_, value)| value))
+    }
+
     /// How many fields come before something, and the first that does not.
     #[inline]
     pub(super) fn seek(self, is_before: impl Fn(Pair<'_>) -> bool) -> (usize, Option<Pair<'a>>) {

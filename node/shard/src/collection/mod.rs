@@ -20,7 +20,6 @@ use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::entry::Apart;
 use crate::hashing::KeyHasher;
-use crate::same::same;
 use draft::Draft;
 
 pub(crate) use fields::Fields;
@@ -87,8 +86,8 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
 fn put(draft: &mut Draft<'_>, (name, value): Field<'_>, order: Order) -> bool {
     let leaf = draft.leaf();
     let (rank, old_bytes) = if order == Order::Name {
-        let (rank, next) = leaf.seek(|known| order.compare(known, (name, &[])).is_lt());
-        (rank, next.filter(|(known, _)| same(known, name)).map(|(_, old)| old.len()))
+        let (rank, old) = leaf.place_of(|known| order.compare(known, (name, &[])));
+        (rank, old.map(<[u8]>::len))
     } else {
         leaf.find(name).map_or((leaf.len(), None), |(rank, old)| (rank, Some(old.len())))
     };

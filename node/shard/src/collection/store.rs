@@ -114,22 +114,15 @@ impl Store<'_> {
     }
 }
 
-fn cost_of(fields: Fields<'_>) -> u64 {
-    match fields {
-        Fields::Leaf(leaf) => leaf.0.len() as u64,
-        Fields::Table(table) => table.cost(),
-    }
-}
-
 /// Refuses edits after which a collection would be too large.
 pub(crate) fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
     // A field takes two bytes of an edit at least, and then costs less than a hundred.
     if edits.len() < MAX_FIELDS - before.len().min(MAX_FIELDS)
-        && cost_of(before) + 50 * edits.len() as u64 <= MAX_BYTES as u64
+        && before.cost() + 50 * edits.len() as u64 <= MAX_BYTES as u64
     {
         return Ok(());
     }
-    let held = (before.len(), cost_of(before));
+    let held = (before.len(), before.cost());
     let fits = |old_bytes: &dyn Fn(&[u8]) -> Option<usize>| {
         let (mut count, mut cost) = held;
         for (name, value) in Unpack(edits).filter_map(|(name, value)| Some((name, value?))) {

@@ -151,8 +151,8 @@ impl Change<'_> {
 
 fn change_leaf(bytes: &mut Box<[u8]>, change: &mut Change<'_>) -> Option<Tree> {
     let &mut Change { order, pair, removes, .. } = change;
-    let (rank, next) = Leaf(bytes).seek(|known| order.compare(known, pair).is_lt());
-    change.old_bytes = next.filter(|known| order.compare(*known, pair).is_eq()).map(|(_, value)| value.len());
+    let (rank, old) = Leaf(bytes).place_of(|known| order.compare(known, pair));
+    change.old_bytes = old.map(<[u8]>::len);
     let (mut draft, value) = (Draft::new(bytes, LEAF_BYTES), (!removes).then_some(pair.1));
     draft.put(rank, change.old_bytes, pair.0, value);
     let (leaf, len) = (draft.leaf(), draft.leaf().len());

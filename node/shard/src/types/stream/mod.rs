@@ -98,15 +98,17 @@ fn parse_range(start: &[u8], end: &[u8]) -> Result<RangeInclusive<Id>, CommandEr
         ..=parse(end, u64::MAX, -1, "ERR invalid end ID for the interval")?)
 }
 
-fn id_text(id: Id) -> String {
-    format!("{}-{}", (id >> 64) as u64, id as u64)
+fn id_text(id: Id) -> Vec<u8> {
+    match [(id >> 64) as u64, id as u64].map(i64::try_from) {
+        [Ok(ms), Ok(sequence)] => {
+            [IntegerText::new(ms).as_bytes(), b"-", IntegerText::new(sequence).as_bytes()].concat()
+        }
+        _ => format!("{}-{}", id >> 64, id as u64).into_bytes(),
+    }
 }
 
 fn say_id(id: Id) -> Reply {
-    let (Ok(ms), Ok(sequence)) = (i64::try_from(id >> 64), i64::try_from(id as u64)) else {
-        return Reply::bulk(id_text(id));
-    };
-    Reply::bulk([IntegerText::new(ms).as_bytes(), b"-", IntegerText::new(sequence).as_bytes()].concat())
+    Reply::bulk(id_text(id))
 }
 
 /// An entry, which may have been deleted.
