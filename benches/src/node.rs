@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use predis_node::{
     Lease,
-    shards::{Asked, Caller, Heard, Outgoing, Request, Shards, ShardsConfig},
+    shards::{Asked, BATCH, Caller, Heard, Outgoing, Request, Shards, ShardsConfig},
     steady::SteadyTime,
     system::SystemClock,
 };
@@ -77,21 +77,19 @@ impl Node {
         &self,
         protocol: Protocol,
         spec: &'static CommandSpec,
-        keys: impl ExactSizeIterator<Item = (PartitionId, &'k [u8])> + Clone,
+        keys: impl Iterator<Item = (PartitionId, &'k [u8])>,
         value: &[u8],
         out: &mut BytesMut,
     ) {
         let mut turn = self.shards.serving.turn(Caller::new(TENANT, protocol), SystemClock.mono_us());
         let mut long = Vec::new();
-        let hashes: Vec<u64> = keys.clone().map(|(_, key)| turn.hash(key)).collect();
-        if keys.len() > 1 {
-            let hashed = || keys.clone().zip(&hashes).map(|((partition, _), hash)| (partition, *hash));
-            hashed().for_each(|(partition, hash)| turn.fetch_index(partition, hash));
-            hashed()
-                .filter_map(|(partition, hash)| turn.record(partition, hash))
-                .for_each(|lines| lines.fetch());
-        }
-        for ((partition, key), hash) in keys.zip(hashes) {
+        let keys: Vec<_> = keys.map(|(partition, key)| (partition, key, turn.hash(key))).collect();
+        for (at, &(partition, key, hash)) in keys.iter().enumerate() {
+            if at % BATCH == 0 && keys.len() > 1 {
+                let batch = keys[at..].iter().take(BATCH).map(|&(partition, _, hash)| (partition, hash));
+                batch.clone().for_each(|(partition, hash)| turn.fetch_index(partition, hash));
+                turn.fetch_records(batch);
+            }
             let args = [spec.name.as_bytes(), key, value];
             let args = &args[..spec.arity.unsigned_abs() as usize];
             let request = Request { command: spec, args, owned: &[], hash };

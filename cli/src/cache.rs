@@ -211,7 +211,8 @@ fn answer(
     args: &[&[u8]],
     answer: &mut BytesMut,
 ) {
-    let out = Out { protocol: Protocol::Resp3, bytes: answer, long: &mut Vec::new(), gaps: &mut Vec::new() };
+    let out =
+        &mut Out { protocol: Protocol::Resp3, bytes: answer, long: &mut Vec::new(), gaps: &mut Vec::new() };
     shard.answer(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut Unheard, out);
 }
 

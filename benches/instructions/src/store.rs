@@ -78,7 +78,7 @@ impl Store {
         self.answer.clear();
         let request =
             Request { command: self.commands[command], args, hash: self.hasher.hash(args[1]), owned: &[] };
-        let out = Out {
+        let out = &mut Out {
             protocol: Protocol::Resp2,
             bytes: &mut self.answer,
             long: &mut Vec::new(),

@@ -49,10 +49,9 @@ impl Entries for Table {
         }
     }
 
-    fn walk(&self, from: u64, show: &mut dyn FnMut(Rank, &dyn Shown)) -> Option<u64> {
-        let mut ahead = self.0.range(from..);
-        ahead.by_ref().take(STRIDE).for_each(|(hash, held)| show(held.rank, &Entry(*hash, held)));
-        ahead.next().map(|(hash, _)| *hash)
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+        let some = self.0.range(from..).take(STRIDE).map(|(hash, held)| (held.rank, Entry(*hash, held)));
+        (some, self.0.range(from..).nth(STRIDE).map(|(hash, _)| *hash))
     }
 }
 

@@ -60,6 +60,11 @@ pub struct Draft {
 }
 
 impl Draft {
+    /// Of none.
+    pub const fn new() -> Draft {
+        Draft { bytes: Vec::new(), owned: Vec::new() }
+    }
+
     /// Adds one; `owned` is the value of a set, if that is long and has memory of its own.
     pub fn add(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let (kind, fields) = fields_of(effect);
@@ -85,7 +90,9 @@ impl Draft {
     /// Forgets all, and keeps the room.
     pub fn clear(&mut self) {
         self.bytes.clear();
-        self.owned.clear();
+        if !self.owned.is_empty() {
+            self.owned.clear();
+        }
     }
 
     /// The change that they are, of this tenant at this time.

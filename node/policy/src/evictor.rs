@@ -33,9 +33,9 @@ pub trait Entries {
     /// Keeps another rank with an entry.
     fn set_rank(&mut self, entry: Self::Handle, rank: Rank);
 
-    /// Shows some entries in the order of their hashes, from a hash on, each with its rank; returns from where on to go
-    /// on, `None` at the end. An entry that is there throughout is shown, whatever else comes and goes between two calls.
-    fn walk(&self, from: u64, show: &mut dyn FnMut(Rank, &dyn Shown)) -> Option<u64>;
+    /// Some entries in the order of their hashes, from a hash on, each with its rank; and from where to go on, `None` at the
+    /// end. An entry that is there throughout is shown, whatever else comes and goes between two calls.
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>);
 }
 
 /// What [`Evictor::evict`] did.
@@ -291,9 +291,7 @@ impl Evictor {
         // By this it was compared with other partitions: another one may be better than whoever is next instead.
         let compared = lineup.floor(class);
         if lineup.runs_out(class, count) {
-            lineup.look(count, |from, show| {
-                entries.walk(from, &mut |rank, shown| show(rank, &|| shown.hash()))
-            });
+            lineup.look(count, entries);
         }
         while let Some((rank, hash)) = lineup.first(class) {
             let Some((entry, cost)) = entries.find(hash, rank) else {
@@ -337,7 +335,7 @@ impl Evictor {
         let learning = pool.learning();
         look.hints.expire(tick);
         if class == learned::NEXT {
-            look.go_on(&learning.places(), |from, show| entries.walk(from, show));
+            look.go_on(&learning.places(), entries);
             return Eviction::Again;
         }
         let arms = learning.over(&pool.usage());

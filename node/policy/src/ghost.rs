@@ -20,6 +20,9 @@ const FILL: usize = 12;
 /// How many lines there are besides: of few entries more may be remembered, as they may be smaller.
 const LEAST: usize = 8;
 
+/// Up to so many lines are kept when the budget shrinks: they take less than it costs to forget.
+const FEW: usize = 4 * LEAST;
+
 /// A bucket's number is remembered up to here; then it comes again.
 const BUCKETS: u64 = 1 << 10;
 
@@ -43,6 +46,8 @@ pub(crate) struct Ghost<const WINDOW: usize> {
     notes: Box<[Line]>,
     /// How many entries there are in the partition: about as many keys are to be remembered.
     entries: usize,
+    /// The budget that the lines were made for.
+    budget: u64,
     /// The newest bucket when the list was last looked at: all that it has is of that one or of those shortly before.
     seen: u64,
     swept: u64,
@@ -115,21 +120,41 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
     }
 
     fn place(&mut self, pool: &Pool, key: Key, capacity: u64) -> (usize, usize) {
-        if self.lines.is_empty() {
-            self.lines = vec![Line::default(); self.entries / FILL + LEAST].into();
+        let has_shrunk = self.lines.len() > FEW && pool.budget() < self.budget - self.budget / 4;
+        if self.lines.is_empty() || has_shrunk {
+            self.make_lines(pool);
         }
         let cost = to_bits(key.cost);
         let entered = pool.ghosts(WINDOW).enter(from_bits(cost), capacity, 0);
         let oldest = self.look(pool);
         let (lines, fingerprint) = self.home(key.hash);
-        // Free is what is empty or forgotten.
-        let age = |slot: u32| if slot == 0 { 0 } else { (self.bucket(slot) + 1).saturating_sub(oldest) };
-        let free = |line: usize| self.lines[line].0.iter().filter(|slot| age(**slot) == 0).count();
-        let line = if free(lines[1]) > free(lines[0]) { lines[1] } else { lines[0] };
-        let way = (0..WAYS).min_by_key(|way| age(self.lines[line].0[*way])).unwrap_or_default();
+        let [one, other] = lines.map(|line| self.lives(line, oldest));
+        let free = |lives: &[u32; WAYS]| lives.iter().map(|life| u32::from(*life == 0)).sum::<u32>();
+        let (line, lives) = if free(&other) > free(&one) { (lines[1], other) } else { (lines[0], one) };
+        // One minimum finds the way too, and needs no branch.
+        let shortest = (0..).zip(lives).map(|(way, life)| (life * WAYS as u32 + way) as i16).min();
+        let way = shortest.unwrap_or_default() as usize % WAYS;
         self.lines[line].0[way] =
             fingerprint << FINGERPRINT | ((entered.bucket % BUCKETS) as u32) << BUCKET | cost;
         (line, way)
+    }
+
+    /// Begins anew, for as many entries as stay: under a budget that has shrunk many are about to go.
+    #[cold]
+    fn make_lines(&mut self, pool: &Pool) {
+        self.budget = pool.budget();
+        let used = pool.used();
+        let staying = if used - used / 8 > self.budget { self.budget as f64 / used as f64 } else { 1.0 };
+        self.lines = vec![Line::default(); (self.entries as f64 * staying) as usize / FILL + LEAST].into();
+    }
+
+    /// For how many more buckets each key of a line is remembered; 0 where there is none, or it is forgotten.
+    #[inline]
+    fn lives(&self, line: usize, oldest: u64) -> [u32; WAYS] {
+        let (seen, newest_life) =
+            (self.seen as u32, (self.seen + 1).saturating_sub(oldest).min(BUCKETS) as u32);
+        let life = |slot: u32| newest_life.saturating_sub(seen.wrapping_sub(slot >> BUCKET) % BUCKETS as u32);
+        self.lines[line].0.map(|slot| if slot == 0 { 0 } else { life(slot) })
     }
 
     /// Takes a key back out if it was still remembered; what was noted of it.
@@ -139,7 +164,13 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
         }
         let oldest = self.look(pool);
         let (lines, fingerprint) = self.home(hash);
+        // Most keys are not there, which all ways of a line tell at once.
+        let has =
+            |line: &Line| line.0.iter().fold(false, |has, slot| has | (slot >> FINGERPRINT == fingerprint));
         for line in lines {
+            if !has(&self.lines[line]) {
+                continue;
+            }
             for way in 0..WAYS {
                 let slot = self.lines[line].0[way];
                 if slot != 0 && slot >> FINGERPRINT == fingerprint && self.bucket(slot) >= oldest {
@@ -191,6 +222,18 @@ mod tests {
             assert!(new >= budget * 97 / 100, "{new} of {budget} are known");
             let again = known(0..count, &mut ghost);
             assert!(again <= 2 + budget / 100, "{again} of {budget} came back twice");
+        }
+    }
+
+    #[test]
+    fn under_a_smaller_budget_it_is_made_for_those_that_stay() {
+        let (pool, mut ghost) = (Pool::new(PolicyKind::S3fifo, 1, 12_000), Ghost::<0>::default());
+        pool.charge(0, 12_000, 12_000);
+        ghost.holds(12_000);
+        for (budget, lines) in [(12_000, 1_000), (11_000, 1_000), (3_000, 250)] {
+            pool.set_budget(budget);
+            ghost.remember(&pool, Key { hash: budget, cost: 1, expire_at_ms: None }, budget);
+            assert_eq!(ghost.lines.len(), lines + LEAST, "{budget}");
         }
     }
 

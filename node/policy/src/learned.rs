@@ -267,7 +267,7 @@ impl Now<'_> {
 }
 
 impl Places for Now<'_> {
-    #[inline]
+    #[inline(always)]
     fn place(&self, rank: Rank, cost: u64) -> u64 {
         let worth = if self.is_suspended { 0.0 } else { self.worth(rank) / cost.max(1) as f32 };
         let idle = Past::of(rank).age(self.now).min(u64::from(u32::MAX)) as u32;

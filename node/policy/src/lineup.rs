@@ -8,6 +8,7 @@
 //! through all entries, some at a time, finds the next lowest. So a use costs nothing but the entry's own word, and an
 //! eviction its share of a look: eight entries for each that was lined up, more where there are more than a quarter of a million. Does not know what a rank means.
 
+use crate::evictor::{Entries, Shown};
 use crate::policy::CLASSES;
 use crate::rank::Rank;
 use std::cmp::Reverse;
@@ -160,22 +161,17 @@ impl Lineup {
         line.bound.is_some() && (self.look.is_some() || line.first.len() < wanted(entries) / 4)
     }
 
-    /// Looks through some more entries: `walk` shows those from a hash on and says where it stopped, `None` at the end.
-    pub(crate) fn look(
-        &mut self,
-        entries: usize,
-        walk: impl FnOnce(u64, &mut dyn FnMut(Rank, &dyn Fn() -> u64)) -> Option<u64>,
-    ) {
+    /// Looks through some more of so many entries.
+    pub(crate) fn look(&mut self, count: usize, entries: &impl Entries) {
         let mut look = self.look.take().unwrap_or_default();
-        let (most, lines, found) = (wanted(entries), &mut self.lines, &mut look.found);
-        let next = walk(look.from, &mut |rank, hash| {
-            if !lines[rank.class()].reaches(rank) {
-                let found = &mut found[rank.class()];
-                if found.left_out.is_none_or(|left_out| rank < left_out) {
-                    found.offer((rank, hash()), most);
-                }
+        let (most, lines) = (wanted(count), &mut self.lines);
+        let (some, next) = entries.walk(look.from);
+        for (rank, shown) in some.filter(|(rank, _)| !lines[rank.class()].reaches(*rank)) {
+            let found = &mut look.found[rank.class()];
+            if found.left_out.is_none_or(|left_out| rank < left_out) {
+                found.offer((rank, shown.hash()), most);
             }
-        });
+        }
         match next {
             Some(from) => {
                 look.from = from;

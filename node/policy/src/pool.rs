@@ -169,8 +169,13 @@ impl Pool {
     }
 
     /// All that is used: the summed cost of all entries, and what is taken besides.
+    #[inline]
     pub fn used(&self) -> u64 {
-        let own = |pool: &Pool| pool.usage().total().saturating_add(pool.standing.load(Relaxed));
+        let own = |pool: &Pool| {
+            pool.used
+                .iter()
+                .fold(pool.standing.load(Relaxed), |sum, used| sum.saturating_add(used.load(Relaxed)))
+        };
         own(self).saturating_add(self.before.upgrade().map_or(0, |before| own(&before)))
     }
 

@@ -29,11 +29,16 @@ fn most(pool: &Pool) -> u64 {
 impl Shard {
     /// Whether there is room for what a command adds. Does not check it otherwise: one that is wrong gets its error when it
     /// is carried out.
+    #[inline]
     pub fn admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
-        let adds = request.command.flags.contains(Flag::Denyoom);
         if cx.pool.budget() == u64::MAX {
-            return !adds || self.has_room(cx.tenant);
+            return !request.command.flags.contains(Flag::Denyoom) || self.has_room(cx.tenant);
         }
+        self.budget_admits(cx, request, effects)
+    }
+
+    fn budget_admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
+        let adds = request.command.flags.contains(Flag::Denyoom);
         let cost = largest_entry(request);
         if (cost > 0 || adds) && !self.has_room(cx.tenant) {
             return false;

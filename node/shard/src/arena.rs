@@ -10,7 +10,7 @@
 
 use predis_policy::Rank;
 
-use crate::machine::Lines;
+use crate::machine::{Lines, prefetch_address};
 use crate::record::{self, Parts, Record, UNIT_BYTES};
 
 /// The size of a block.
@@ -127,6 +127,13 @@ impl Arena {
         Lines::of(self.bytes(at), self.last_bytes)
     }
 
+    /// Has a record's rank and lengths fetched.
+    #[inline]
+    pub(crate) fn fetch_head(&self, at: Place) {
+        let start = self.bytes(at).as_ptr().addr();
+        [start, start + record::HEAD_BYTES + 2].into_iter().for_each(prefetch_address);
+    }
+
     #[inline]
     pub(crate) fn bytes_mut(&mut self, at: Place) -> &mut [u8] {
         &mut self.blocks[at.block()][at.offset_bytes()..]
@@ -136,6 +143,20 @@ impl Arena {
     pub(crate) fn allocated_bytes(&self) -> usize {
         let blocks: usize = self.blocks.iter().map(Vec::capacity).sum();
         blocks + self.blocks.capacity() * size_of::<Vec<u8>>() + self.counts.capacity() * size_of::<Count>()
+    }
+
+    /// How many blocks have a number.
+    pub(crate) fn blocks(&self) -> usize {
+        self.blocks.len()
+    }
+
+    /// Copies a block into new memory, if it `leaves` its address. Places stay as they are.
+    pub(crate) fn reallocate(&mut self, number: usize, leaves: &dyn Fn(usize) -> bool) {
+        if let Some(block) = self.blocks.get_mut(number).filter(|block| leaves(block.as_ptr().addr())) {
+            let mut new = Vec::with_capacity(block.capacity());
+            new.extend_from_slice(block);
+            *block = new;
+        }
     }
 
     /// Whether there is room for more. What is left beyond suffices for what moves records around.

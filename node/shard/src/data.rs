@@ -98,7 +98,7 @@ impl Data {
     }
 
     /// Eviction asks this of many entries for each that goes, so a value in its record takes a short way.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn cost_of(&self, at: Place) -> u64 {
         let record = self.arena.record(at);
         match self.cost {
@@ -118,22 +118,26 @@ impl Data {
 
     #[inline(never)]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
-        self.seek(hash, key).map(|(at, _)| at)
+        self.record_of(hash, key).map(|(at, _)| at)
     }
 
     /// The same, and what is there.
     #[inline(always)]
     pub(crate) fn seek(&self, hash: u64, key: &[u8]) -> Option<(Place, Entry<'_>)> {
-        let mut found = None;
-        let place = self.index.find(hash, |place| {
-            let record = self.arena.record(Place::from_bits(place));
-            let same = crate::same::same(record.key(), key);
-            if same {
-                found = Some(record);
-            }
-            same
-        })?;
-        Some((Place::from_bits(place), self.entry_of(found?)))
+        self.record_of(hash, key).map(|(at, record)| (at, self.entry_of(record)))
+    }
+
+    #[inline(always)]
+    fn record_of(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
+        self.index.find_map(
+            hash,
+            #[inline(always)]
+            |place| {
+                let at = Place::from_bits(place);
+                let record = self.arena.record(at);
+                crate::same::same(record.key(), key).then_some((at, record))
+            },
+        )
     }
 
     /// Whether there is a key with this hash.
@@ -294,6 +298,7 @@ impl Shown for Seen<'_> {
         self.0.hasher.hash(self.0.arena.record(self.1).key())
     }
 
+    #[inline(always)]
     fn cost(&self) -> u64 {
         self.0.cost_of(self.1)
     }
@@ -316,17 +321,17 @@ impl Entries for Data {
         record::set_rank(self.arena.bytes_mut(at), rank);
     }
 
-    fn walk(&self, from: u64, show: &mut dyn FnMut(Rank, &dyn Shown)) -> Option<u64> {
-        let mut places = Vec::new();
-        let next = self.index.walk(from, |place| places.push(Place::from_bits(place)));
-        for (number, at) in places.iter().enumerate() {
+    fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+        let (places, next) = self.index.walk(from);
+        let some = (0..places.len()).map(move |number| {
             // They lie anywhere.
             if let Some(later) = places.get(number + AHEAD) {
-                self.arena.lines(*later).fetch();
+                self.arena.fetch_head(Place::from_bits(*later));
             }
-            show(self.arena.rank(*at), &Seen(self, *at));
-        }
-        next
+            let at = Place::from_bits(places[number]);
+            (self.arena.rank(at), Seen(self, at))
+        });
+        (some, next)
     }
 }
 

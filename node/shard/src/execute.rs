@@ -24,6 +24,7 @@ pub(crate) type Handler = fn(&mut Store<'_>, &Request<'_>) -> Result<Reply, Comm
 pub(crate) type Lender = for<'s> fn(&'s mut Store<'_>, &Request<'_>) -> Result<Answer<'s>, CommandError>;
 
 /// Whether a command is on the keys of one partition.
+#[inline]
 pub(crate) fn is_on_keys(id: CommandId) -> bool {
     matches!(id, CommandId::Get | CommandId::Mget | CommandId::Set)
         || handler(id).is_some()
@@ -157,7 +158,7 @@ pub(crate) fn reply(store: &mut Store<'_>, request: &Request<'_>) -> Reply {
 }
 
 /// Runs the command and writes its reply. What it found is copied once, from where it lies, or not at all if it is long.
-pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, mut out: Out<'_>) {
+pub(crate) fn answer(store: &mut Store<'_>, request: &Request<'_>, out: &mut Out<'_>) {
     let &Request { command, args, .. } = request;
     let answer = match (command.check_arity(args.len()), command.id) {
         (Err(error), _) => Err(error.into()),

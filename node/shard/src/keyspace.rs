@@ -16,7 +16,7 @@ mod sweep;
 pub use sweep::Met;
 
 use bytes::Bytes;
-use predis_policy::{Entries as _, Eviction, Evictor, Hint, History, Key, PolicyKind, Rank, Unheeded};
+use predis_policy::{Entries as _, Eviction, Evictor, Hint, History, Key, PolicyKind, Pool, Rank, Unheeded};
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -133,6 +133,7 @@ impl Keyspace {
     }
 
     /// Where the record lies that most likely is that of the key with this hash.
+    #[inline]
     pub(crate) fn record_lines(&self, hash: u64) -> Option<Lines> {
         let place = self.data.index.find(hash, |_| true)?;
         Some(self.data.arena.lines(Place::from_bits(place)))
@@ -217,7 +218,7 @@ impl Keyspace {
     /// Takes leave of the old pool. Where that had another policy, the new one is told about every entry, in hash order:
     /// ticks rise with the hash up to the given one, so that the partitions of a tenant that all do this are still
     /// evicted from evenly.
-    pub(crate) fn change_pool(&mut self, cx: &Context<'_>, old_pool: &predis_policy::Pool) {
+    pub(crate) fn change_pool(&mut self, cx: &Context<'_>, old_pool: &Pool) {
         old_pool.release(self.standing.take().unwrap_or_default());
         if self.evictor.move_to(cx.pool, old_pool) {
             return;
@@ -238,15 +239,15 @@ impl Keyspace {
     /// To be called after every change, when nobody holds a place any more: tells the pool who is next, says where the index
     /// is, and gives back room that dead records take.
     #[inline]
-    pub(crate) fn settle(&mut self, cx: &Context<'_>, partition: usize, signposts: &Signposts) {
+    pub(crate) fn settle(&mut self, pool: &Pool, partition: usize, signposts: &Signposts) {
         if let Some(tiered) = &mut self.data.tiered {
             tiered.end_step();
         }
         if self.evictor.has_news() {
-            cx.pool.publish(partition, &mut self.evictor);
+            pool.publish(partition, &mut self.evictor);
         }
         if self.standing.is_none() != self.data.index.is_empty() {
-            self.stand(cx);
+            self.stand(pool);
         }
         if self.data.index.has_moved() {
             signposts.set_up(&self.data.index);
@@ -256,12 +257,27 @@ impl Keyspace {
         }
     }
 
+    /// See [`crate::Shard::defragment`].
+    pub(crate) fn defragment(
+        &mut self,
+        step: usize,
+        leaves: &dyn Fn(usize) -> bool,
+        signposts: &Signposts,
+    ) -> bool {
+        let goes_on = self.data.defragment(step, leaves);
+        // Once, at the end: it takes long for a large index, and a post that is out of date does no harm.
+        if !goes_on {
+            signposts.set_up(&self.data.index);
+        }
+        goes_on
+    }
+
     /// Tells the pool what a keyspace takes as such, from its first key to its last.
     #[cold]
-    fn stand(&mut self, cx: &Context<'_>) {
+    fn stand(&mut self, pool: &Pool) {
         match self.standing.take() {
-            Some(standing) => cx.pool.release(standing),
-            None => cx.pool.hold(*self.standing.insert(self.data.cost.of_keyspace())),
+            Some(standing) => pool.release(standing),
+            None => pool.hold(*self.standing.insert(self.data.cost.of_keyspace())),
         }
     }
 

@@ -10,35 +10,41 @@ use crate::keyspace::Keyspace;
 #[derive(Default)]
 pub(crate) struct Keyspaces(SmallVec<[(TenantId, Box<Keyspace>); 1]>);
 
+/// Where a tenant's is, or belongs.
+#[inline(never)]
+fn position(all: &[(TenantId, Box<Keyspace>)], tenant: TenantId) -> Result<usize, usize> {
+    all.binary_search_by_key(&tenant, |(tenant, _)| *tenant)
+}
+
+/// Where a tenant's is; the first is found without a search.
+#[inline(always)]
+fn place(all: &[(TenantId, Box<Keyspace>)], tenant: TenantId) -> Option<usize> {
+    if all.first()?.0 == tenant { Some(0) } else { position(all, tenant).ok() }
+}
+
 impl Keyspaces {
     #[inline]
-    fn position(&self, tenant: TenantId) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&tenant, |(tenant, _)| *tenant)
-    }
-
-    #[inline]
     pub(crate) fn get(&self, tenant: TenantId) -> Option<&Keyspace> {
-        self.position(tenant).ok().map(|at| &*self.0[at].1)
+        let all = &self.0[..];
+        Some(&all[place(all, tenant)?].1)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, tenant: TenantId) -> Option<&mut Keyspace> {
-        if self.0.first()?.0 == tenant {
-            return Some(&mut self.0[0].1);
-        }
-        self.position(tenant).ok().map(|at| &mut *self.0[at].1)
+        let all = &mut self.0[..];
+        Some(&mut all[place(all, tenant)?].1)
     }
 
     /// Adds that of a tenant who has none.
     #[cold]
     pub(crate) fn insert(&mut self, tenant: TenantId, keyspace: Box<Keyspace>) -> &mut Keyspace {
-        let (Ok(at) | Err(at)) = self.position(tenant);
+        let (Ok(at) | Err(at)) = position(&self.0, tenant);
         self.0.insert(at, (tenant, keyspace));
         &mut self.0[at].1
     }
 
     pub(crate) fn remove(&mut self, tenant: TenantId) {
-        if let Ok(at) = self.position(tenant) {
+        if let Ok(at) = position(&self.0, tenant) {
             self.0.remove(at);
         }
     }

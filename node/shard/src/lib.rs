@@ -19,6 +19,7 @@ mod commands;
 mod context;
 mod cost;
 mod data;
+mod defragment;
 mod effect;
 mod entry;
 mod error;

@@ -15,7 +15,7 @@ use crate::types::Kind;
 pub(crate) const UNIT_BYTES: usize = 4;
 
 /// Flags and rank.
-const HEAD_BYTES: usize = 9;
+pub(crate) const HEAD_BYTES: usize = 9;
 const EXPIRY_BYTES: usize = 8;
 
 /// Nobody's any more.
@@ -89,6 +89,19 @@ fn put<'o>(bytes: &[u8], out: &'o mut [u8]) -> &'o mut [u8] {
     behind
 }
 
+/// The length that stands there, and where it ends.
+#[cold]
+fn length_at(bytes: &[u8], mut at: usize) -> (usize, usize) {
+    let (mut length, mut shift) = (0, 0);
+    loop {
+        length |= usize::from(bytes[at] & 0x7f) << shift;
+        if bytes[at] < 0x80 {
+            return (length, at + 1);
+        }
+        (at, shift) = (at + 1, shift + 7);
+    }
+}
+
 fn put_length(mut length: usize, mut out: &mut [u8]) -> &mut [u8] {
     while length >= 0x80 {
         out = put(&[length as u8 | 0x80], out);
@@ -145,26 +158,12 @@ impl<'a> Record<'a> {
                 let payload = usize::from(low & 0x7f) | usize::from(high) << 7;
                 Record { bytes, body: HEAD_BYTES + 3, key: key.into(), payload }
             }
-            _ => Record::with_long(bytes),
-        }
-    }
-
-    #[inline(never)]
-    fn with_long(bytes: &'a [u8]) -> Record<'a> {
-        let (mut body, mut lengths) = (HEAD_BYTES, [0usize; 2]);
-        for length in &mut lengths {
-            let mut shift = 0;
-            loop {
-                let byte = bytes[body];
-                body += 1;
-                *length |= usize::from(byte & 0x7f) << shift;
-                if byte < 0x80 {
-                    break;
-                }
-                shift += 7;
+            _ => {
+                let (key, body) = length_at(bytes, HEAD_BYTES);
+                let (payload, body) = length_at(bytes, body);
+                Record { bytes, body, key, payload }
             }
         }
-        Record { bytes, body, key: lengths[0], payload: lengths[1] }
     }
 
     fn has(self, flag: u8) -> bool {

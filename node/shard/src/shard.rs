@@ -56,7 +56,7 @@ pub struct Shard {
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
-    signposts: Arc<Signposts>,
+    pub(crate) signposts: Arc<Signposts>,
     tuning: Arc<Tuning>,
 }
 
@@ -139,6 +139,7 @@ impl Shard {
     }
 
     /// Whether a command is one that [`Shard::execute`] carries out; all others concern the node or many partitions.
+    #[inline]
     pub fn executes(command: CommandId) -> bool {
         execute::is_on_keys(command)
     }
@@ -176,17 +177,23 @@ impl Shard {
         (effects, frozen): (&mut dyn Journal, bool),
         work: impl FnOnce(&mut Store<'_>) -> R,
     ) -> R {
-        let cx = Context { now_ms, ..*cx };
         let keyspace = match self.tenants.get_mut(cx.tenant) {
             Some(keyspace) => keyspace,
             None => {
-                let new = self.new_keyspace(&cx);
+                let new = self.new_keyspace(cx);
                 self.tenants.insert(cx.tenant, new)
             }
         };
-        let mut store = Store { cx, keyspace, effects, frozen, touches: true, tuning: &self.tuning };
+        let mut store = Store {
+            cx: Context { now_ms, ..*cx },
+            keyspace,
+            effects,
+            frozen,
+            touches: true,
+            tuning: &self.tuning,
+        };
         let result = work(&mut store);
-        store.keyspace.settle(&cx, usize::from(self.partition.0), &self.signposts);
+        store.keyspace.settle(cx.pool, usize::from(self.partition.0), &self.signposts);
         self.no_expiry_before_ms = self.no_expiry_before_ms.min(store.keyspace.no_expiry_before_ms());
         result
     }
@@ -223,12 +230,13 @@ impl Shard {
         cx: &Context<'_>,
         request: &Request<'_>,
         effects: &mut dyn Journal,
-        out: Out<'_>,
+        out: &mut Out<'_>,
     ) {
         self.with(cx, effects, |store| execute::answer(store, request, out));
     }
 
     /// Where the record lies that most likely is that of the key with this hash.
+    #[inline]
     pub fn record_lines(&self, tenant: TenantId, hash: u64) -> Option<Lines> {
         self.tenants.get(tenant)?.record_lines(hash)
     }
@@ -306,6 +314,7 @@ impl Shard {
     }
 
     /// Whether the tenant can have more keys here, however large its budget.
+    #[inline]
     pub fn has_room(&self, tenant: TenantId) -> bool {
         self.tenants.get(tenant).is_none_or(|keyspace| keyspace.has_room())
     }

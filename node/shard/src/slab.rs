@@ -36,6 +36,11 @@ fn place(handle: u32) -> (usize, usize) {
 }
 
 impl<T> Slab<T> {
+    /// All handles are below this.
+    pub(crate) fn slots(&self) -> usize {
+        self.slots as usize
+    }
+
     /// The entry at a handle.
     pub(crate) fn get(&self, handle: u32) -> Option<&T> {
         let (chunk, slot) = place(handle);

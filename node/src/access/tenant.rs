@@ -95,12 +95,15 @@ impl Gate {
     ///
     /// # Errors
     /// When the tenant has had all that it may have by then.
+    #[inline]
     pub fn admit(&self, now_us: u64) -> Result<(), OverQuota> {
-        const OP: u64 = 1_000_000;
         let limit = self.max_ops_per_second.load(Relaxed);
-        if limit == UNLIMITED {
-            return Ok(());
-        }
+        if limit == UNLIMITED { Ok(()) } else { self.admit_within(limit, now_us) }
+    }
+
+    #[inline(never)]
+    fn admit_within(&self, limit: u64, now_us: u64) -> Result<(), OverQuota> {
+        const OP: u64 = 1_000_000;
         let mut allowance = self.allowance.lock().unwrap_or_else(PoisonError::into_inner);
         let full = limit.saturating_mul(OP);
         let passed_us = now_us.saturating_sub(allowance.as_of_us);

@@ -34,7 +34,7 @@ use tokio::task::yield_now;
 /// The most commands executed before their replies are written.
 const ROUND: usize = 128;
 
-/// A long string is read and written in pieces of this size, between which others on the same thread have their turn.
+/// A long string is read in pieces of this size, between which others on the same thread have their turn.
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// How much a client that is being closed may still have sent, and how long it may take to notice.
@@ -138,17 +138,8 @@ impl Connection {
         let known = self.session.identity().is_some();
         self.decoder.set_limits(if known { Limits::default() } else { Limits::before_authentication() });
         let mut input = std::mem::take(&mut self.input);
-        let (mut requests, mut position) = (Requests::within(input.len()), 0);
-        let stopped = loop {
-            if requests.len() >= if known { ROUND } else { 1 } {
-                break Ok(Read::Partial);
-            }
-            match self.decoder.read(&input[position..], requests.args()) {
-                Ok(Read::Whole(size_bytes)) => position += size_bytes,
-                other => break other,
-            }
-            requests.close();
-        };
+        let (requests, position, stopped) =
+            Requests::read(&mut self.decoder, &input, if known { ROUND } else { 1 });
         let mut count = requests.len();
         let mut executed = if count > 0 { self.execute(&requests).await } else { Ok(()) };
         drop(requests);

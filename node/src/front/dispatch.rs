@@ -11,7 +11,7 @@ use super::error::Error;
 use super::proxy::is_gathered;
 use super::session::Door;
 use crate::access::Identity;
-use predis_resp::{CommandId, CommandSpec, Flag, lookup};
+use predis_resp::{CommandId, CommandSpec, Flag, command_named, lookup};
 use predis_router::route_keys;
 use predis_shard::Shard;
 use predis_types::{Slot, key_slot};
@@ -89,6 +89,34 @@ pub(super) fn plan<A: AsRef<[u8]>>(door: Door, identity: Option<&Identity>, args
         }
         Err(error) => Plan::Refused { spec: Some(spec), error },
     }
+}
+
+/// The command and slot of a request that a shard carries out; otherwise what [`plan`] says at the cluster port.
+#[inline(always)]
+pub(super) fn plan_on_keys(
+    identity: Option<&Identity>,
+    args: &[&[u8]],
+) -> Result<(&'static CommandSpec, Slot), Box<Plan>> {
+    if let Some(on_key) = on_one_key(identity, args) {
+        return Ok(on_key);
+    }
+    match plan(Door::Resp, identity, args) {
+        Plan::Keys(spec, slot) => Ok((spec, slot)),
+        other => Err(Box::new(other)),
+    }
+}
+
+/// Plans what nearly all requests are: allowed, on one key, and without waiting. `None` says nothing of a request.
+#[inline(always)]
+fn on_one_key(identity: Option<&Identity>, args: &[&[u8]]) -> Option<(&'static CommandSpec, Slot)> {
+    let [name, key, ..] = args else { return None };
+    let spec = command_named(name)?;
+    let is_plain = spec.has_one_key()
+        && !spec.flags.contains(Flag::Blocking)
+        && spec.role <= identity?.role
+        && spec.check_arity(args.len()).is_ok()
+        && Shard::executes(spec.id);
+    is_plain.then(|| (spec, key_slot(key)))
 }
 
 /// Whether a command begins, ends or is a transaction.
@@ -189,6 +217,23 @@ mod tests {
             judged += 1;
         }
         assert_eq!(judged, CommandId::ALL.len());
+    }
+
+    #[test]
+    fn the_short_way_plans_what_the_long_one_does() {
+        let mut taken = 0;
+        for role in [None, Some(Role::ReadOnly), Some(Role::Admin)] {
+            let identity = role.map(|role| identity(role, Spread));
+            for (spec, count) in commands().flat_map(|spec| (1..7).map(move |count| (spec, count))) {
+                let args = [spec.name.as_bytes(), b"a", b"1", b"b", b"2", b"c"];
+                let Some((short, slot)) = on_one_key(identity.as_ref(), &args[..count]) else { continue };
+                let long = plan(Door::Resp, identity.as_ref(), &args[..count]);
+                let is_same = matches!(long, Plan::Keys(long, its) if (long.id, its) == (short.id, slot));
+                assert!(is_same, "{} with {count} words for {role:?}: {long:?}", spec.name);
+                taken += 1;
+            }
+        }
+        assert!(taken > 200, "{taken}");
     }
 
     #[test]

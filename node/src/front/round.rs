@@ -3,101 +3,39 @@
 //! ```text
 //! GET a1  GET b | PING | SET b  GET b           two turns on keys; their replies are written where they go out from
 //!
-//! in a turn:   plan GET 17, fetch its bucket   find and fetch the record of GET 9   carry out GET 1   plan GET 18 ...
+//! in a turn, 16 at a time:   plan each and fetch its bucket | find and fetch each record | carry each out
 //! ```
 //! A turn ends where something has to be waited for: a command of the node's own, a hand-over, a client that takes its
 //! time. Only then is it asked whether the answers so far may be given. Time is read once a turn; its commands share it
 //! evenly.
 
 mod other;
+mod requests;
 mod said;
 
 use super::connection::Connection;
-use super::dispatch::{Plan, plan};
+use super::dispatch::{Plan, plan_on_keys};
 use super::error::{Error, refusal};
 use super::session::Door;
 use crate::access::Identity;
-use crate::shards::{Asked, Refused, Replied, Rests, Turn, Withheld};
+use crate::shards::{Asked, BATCH, Refused, Replied, Rests, Turn, Withheld};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
-use predis_shard::{Lines, Long, Out, Shard};
+use predis_shard::{Long, Out, Shard};
 use predis_types::{PartitionId, Slot};
+pub(super) use requests::Requests;
 use said::Said;
 use smallvec::SmallVec;
 use std::{io, ops::Range};
 use tokio::task::yield_now;
 
-/// So many commands before a command is carried out its record is looked for and fetched, and as many before that what the
-/// search reads: more than either takes, and few enough that nothing of it is pushed out of the nearest cache meanwhile.
-const AHEAD: usize = 8;
-
 /// Something of each request: most often there is one, and then nothing is allocated.
 type Few<T> = SmallVec<[T; 2]>;
 
-/// Whole commands, as they lie in the buffer that they were read into.
-pub(super) struct Requests<'b> {
-    args: Vec<&'b [u8]>,
-    /// Where the arguments of each end.
-    ends: Few<usize>,
-    /// The arguments, if they have memory of their own: of one request alone.
-    owned: &'b [Bytes],
-}
-
-impl<'b> Requests<'b> {
-    /// With room for what so many bytes of requests mostly have.
-    pub(super) fn within(size_bytes: usize) -> Requests<'b> {
-        let args = size_bytes.min(4096).div_ceil(8);
-        Requests {
-            args: Vec::with_capacity(args),
-            ends: Few::with_capacity(if args > 32 { args / 4 } else { 0 }),
-            owned: &[],
-        }
-    }
-
-    /// One request.
-    pub(super) fn one(owned: &'b [Bytes]) -> Requests<'b> {
-        Requests {
-            args: owned.iter().map(|arg| &arg[..]).collect(),
-            ends: Few::from_slice(&[owned.len()]),
-            owned,
-        }
-    }
-
-    /// Where more arguments are to be added; [`Requests::close`] makes a request of them.
-    pub(super) fn args(&mut self) -> &mut Vec<&'b [u8]> {
-        &mut self.args
-    }
-
-    /// Makes a request of the arguments that were added, if there are any.
-    pub(super) fn close(&mut self) {
-        if self.args.len() > self.ends.last().copied().unwrap_or(0) {
-            self.ends.push(self.args.len());
-        }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    #[inline]
-    pub(super) fn get(&self, index: usize) -> &[&'b [u8]] {
-        let begin = if index == 0 { 0 } else { self.ends[index - 1] };
-        &self.args[begin..self.ends[index]]
-    }
-
-    /// The arguments of one, with memory of their own.
-    pub(super) fn to_owned(&self, index: usize) -> Vec<Bytes> {
-        if self.owned.is_empty() {
-            self.get(index).iter().copied().map(Bytes::copy_from_slice).collect()
-        } else {
-            self.owned.to_vec()
-        }
-    }
-}
-
 /// A command on keys, ready to be carried out.
 #[derive(Clone, Copy)]
-struct Planned {
+struct Planned<'r> {
+    args: &'r [&'r [u8]],
     spec: &'static CommandSpec,
     slot: Slot,
     partition: PartitionId,
@@ -136,6 +74,7 @@ pub(super) fn admit(planned: Plan, identity: Option<&Identity>, now_us: u64) -> 
 }
 
 /// One command more: why it is not carried out if the tenant has used up its quota. Who one is may always be said.
+#[inline]
 pub(super) fn over_quota(
     spec: &'static CommandSpec,
     identity: Option<&Identity>,
@@ -240,63 +179,68 @@ impl Connection {
                         .is_some_and(|owner| owner.primary == Some(front.serving.node()))
             })
         };
-        let look = |turn: &Turn<'_>, args: &[&[u8]]| {
-            let planned = plan(Door::Resp, identity.as_deref(), args);
-            let Plan::Keys(spec, slot) = planned else { return Err(planned) };
-            let partition = home.unwrap_or_else(|| partitions.partition_of(slot));
-            if !is_own(turn, partition) {
-                return Err(planned);
-            }
-            let hash = turn.hash_of(spec, args);
-            Ok(Planned { spec, slot, partition, hash })
-        };
-        let first = *next;
-        let (mut planned, mut other) = (Few::with_capacity(end - first), None);
-        // One alone has nothing to do in between.
-        let ahead = if end - first > 1 { AHEAD } else { 0 };
-        for step in 0.. {
-            if other.is_none() && first + step < end {
-                match look(&turn, requests.get(first + step)) {
-                    Ok(one) => planned.push(one),
-                    Err(plan) => other = Some(plan),
+        let (identity, mut planned) = (identity.as_deref(), SmallVec::<[Planned<'_>; BATCH]>::new());
+        while *next < end {
+            // One alone has nothing to do while memory is fetched.
+            let (is_alone, mut other) = (end - *next == 1, None);
+            planned.clear();
+            for args in requests.some(*next..end.min(*next + BATCH)) {
+                let (spec, slot) = match plan_on_keys(identity, args) {
+                    Ok(on_keys) => on_keys,
+                    Err(plan) => {
+                        other = Some(*plan);
+                        break;
+                    }
+                };
+                let partition = home.unwrap_or_else(|| partitions.partition_of(slot));
+                if !is_own(&turn, partition) {
+                    other = Some(Plan::Keys(spec, slot));
+                    break;
                 }
+                let hash = turn.hash_of(spec, args);
+                if !is_alone {
+                    turn.fetch_index(partition, hash);
+                }
+                planned.push(Planned { args, spec, slot, partition, hash });
             }
-            if let Some(index) = step.checked_sub(2 * ahead) {
-                let Some(one) = planned.get(index) else { break };
-                if let Some(error) = over_quota(one.spec, identity.as_deref(), now_us) {
+            if !is_alone {
+                turn.fetch_records(planned.iter().map(|one| (one.partition, one.hash)));
+            }
+            for one in &planned[..] {
+                if let Some(error) = over_quota(one.spec, identity, now_us) {
                     return (Stop::OverQuota(one.spec, error), turn.end());
                 }
                 let start = self.output.len();
-                let args = (requests.get(*next), requests.owned);
-                let Some(executed) = self.carry_out(&mut turn, one, args, is_readonly) else {
+                let Some(executed) = self.carry_out(&mut turn, one, requests.owned, is_readonly) else {
                     return (Stop::Held(one.partition), turn.end());
                 };
                 said.push(Said { spec: one.spec, partition: one.partition, start, executed });
                 *next += 1;
-                if self.is_much() || turn.is_over() || Shard::takes_long(one.spec.id) {
+                if turn.is_over()
+                    || Shard::takes_long(one.spec.id)
+                    || self.is_much() && *next < requests.len()
+                {
                     return (Stop::Full, turn.end());
                 }
             }
-            if ahead > 0 {
-                let soon = step.checked_sub(ahead).and_then(|index| planned.get(index));
-                let record = soon.and_then(|one| turn.record(one.partition, one.hash));
-                planned.get(step).into_iter().for_each(|one| turn.fetch_index(one.partition, one.hash));
-                record.into_iter().for_each(Lines::fetch);
+            if let Some(plan) = other {
+                return (Stop::Other(plan), turn.end());
             }
         }
-        (other.map_or(Stop::End, Stop::Other), turn.end())
+        (Stop::End, turn.end())
     }
 
     /// Carries out a command on keys and adds its reply to the output; whether it was carried out and not refused, `None`
     /// for [`Stop::Held`].
+    #[inline(always)]
     fn carry_out(
         &mut self,
         turn: &mut Turn<'_>,
-        planned: &Planned,
-        (args, owned): (&[&[u8]], &[Bytes]),
+        planned: &Planned<'_>,
+        owned: &[Bytes],
         is_readonly: bool,
     ) -> Option<bool> {
-        let &Planned { spec, slot, partition, hash } = planned;
+        let &Planned { args, spec, slot, partition, hash } = planned;
         let reader = self.session.tracked();
         // Whoever keeps copies is told of changes by primaries alone.
         let from_copy =

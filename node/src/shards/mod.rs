@@ -25,8 +25,8 @@ pub use copies::{Copies, Extent, HandOverAction, Saved};
 pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, Tiers, Tried};
 pub use partitions::{Caller, LongScript, Partitions, Queue};
 pub use serving::{
-    Answer, Asked, Call, Deed, Found, Gaps, NO_ROOM, Program, Refused, Replied, Rests, SCRIPT_LIMIT_US,
-    Serving, Standby, Task, Transaction, Turn, Version, Withheld, Work, time_reply,
+    Answer, Asked, BATCH, Call, Deed, Found, Gaps, NO_ROOM, Program, Refused, Replied, Rests,
+    SCRIPT_LIMIT_US, Serving, Standby, Task, Transaction, Turn, Version, Withheld, Work, time_reply,
 };
 pub use streams::{
     Copying, Due, EffectCounts, Heard, Holders, Outgoing, Page, Progress, ReplicationCounts, Sink, Streams,

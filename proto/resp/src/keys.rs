@@ -77,6 +77,12 @@ impl CommandSpec {
         self.keys.first > 0 || self.movable.is_some()
     }
 
+    /// Whether its one key is the argument behind its name, whatever the others are.
+    #[inline]
+    pub fn has_one_key(&self) -> bool {
+        self.keys.first == 1 && self.keys.last == 1 && self.movable.is_none()
+    }
+
     /// What is done with the key at an index.
     pub(crate) fn flags_of_key<A: AsRef<[u8]>>(&self, args: &[A], index: usize) -> &'static [KeyFlag] {
         use KeyFlag::*;

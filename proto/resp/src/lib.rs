@@ -44,5 +44,5 @@ pub use reply::{Aggregate, Reply};
 pub use reply_decoder::ReplyDecoder;
 pub use request::{LONG_BYTES, Read, RequestDecoder};
 pub use spec::{CommandSpec, Deprecation, KeyRange, KeySpec};
-pub use table::{command_count, commands};
+pub use table::{command_count, command_named, commands};
 pub use traits::{Categories, Category, Flag, Flags, Group, KeyFlag, Retry, Role, UNACKNOWLEDGED};

@@ -87,10 +87,9 @@ mod tests {
             self.0.insert(hash, rank);
         }
 
-        fn walk(&self, from: u64, show: &mut dyn FnMut(Rank, &dyn Shown)) -> Option<u64> {
-            let mut ahead = self.0.range(from..);
-            ahead.by_ref().take(64).for_each(|(hash, rank)| show(*rank, &One(*hash)));
-            ahead.next().map(|(hash, _)| *hash)
+        fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
+            let some = self.0.range(from..).take(64).map(|(hash, rank)| (*rank, One(*hash)));
+            (some, self.0.range(from..).nth(64).map(|(hash, _)| *hash))
         }
     }
 

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use super::hints::{Hint, Hints};
 use super::split::ARMS;
-use crate::evictor::Shown;
+use crate::evictor::{Entries, Shown};
 use crate::rank::Rank;
 
 /// So many are looked at for each that goes.
@@ -19,9 +19,6 @@ const LOOKS: i64 = 16;
 
 /// So many are remembered, besides those that will go before the next look.
 const KEPT: usize = 8;
-
-/// So many are kept for the moment, while a partition looks at its entries.
-const AT_HAND: usize = 64;
 
 /// Of those that were worth least when they were looked at, so many are compared as they are now.
 const COMPARED: usize = 8;
@@ -74,31 +71,26 @@ pub(crate) struct Look {
 }
 
 impl Look {
-    /// Looks at some more entries: `walk` shows those from a hash on and says where it stopped, `None` at the end.
-    pub(crate) fn go_on(
-        &mut self,
-        places: &impl Places,
-        walk: impl FnOnce(u64, &mut dyn FnMut(Rank, &dyn Shown)) -> Option<u64>,
-    ) {
-        let Look { seen, lowest, hints, .. } = self;
-        let mut bounds = [u64::MAX; ARMS];
-        let next = walk(self.from, &mut |rank, shown| {
-            *seen += 1;
-            let candidate =
-                Candidate { rank, hash: 0, cost: shown.cost(), hint: hints.of(|| shown.hash(), rank) };
-            let place = candidate.place(places);
-            let arm = rank.class().min(ARMS - 1);
-            let (lowest, bound) = (&mut lowest[arm], &mut bounds[arm]);
-            if place < *bound {
-                lowest.push((place, Candidate { hash: shown.hash(), ..candidate }));
-            }
-            if lowest.len() >= 2 * AT_HAND {
-                shorten(lowest, AT_HAND);
-                *bound = lowest.iter().map(|(place, _)| *place).max().unwrap_or_default();
-            }
-        });
+    /// Looks at some more entries.
+    pub(crate) fn go_on(&mut self, places: &impl Places, entries: &impl Entries) {
+        let (some, next) = entries.walk(self.from);
+        let mut looked: [Vec<_>; ARMS] = [Vec::with_capacity(some.size_hint().0), Vec::new()];
+        for (rank, shown) in some {
+            let hint = self.hints.of(|| shown.hash(), rank);
+            let place = hint.map_or_else(|| places.place(rank, shown.cost()), Hint::place);
+            looked[rank.class().min(ARMS - 1)].push((place, (rank, shown)));
+        }
         self.from = next.unwrap_or_default();
-        lowest.iter_mut().for_each(|lowest| shorten(lowest, wanted(*seen)));
+        self.seen += looked.iter().map(Vec::len).sum::<usize>();
+        for (lowest, mut looked) in self.lowest.iter_mut().zip(looked) {
+            // A hash takes longer than all the rest, so only those that stay get one.
+            shorten(&mut looked, wanted(self.seen));
+            lowest.extend(looked.into_iter().map(|(place, (rank, shown))| {
+                let hash = shown.hash();
+                (place, Candidate { rank, hash, cost: shown.cost(), hint: self.hints.of(|| hash, rank) })
+            }));
+            shorten(lowest, wanted(self.seen));
+        }
     }
 
     /// What is to be published of the partition with this number, if anything is.
@@ -137,7 +129,7 @@ impl Sweep {
         }
         for (least, lowest) in self.least.iter_mut().zip(&mut look.lowest) {
             let mut all: Vec<_> = least.drain(..).map(|known| (known.1.place(places), known)).collect();
-            for (place, candidate) in lowest.drain(..) {
+            for (place, candidate) in std::mem::take(lowest) {
                 if !all.iter().any(|(_, (_, known))| known.hash == candidate.hash) {
                     all.push((place, (partition, candidate)));
                 }
@@ -164,12 +156,21 @@ impl Sweep {
         arms: Range<usize>,
         counts: impl Fn(usize) -> bool,
     ) -> Option<(usize, usize)> {
-        let last = |arm: usize| {
-            let length = self.least[arm].len();
-            (length.saturating_sub(COMPARED)..length).map(move |at| (arm, at))
-        };
-        let of_these = arms.flat_map(last).filter(|(arm, at)| counts(self.least[*arm][*at].0));
-        of_these.min_by_key(|(arm, at)| self.least[*arm][*at].1.place(places))
+        let mut first: Option<(u64, (usize, usize))> = None;
+        for arm in arms {
+            let least = &self.least[arm];
+            for (at, (partition, known)) in
+                least.iter().enumerate().skip(least.len().saturating_sub(COMPARED))
+            {
+                if counts(*partition)
+                    && let place = known.place(places)
+                    && first.is_none_or(|(lowest, _)| place < lowest)
+                {
+                    first = Some((place, (arm, at)));
+                }
+            }
+        }
+        first.map(|(_, found)| found)
     }
 
     /// Takes out who stands lowest in a partition, in these arms.

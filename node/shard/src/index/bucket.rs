@@ -48,6 +48,12 @@ impl Bucket {
         Ways(equal(&self.head, tag) & ((1 << WAYS) - 1))
     }
 
+    /// The places that are not free.
+    #[inline]
+    pub(super) fn taken(&self) -> Ways {
+        Ways(!equal(&self.head, 0) & ((1 << WAYS) - 1))
+    }
+
     /// How many buckets further an entry that belongs here may lie.
     #[inline]
     pub(super) fn reach(&self) -> usize {

@@ -101,8 +101,14 @@ impl Index {
 
     /// The handle with this hash that `same` accepts.
     #[inline(always)]
-    pub(crate) fn find(&self, hash: u64, same: impl FnMut(u32) -> bool) -> Option<u32> {
-        self.segments[self.segment_at(hash)].find(hash, same)
+    pub(crate) fn find(&self, hash: u64, mut same: impl FnMut(u32) -> bool) -> Option<u32> {
+        self.find_map(hash, |handle| same(handle).then_some(handle))
+    }
+
+    /// What `take` makes of the first handle with this hash that it accepts.
+    #[inline(always)]
+    pub(crate) fn find_map<R>(&self, hash: u64, take: impl FnMut(u32) -> Option<R>) -> Option<R> {
+        self.segments[self.segment_at(hash)].find_map(hash, take)
     }
 
     /// Whether buckets lie elsewhere than when this was last asked.
@@ -125,6 +131,19 @@ impl Index {
     pub(crate) fn allocated_bytes(&self) -> usize {
         let buckets: usize = self.segments.iter().map(Segment::allocated_bytes).sum();
         buckets + self.segments.capacity() * size_of::<Segment>() + self.directory.capacity() * 4
+    }
+
+    /// How many segments have a number.
+    pub(crate) fn segments(&self) -> usize {
+        self.segments.len()
+    }
+
+    /// Copies a segment's buckets into new memory, if they `leave` their address.
+    pub(crate) fn reallocate(&mut self, number: usize, leave: &dyn Fn(usize) -> bool) {
+        if let Some(segment) = self.segments.get_mut(number).filter(|segment| leave(segment.whereabouts().0))
+        {
+            *segment = segment.clone();
+        }
     }
 
     /// Prefetches what a search for this hash reads first.
@@ -167,10 +186,12 @@ impl Index {
         debug_assert!(replaced, "what is replaced is there");
     }
 
-    /// Shows some handles in the order of their hashes, those of a segment: where to go on, `None` at the end.
-    pub(crate) fn walk(&self, from: u64, show: impl FnMut(u32)) -> Option<u64> {
-        self.segments[self.segment_at(from)].handles().for_each(show);
-        self.after_segment(from)
+    /// The handles of the segment that a hash lies in; and where to go on, `None` at the end.
+    pub(crate) fn walk(&self, from: u64) -> (Vec<u32>, Option<u64>) {
+        let segment = &self.segments[self.segment_at(from)];
+        let mut handles = Vec::with_capacity(segment.len());
+        segment.handles().for_each(|handle| handles.push(handle));
+        (handles, self.after_segment(from))
     }
 
     /// Every handle, in no particular order.

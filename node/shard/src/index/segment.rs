@@ -31,7 +31,7 @@ const FILL: usize = 9;
 const LEAST_FILL: usize = 3;
 
 /// The places of all entries whose hash begins with the segment's `depth` bits.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Segment {
     buckets: Box<[Bucket]>,
     len: u32,
@@ -87,26 +87,36 @@ impl Segment {
         if at < self.buckets.len() { at } else { at - self.buckets.len() }
     }
 
+    /// What `take` makes of the first bucket, way and place with this hash that it accepts.
     #[inline(always)]
-    fn locate(&self, hash: u64, mut same: impl FnMut(u32) -> bool) -> Option<(usize, usize)> {
-        let mut at = self.home(hash);
-        let mut further = None;
+    fn search<R>(&self, hash: u64, mut take: impl FnMut((usize, usize), u32) -> Option<R>) -> Option<R> {
+        let (mut at, tag) = (self.home(hash), tag_of(hash));
+        let mut bucket = self.buckets.get(at)?;
+        let mut further = bucket.reach();
         loop {
-            let bucket = self.buckets.get(at)?;
-            if let Some(way) = bucket.with(tag_of(hash)).find(|way| same(bucket.places[*way])) {
-                return Some((at, way));
+            for way in bucket.with(tag) {
+                if let found @ Some(_) = take((at, way), bucket.places[way]) {
+                    return found;
+                }
             }
-            // The first one says how many more there are.
-            let left: &mut usize = further.get_or_insert_with(|| bucket.reach());
-            *left = left.checked_sub(1)?;
+            further = further.checked_sub(1)?;
             at = self.at(at, 1);
+            bucket = self.buckets.get(at)?;
         }
     }
 
-    /// The place with this hash that `same` accepts.
+    fn locate(&self, hash: u64, place: u32) -> Option<(usize, usize)> {
+        self.search(hash, |located, found| (found == place).then_some(located))
+    }
+
+    /// What `take` makes of the first place with this hash that it accepts.
     #[inline(always)]
-    pub(crate) fn find(&self, hash: u64, same: impl FnMut(u32) -> bool) -> Option<u32> {
-        self.locate(hash, same).map(|(at, way)| self.buckets[at].places[way])
+    pub(crate) fn find_map<R>(&self, hash: u64, mut take: impl FnMut(u32) -> Option<R>) -> Option<R> {
+        self.search(
+            hash,
+            #[inline(always)]
+            |_, place| take(place),
+        )
     }
 
     /// Has the bucket fetched that an entry belongs to.
@@ -119,7 +129,7 @@ impl Segment {
 
     /// Puts another place where one is.
     pub(crate) fn replace(&mut self, hash: u64, before: u32, now: u32) -> bool {
-        let located = self.locate(hash, |place| place == before);
+        let located = self.locate(hash, before);
         located.map(|(at, way)| self.buckets[at].places[way] = now).is_some()
     }
 
@@ -155,7 +165,7 @@ impl Segment {
 
     /// Takes a place out; `false` if it was not there.
     pub(crate) fn remove(&mut self, hash: u64, place: u32, keys: &impl Keys) -> bool {
-        let Some((at, way)) = self.locate(hash, |found| found == place) else { return false };
+        let Some((at, way)) = self.locate(hash, place) else { return false };
         self.buckets[at].free(way);
         self.len -= 1;
         if self.len() < self.buckets.len() * LEAST_FILL && self.buckets.len() > 1 {
@@ -172,9 +182,7 @@ impl Segment {
 
     /// Every place, in no order.
     pub(crate) fn handles(&self) -> impl Iterator<Item = u32> + '_ {
-        self.buckets
-            .iter()
-            .flat_map(|bucket| (0..WAYS).filter(|way| bucket.is_taken(*way)).map(|way| bucket.places[way]))
+        self.buckets.iter().flat_map(|bucket| bucket.taken().map(|way| bucket.places[way]))
     }
 
     /// How many places there are, taken or not.

@@ -12,7 +12,8 @@ fn run(rig: &mut Rig, args: &[Bytes]) -> (BytesMut, Vec<Long>) {
     let borrowed: Vec<&[u8]> = args.iter().map(|arg| &arg[..]).collect();
     let hash = KeyHasher::new(super::rig::HASH_KEY).hash(&args[1]);
     let request = Request { command: lookup(args).unwrap(), args: &borrowed, hash, owned: args };
-    let out = Out { protocol: Protocol::Resp2, bytes: &mut bytes, long: &mut long, gaps: &mut Vec::new() };
+    let out =
+        &mut Out { protocol: Protocol::Resp2, bytes: &mut bytes, long: &mut long, gaps: &mut Vec::new() };
     rig.shard.answer(&cx!(rig), &request, &mut rig.effects, out);
     (bytes, long)
 }

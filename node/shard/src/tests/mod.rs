@@ -2,6 +2,7 @@
 
 mod budget;
 mod collections;
+mod defragment;
 mod generate;
 mod leaves;
 mod long;

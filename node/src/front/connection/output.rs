@@ -15,7 +15,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use tokio::task::yield_now;
 
-/// Replies are written before the round's end when there are more bytes of them than this.
+/// Replies are written before the round's end when there are more bytes of them than this, and a long string in pieces of this
+/// size, between which others on the same thread have their turn.
 const OUTPUT_BYTES: usize = 1024 * 1024;
 
 impl Connection {
@@ -64,13 +65,15 @@ impl Connection {
         for (index, Long { at, bytes }) in long.iter().enumerate() {
             let tail = &output[*at..long.get(index + 1).map_or(output.len(), |next| next.at)];
             let mut rest = &bytes[..];
-            while rest.len() > PIECE_BYTES {
-                self.send([std::mem::take(&mut head), &rest[..PIECE_BYTES], &[]]).await?;
-                rest = &rest[PIECE_BYTES..];
+            while rest.len() > OUTPUT_BYTES {
+                self.send([std::mem::take(&mut head), &rest[..OUTPUT_BYTES], &[]]).await?;
+                rest = &rest[OUTPUT_BYTES..];
                 yield_now().await;
             }
             self.send([std::mem::take(&mut head), rest, tail]).await?;
-            yield_now().await;
+            if index + 1 < long.len() {
+                yield_now().await;
+            }
         }
         self.session.held.output.store(0, Relaxed);
         self.session.note_written(bytes);

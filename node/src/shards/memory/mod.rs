@@ -4,6 +4,7 @@
 //! Victims are chosen by `predis_policy`. Does not know commands.
 
 mod balance;
+mod defragment;
 mod evict;
 mod expire;
 mod full;

@@ -92,7 +92,7 @@ impl Partitions {
     }
 
     /// The hash of a key.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn hash(&self, key: &[u8]) -> u64 {
         self.hasher.hash(key)
     }

@@ -27,6 +27,12 @@ impl Gaps {
         self.left.is_empty()
     }
 
+    /// Whether there are some that the device was not asked for.
+    #[inline]
+    pub(super) fn has_new(&self) -> bool {
+        self.left.len() > self.tickets.len()
+    }
+
     /// Asks for what the last reply lacks, which begins at `start`.
     #[inline(never)]
     pub(super) fn fetch(

@@ -31,5 +31,5 @@ pub use script::{Deed, Program, SCRIPT_LIMIT_US, time_reply};
 pub use serve::Serving;
 pub use standby::Standby;
 pub use transaction::{Task, Transaction};
-pub use turn::Turn;
+pub use turn::{BATCH, Turn};
 pub use work::{Answer, Work};

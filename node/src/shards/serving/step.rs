@@ -55,7 +55,7 @@ impl Step<'_> {
     }
 
     /// Carries out a command and writes its reply.
-    #[inline]
+    #[inline(always)]
     pub(super) fn answer(&mut self, caller: &Caller, request: &Request<'_>, (bytes, long, gaps): Output<'_>) {
         let (start, protocol) = (bytes.len(), caller.protocol);
         let mut out = Out { protocol, bytes, long, gaps: &mut gaps.left };
@@ -66,16 +66,16 @@ impl Step<'_> {
             && !request.command.flags.contains(Flag::Movablekeys)
             && self.serving.level.load(Relaxed) >= Kind::LEVEL;
         if is_plain {
-            self.shard.answer(&self.cx, request, self.ledger, out);
+            self.shard.answer(&self.cx, request, self.ledger, &mut out);
         } else if let Err(error) = self.checked(caller, request, |step, request| {
             match caller.only_looks.then(|| step.shard.look(&step.cx, request, step.ledger)).flatten() {
                 Some(reply) => out.say(&request.command.shape(request.args.len(), reply, protocol)),
-                None => step.shard.answer(&step.cx, request, step.ledger, out),
+                None => step.shard.answer(&step.cx, request, step.ledger, &mut out),
             }
         }) {
             error.encode(protocol, bytes);
         }
-        if !gaps.is_empty()
+        if gaps.has_new()
             && let Some(device) = self.serving.partitions.device()
         {
             gaps.fetch(device, start, (bytes, long));

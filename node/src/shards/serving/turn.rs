@@ -26,10 +26,15 @@ use predis_replica::{Decision, Reading, decide};
 use predis_resp::{CommandId, CommandSpec};
 use predis_shard::Lines;
 use predis_types::{Epoch, PartitionId};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Over how many fields of collections a turn goes before others have theirs.
 const TURN_FIELDS: usize = 1 << 14;
+
+/// So many commands are best prefetched together: what is fetched has come when they are carried out, and nothing of it is
+/// pushed out of the nearest cache meanwhile.
+pub const BATCH: usize = 16;
 
 /// Some steps of one client.
 pub struct Turn<'s> {
@@ -87,7 +92,7 @@ impl Turn<'_> {
         self.serving.partitions.hash_of(spec, args)
     }
 
-    /// Prefetches that by which [`Turn::record`] finds the key with this hash.
+    /// Prefetches that by which [`Turn::fetch_records`] finds the key with this hash.
     #[inline]
     pub fn fetch_index(&self, partition: PartitionId, hash: u64) {
         if let Some(signposts) = self.serving.partitions.signposts(partition) {
@@ -95,17 +100,23 @@ impl Turn<'_> {
         }
     }
 
-    /// Where the record lies that a command on the key with this hash will read, to be fetched while others are carried out.
-    /// The partition is locked for a moment.
-    pub fn record(&self, partition: PartitionId, hash: u64) -> Option<Lines> {
-        let guarded = self.serving.partitions.get(partition)?.lock();
-        guarded.copy.as_ref()?.shard.record_lines(self.caller.tenant, hash)
+    /// Prefetches the records that commands on the keys with these hashes will read, a [`BATCH`] at most. Each partition is
+    /// locked for a moment.
+    #[inline]
+    pub fn fetch_records(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
+        let record = |(partition, hash)| {
+            let guarded = self.serving.partitions.get(partition)?.lock();
+            guarded.copy.as_ref()?.shard.record_lines(self.caller.tenant, hash)
+        };
+        let records: SmallVec<[Lines; BATCH]> = keys.filter_map(record).collect();
+        records.iter().for_each(|lines| lines.fetch());
     }
 
     /// Carries out a command and adds its reply to `out`.
     ///
     /// # Errors
     /// See [`Refused`].
+    #[inline]
     pub fn command(&mut self, asked: &Asked<'_>, (bytes, long, gaps): Output<'_>) -> Result<(), Refused> {
         if asked.from_copy
             && asked.request.command.id != CommandId::SortRo
@@ -187,13 +198,17 @@ impl Turn<'_> {
         if !step.waiters.is_empty() {
             step.wake();
         }
-        let occasion = Occasion {
-            tenant,
-            is_quorum: self.quorum,
-            at_us: if goes_on { serving.partitions.clock.mono_us() } else { self.now.mono_us },
-        };
-        serving.streams.deliver(id, copy, occasion, &self.ledger);
-        let is_over = !self.ledger.is_empty() && is_over(pool);
+        let has_changed = !self.ledger.is_empty();
+        if has_changed {
+            let at_us = if goes_on { serving.partitions.clock.mono_us() } else { self.now.mono_us };
+            serving.streams.deliver(
+                id,
+                copy,
+                Occasion { tenant, is_quorum: self.quorum, at_us },
+                &self.ledger,
+            );
+        }
+        let is_over = has_changed && is_over(pool);
         if done.is_ok() {
             let observed = copy.leading().filter(|_| self.quorum).map(|leading| leading.lead.last());
             self.rests.add(observed.map(|observed| Basis { partition: id, epoch, observed, wrote: writes }));
@@ -242,6 +257,7 @@ impl Turn<'_> {
     }
 
     /// Answers from a copy that is not served, which stays as it is; `None`: it is to be served as any other command.
+    #[inline(never)]
     fn read_copy(&mut self, asked: &Asked<'_>, out: &mut BytesMut) -> Option<Result<(), Refused>> {
         let partitions = &self.serving.partitions;
         let mut guarded = partitions.get(asked.partition)?.lock();

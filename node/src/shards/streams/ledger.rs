@@ -123,6 +123,7 @@ impl Ledger {
     }
 
     /// Begins with the next step, which is to be told as said.
+    #[inline(always)]
     pub(in crate::shards) fn begin(&mut self, is_told: bool, is_heard: bool) {
         if !self.is_empty {
             self.counts = [0; KINDS.len()];

@@ -138,11 +138,11 @@ impl Streams {
         let at_ms = copy.shard.time_ms();
         if let Some(leading) = copy.leading_mut() {
             let Leading { lead, queues, tap, .. } = &mut *leading;
-            let nothing = Draft::default();
-            let change = ledger.draft.as_ref().unwrap_or(&nothing).of(tenant, at_ms);
-            lead.append(at_us, |changes| changes.push(&change));
+            static NOTHING: Draft = Draft::new();
+            let change = || ledger.draft.as_ref().unwrap_or(&NOTHING).of(tenant, at_ms);
+            lead.append(at_us, |changes| changes.push(&change()));
             if let Some(tap) = tap {
-                tap.add(&change);
+                tap.add(&change());
             }
             if !is_quorum {
                 lead.told();

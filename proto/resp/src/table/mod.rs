@@ -82,19 +82,37 @@ pub const fn command_count() -> usize {
 }
 
 /// The command of this name, in whatever case.
-#[inline]
-pub(crate) fn command_named(name: &[u8]) -> Option<&'static CommandSpec> {
+#[inline(always)]
+pub fn command_named(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut slot = slot_of(name);
     while INDEX[slot] != EMPTY {
         let spec = TABLE[INDEX[slot] as usize];
-        if spec.name.len() == name.len()
-            && spec.name.bytes().zip(name).all(|(lower, given)| lower == given.to_ascii_lowercase())
-        {
+        if is_named(spec.name.as_bytes(), name) {
             return Some(spec);
         }
         slot = (slot + 1) % INDEX_SLOTS;
     }
     None
+}
+
+/// Whether a name is this one, which is in small letters. A short one is compared as a word: its two ends cover it.
+#[inline(always)]
+fn is_named(lower: &[u8], given: &[u8]) -> bool {
+    let ends = |name: &[u8]| match *name {
+        [a, b, c] => Some(u64::from_le_bytes([a, b, c, 0, 0, 0, 0, 0])),
+        [a, b, c, d, ..] if name.len() <= 8 => {
+            name.last_chunk().map(|&[e, f, g, h]| u64::from_le_bytes([a, b, c, d, e, f, g, h]))
+        }
+        _ => None,
+    };
+    lower.len() == given.len()
+        && match (ends(lower), ends(given)) {
+            // Of what names are made of, letters alone have both the bit of small ones and the next.
+            (Some(lower), Some(given)) => {
+                given | (lower & lower >> 1 & u64::from_le_bytes([0x20; 8])) == lower
+            }
+            _ => lower.eq_ignore_ascii_case(given),
+        }
 }
 
 /// The subcommand of this name, in whatever case.
@@ -159,6 +177,17 @@ const fn index() -> [u16; INDEX_SLOTS] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_itself_in_any_case_and_with_no_other_byte() {
+        for lower in commands().map(|spec| spec.name.as_bytes()) {
+            for (at, byte) in (0..lower.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+                let mut given = lower.to_ascii_uppercase();
+                given[at] = byte;
+                assert_eq!(is_named(lower, &given), lower.eq_ignore_ascii_case(&given), "{given:?}");
+            }
+        }
+    }
 
     #[test]
     fn a_name_is_compared_with_few_others() {
