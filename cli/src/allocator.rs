@@ -1,59 +1,165 @@
 //! The allocator, and giving back to the system what it keeps: by itself it does so only while it is asked for more.
 
+use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set};
 use mimalloc::MiMalloc;
 use predis_node::Status;
+use predis_types::lock;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
-use std::{sync::Arc, time::Duration};
+use std::{
+    cell::Cell,
+    ffi::c_long,
+    sync::{
+        Arc, LazyLock, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{runtime::Handle, task::JoinSet, time::sleep};
 
 /// Keys, and what is told of them, are many small pieces that come and go on all threads.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
+/// How often all workers were asked to collect.
+static ASKED: AtomicU64 = AtomicU64::new(0);
+
 /// Keys must have shrunk by an eighth, and by so many bytes: collecting goes over all pages.
 const SHRUNK_BYTES: u64 = 8 << 20;
 
-/// For so many seconds afterwards it is collected: what was flushed is freed in the background.
-const SECONDS: u32 = 4;
+/// How often it is looked what keys take.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// It is collected until they have not shrunk for so many looks: what was flushed is freed in the background.
+const CALM_LOOKS: u32 = 4;
+
+/// Defragmenting empties one range of addresses in so many at a time, each as large as a huge page.
+const PASSES: usize = 8;
+const RANGE_BYTES: usize = 2 << 20;
 
 /// From so many bytes of keys on huge pages pay: fewer misses in the processor's tables, for some MiB that are not used yet.
 const HUGE_FROM_BYTES: u64 = 1 << 20;
 
-/// Has the system give no huge pages; whether it would have.
+/// Has the system give no huge pages, unless another node of the process has done so; whether it would have given some.
 pub(crate) fn begin_small() -> bool {
-    transparent_huge_pages_are_disabled() == Ok(false) && disable_transparent_huge_pages(true).is_ok()
+    static BEGAN_SMALL: LazyLock<bool> = LazyLock::new(|| {
+        transparent_huge_pages_are_disabled() == Ok(false) && disable_transparent_huge_pages(true).is_ok()
+    });
+    *BEGAN_SMALL
 }
 
 /// Allows huge pages once the node has keys, and gives memory back whenever these have shrunk.
 pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
     while began_small && status.used_bytes() < HUGE_FROM_BYTES {
-        tokio::time::sleep(Duration::from_millis(250)).await;
+        sleep(LOOK).await;
     }
     if began_small && let Err(error) = disable_transparent_huge_pages(false) {
         tracing::warn!(%error, "huge pages cannot be allowed again");
     }
-    let (mut most, mut owed) = (status.used_bytes(), 0);
+    // What keys took at most since memory was last collected, and since it was last defragmented.
+    let (mut most, mut fullest) = (0, 0);
     loop {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        let used = status.used_bytes();
-        most = used.max(most);
-        if most - used > SHRUNK_BYTES.max(most / 8) {
-            (most, owed) = (used, SECONDS);
+        sleep(LOOK).await;
+        let mut used = status.used_bytes();
+        (most, fullest) = (used.max(most), used.max(fullest));
+        if most - used <= SHRUNK_BYTES.max(most / 8) {
+            continue;
         }
-        if owed > 0 {
-            owed -= 1;
-            // A thread collects its own pages alone. Each task keeps its thread for a moment, so that others take the rest.
-            for _ in 0..2 * tokio::runtime::Handle::current().metrics().num_workers() {
-                tokio::spawn(async {
-                    collect();
-                    std::thread::sleep(Duration::from_micros(200));
-                });
+        used = collect_until_calm(&status).await;
+        if used < fullest - fullest / 4 {
+            defragment(&status).await;
+            fullest = used;
+            collect_until_calm(&status).await;
+        }
+        most = used;
+    }
+}
+
+/// Collects for as long as keys shrink, and a little longer; what they take then.
+async fn collect_until_calm(status: &Status) -> u64 {
+    let (mut used, mut calm) = (status.used_bytes(), 0);
+    while calm < CALM_LOOKS {
+        collect_everywhere().await;
+        sleep(LOOK).await;
+        let before = std::mem::replace(&mut used, status.used_bytes());
+        calm = if used < before - before / 64 { 0 } else { calm + 1 };
+    }
+    used
+}
+
+/// Empties the pages that keys which went have left half used. A new thread has pages of its own and fills them one after the
+/// other; the old ones are given back range by range, so that little is there twice.
+async fn defragment(status: &Status) {
+    let Some(shards) = status.running().map(|running| running.serving.shards.clone()) else { return };
+    let (passed, mut passes) = tokio::sync::mpsc::channel(1);
+    let copy = move || {
+        // Several nodes may be in one process, which has one allocator.
+        static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+        let _alone = lock(&ONE_AT_A_TIME);
+        // The pages of a thread that has ended are as empty as the others, and would be taken over.
+        let _fresh = OwnPagesOnly::begin();
+        for pass in 0..PASSES {
+            shards.memory.defragment(&|address| address / RANGE_BYTES % PASSES == pass);
+            collect();
+            if passed.blocking_send(()).is_err() {
+                return;
             }
         }
+    };
+    if let Err(error) = std::thread::Builder::new().name("defragment".to_owned()).spawn(copy) {
+        tracing::warn!(%error, "memory cannot be defragmented");
+    }
+    while passes.recv().await.is_some() {
+        collect_everywhere().await;
+    }
+}
+
+/// Has all workers collect: a thread collects its own pages alone. Each task keeps its thread for a moment, so that others take
+/// the rest; a worker that gets none does it before it next sleeps.
+async fn collect_everywhere() {
+    ASKED.fetch_add(1, Relaxed);
+    let tasks = (0..2 * Handle::current().metrics().num_workers()).map(|_| async {
+        collect_if_asked();
+        std::thread::sleep(Duration::from_micros(200));
+    });
+    tasks.collect::<JoinSet<()>>().join_all().await;
+}
+
+/// Gives back this thread's free pages, if that was asked for since it last did.
+pub(crate) fn collect_if_asked() {
+    thread_local! {
+        static DONE: Cell<u64> = const { Cell::new(0) };
+    }
+    let asked = ASKED.load(Relaxed);
+    if DONE.replace(asked) != asked {
+        collect();
+    }
+}
+
+/// While it lives no thread takes over the pages of threads that have ended; has the option's value before.
+struct OwnPagesOnly(c_long);
+
+#[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+impl OwnPagesOnly {
+    fn begin() -> OwnPagesOnly {
+        // SAFETY: an option is a word, and the allocator works with either value of this one.
+        unsafe {
+            let before = mi_option_get(mi_option_max_segment_reclaim);
+            mi_option_set(mi_option_max_segment_reclaim, 0);
+            OwnPagesOnly(before)
+        }
+    }
+}
+
+#[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+impl Drop for OwnPagesOnly {
+    fn drop(&mut self) {
+        // SAFETY: as above.
+        unsafe { mi_option_set(mi_option_max_segment_reclaim, self.0) }
     }
 }
 
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
 fn collect() {
     // SAFETY: it takes no pointer, frees nothing that is in use, and may be called on any thread.
-    unsafe { libmimalloc_sys::mi_collect(true) }
+    unsafe { mi_collect(true) }
 }

@@ -73,9 +73,10 @@ pub(crate) struct LocalNode {
 impl LocalNode {
     /// Boots a node on threads of its own, which have its name.
     pub(crate) fn boot(config: NodeConfig, io: Io) -> Result<LocalNode, Failure> {
+        let began_small = crate::allocator::begin_small();
         let runtime = threads::start(&config.name).map_err(Failure::failed)?;
         let node = runtime.block_on(predis_node::boot(config, io)).map_err(boot_failure)?;
-        runtime.spawn(crate::allocator::tend(node.status().clone(), false));
+        runtime.spawn(crate::allocator::tend(node.status().clone(), began_small));
         Ok(LocalNode { runtime, node })
     }
 

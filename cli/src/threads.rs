@@ -5,24 +5,13 @@
 //! leases, the leader's messages and all other clients would stand still as long. So another worker is woken now and then,
 //! and there always is another one.
 
+mod watch;
+
 use crate::failure::Failure;
 use anyhow::Context;
-use std::{
-    convert::Infallible,
-    env,
-    future::pending,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-        mpsc::{self, RecvTimeoutError},
-    },
-    thread,
-    time::Duration,
-};
+use std::{env, future::pending, sync::Arc, thread, time::Duration};
 use tokio::runtime::{Builder, Runtime};
-
-/// How long sockets and timers go without anybody at most.
-const UNATTENDED: Duration = Duration::from_millis(20);
+use watch::Watch;
 
 /// The shortest sleep, which Linux draws out by its timer slack: to 50 microseconds.
 const NAP: Duration = Duration::from_nanos(1);
@@ -35,33 +24,40 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     if one_core && env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(2);
     }
-    let parked = Arc::new(AtomicUsize::new(0));
-    let (parks, unparks) = (parked.clone(), parked.clone());
-    builder.on_thread_unpark(move || _ = unparks.fetch_sub(1, Relaxed));
+    let watch = Arc::new(Watch::new().context("cannot make a timer")?);
+    let (parks, unparks) = (watch.clone(), watch.clone());
+    builder.on_thread_unpark(move || unparks.woke());
     builder.on_thread_park(move || {
-        parks.fetch_add(1, Relaxed);
+        crate::allocator::collect_if_asked();
+        parks.sleeps();
         if predis_node::front::expects_company() {
             thread::sleep(NAP);
         }
     });
     let runtime = builder.thread_name(name).enable_all().build().context("cannot start threads")?;
-    let (there, gone) = mpsc::channel::<Infallible>();
-    // It is dropped with the runtime.
+    watch.begin(runtime.metrics().num_workers());
+    let ends = EndsWatch(watch.clone());
     runtime.spawn(async move {
-        let _there = there;
+        let _ends = ends;
         pending::<()>().await;
     });
     let workers = runtime.handle().clone();
     let wake = move || {
-        while gone.recv_timeout(UNATTENDED) == Err(RecvTimeoutError::Timeout) {
-            // Of workers that all sleep, one waits for sockets and timers.
-            if parked.load(Relaxed) < workers.metrics().num_workers() {
-                workers.spawn(async {});
-            }
+        while watch.wait_for_long_work() {
+            workers.spawn(async {});
         }
     };
     thread::Builder::new().name(format!("{name}-wake")).spawn(wake).context("cannot start threads")?;
     Ok(runtime)
+}
+
+/// Is dropped with the runtime.
+struct EndsWatch(Arc<Watch>);
+
+impl Drop for EndsWatch {
+    fn drop(&mut self) {
+        self.0.end();
+    }
 }
 
 /// A runtime on this thread alone.
@@ -78,6 +74,7 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::mpsc;
 
     #[test]
     fn timers_go_on_while_a_task_keeps_its_thread() {
