@@ -1,18 +1,20 @@
 """Measures what very little and very much take.
 
-usage: sizes.py PREDIS [PART ...]
+usage: sizes.py PREDIS [PART ...] [--valkey-server PATH]
 
 empty       memory and processor time of a node that nobody uses
 slots       what CLUSTER SLOTS of three nodes says
 long_value  what a SET of 500 MB adds to resident memory, and how long 100 MB through the proxy keep another client waiting
 collection  how long a list and a hash of two million elements keep their partition, when copied, renamed and deleted
-full        processor time of a SET into a full node, for three numbers of partitions
+full        processor time of a SET into a full node, for three numbers of partitions, and as a part of Valkey's
 proxy       processor time of the proxy endpoint for the node's own keys, as a part of that of its cluster port
-give_back   resident memory some seconds after a lower maxmemory, and after FLUSHALL
+give_back   resident memory some seconds after each of two lower maxmemory, and after FLUSHALL; fails if too little is given back
 """
 
 import argparse
 import concurrent.futures
+import contextlib
+import os
 import pathlib
 import re
 import statistics
@@ -24,8 +26,11 @@ import lab
 import types_lab
 from types_lab import Client, ask
 
+# How many keys the runs of `full` set.
+SETS = (300_000, 300_000, 100_000, 100_000, 100_000)
 
-def proc(node: lab.Server) -> pathlib.Path:
+
+def proc(node: lab.Process) -> pathlib.Path:
     """Where the kernel tells of a node."""
     return pathlib.Path(f"/proc/{node.child.pid}")
 
@@ -35,12 +40,12 @@ def peak_mb(node: lab.Server) -> float:
     return int(re.findall(r"VmHWM:\s*(\d+)", (proc(node) / "status").read_text())[0]) * 1024 / 1e6
 
 
-def used_ns(node: lab.Server) -> int:
+def used_ns(node: lab.Process) -> int:
     """The processor time of all threads."""
     return sum(int(path.read_text().split()[0]) for path in proc(node).glob("task/*/schedstat"))
 
 
-def bench_us(args: argparse.Namespace, node: lab.Server, port: int, keys: int, requests: int = 400_000) -> float:
+def bench_us(args: argparse.Namespace, node: lab.Process, port: int, keys: int, requests: int = 400_000) -> float:
     """The node's processor time for each SET, with 16 ahead."""
     options = ["--ratio", "0:1", "--pipeline", 16, "--distribution", "uniform", "--keys", keys, "--requests", requests]
     command, before_ns = [args.predis, "bench", "--addr", f"127.0.0.1:{port}", "--seed", time.time_ns(), *options], used_ns(node)
@@ -116,13 +121,31 @@ def collection(args: argparse.Namespace, folder: pathlib.Path) -> None:
             time.sleep(3)
 
 
+def pin(node: lab.Process) -> None:
+    """Has all threads run on the first core."""
+    for task in proc(node).glob("task/*"):
+        os.sched_setaffinity(int(task.name), {min(os.sched_getaffinity(0))})
+
+
 def full(args: argparse.Namespace, folder: pathlib.Path) -> None:
-    """Every key is new. The first two runs fill the node."""
-    for count in (256, 2048, 16384):
-        with types_lab.cluster(args, folder, 1, ["--copies", "1", "--partitions", str(count)]) as (node,):
-            ask(node.resp, "CONFIG", "SET", "maxmemory", "64mb")
-            took = [bench_us(args, node, node.resp, 10**9) for _ in range(5)]
-            print(f"full: {statistics.median(took[2:]):.1f} us with {count} partitions")
+    """Every key is new. Two runs fill a server; then it takes turns with the peer, three times."""
+    with contextlib.ExitStack() as stack:
+        peers = []
+        if args.valkey_server:
+            flags = ["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru"]
+            peer = stack.enter_context(types_lab.redis(args.valkey_server, args.base_port + 50, folder, *flags))
+            peers.append((peer.process, peer.port))
+        for policy in ("learned", "s3fifo"):
+            for count in (256, 2048, 16384):
+                founding = ["--copies", "1", "--partitions", str(count), "--policy", policy]
+                with types_lab.cluster(args, folder, 1, founding) as (node,):
+                    ask(node.resp, "CONFIG", "SET", "maxmemory", "64mb")
+                    servers = [(node, node.resp), *peers]
+                    for server, _ in servers:
+                        pin(server)
+                    rounds = [[bench_us(args, *server, 10**9, sets) for server in servers] for sets in SETS]
+                said = f"full: {statistics.median(took[0] for took in rounds[2:]):.1f} us under {policy} with {count} partitions"
+                print(said + (f", {statistics.median(own / its for own, its in rounds[2:]):.2f} of Valkey's" if peers else ""))
 
 
 def proxy(args: argparse.Namespace, folder: pathlib.Path) -> None:
@@ -135,18 +158,25 @@ def proxy(args: argparse.Namespace, folder: pathlib.Path) -> None:
 def give_back(args: argparse.Namespace, folder: pathlib.Path) -> None:
     """Nobody writes meanwhile."""
     with types_lab.cluster(args, folder, 1, ["--copies", "1"]) as (node,):
+        empty_mb = node.rss_bytes() / 1e6
         bench_us(args, node, node.resp, 10**9, 2_000_000)
-        for words in ("CONFIG SET maxmemory 100mb", "FLUSHALL"):
-            before = node.rss_bytes()
+        for words, keys_mb in (("CONFIG SET maxmemory 150mb", 157), ("CONFIG SET maxmemory 50mb", 52), ("FLUSHALL", 0)):
+            before_mb = node.rss_bytes() / 1e6
             ask(node.resp, *words.split())
-            time.sleep(10)
-            print(f"give_back: {before / 1e6:.0f} MB, and {node.rss_bytes() / 1e6:.0f} MB 10 s after {words}")
+            time.sleep(15)
+            after_mb = node.rss_bytes() / 1e6
+            print(f"give_back: {before_mb:.0f} MB, and {after_mb:.0f} MB 15 s after {words}")
+            # Huge pages that are used in part, and what the policy has learned.
+            if after_mb > empty_mb + keys_mb + 60:
+                raise lab.Failed(f"an empty node takes {empty_mb:.0f} MB, and the keys {keys_mb} MB")
 
 
 def main() -> None:
     """Runs the parts."""
     parts = {part.__name__: part for part in (empty, slots, long_value, collection, full, proxy, give_back)}
-    args = types_lab.arguments(types_lab.parser(__doc__, 13401, parts))
+    parser = types_lab.parser(__doc__, 13401, parts)
+    parser.add_argument("--valkey-server", type=types_lab.existing)
+    args = types_lab.arguments(parser)
     with lab.workplace("sizes") as folder:
         for part in args.parts:
             parts[part](args, folder)
