@@ -171,38 +171,27 @@ impl Connection {
         let mut turn = shards.serving.turn(self.session.caller_as(identity.as_deref()), now_us);
         // Under quorum the proxy waits for all nodes at once, its own among them.
         let proxied = (self.session.door == Door::Proxy).then(|| front.serving.topology.load());
-        let is_own = |turn: &Turn<'_>, partition| {
-            proxied.as_ref().is_none_or(|topology| {
-                !turn.is_quorum()
-                    && topology
-                        .owner(partition)
-                        .is_some_and(|owner| owner.primary == Some(front.serving.node()))
-            })
+        let own_partition = |turn: &Turn<'_>, slot| {
+            let partition = home.unwrap_or_else(|| partitions.partition_of(slot));
+            let Some(topology) = &proxied else { return Some(partition) };
+            let primary = topology.owner(partition)?.primary;
+            (!turn.is_quorum() && primary == Some(front.serving.node())).then_some(partition)
         };
         let (identity, mut planned) = (identity.as_deref(), SmallVec::<[Planned<'_>; BATCH]>::new());
         while *next < end {
             // One alone has nothing to do while memory is fetched.
-            let (is_alone, mut other) = (end - *next == 1, None);
+            let is_alone = end - *next == 1;
             planned.clear();
-            for args in requests.some(*next..end.min(*next + BATCH)) {
-                let (spec, slot) = match plan_on_keys(identity, args) {
-                    Ok(on_keys) => on_keys,
-                    Err(plan) => {
-                        other = Some(*plan);
-                        break;
-                    }
-                };
-                let partition = home.unwrap_or_else(|| partitions.partition_of(slot));
-                if !is_own(&turn, partition) {
-                    other = Some(Plan::Keys(spec, slot));
-                    break;
-                }
+            let batch = requests.some(*next..end.min(*next + BATCH)).try_for_each(|args| {
+                let (spec, slot) = plan_on_keys(identity, args)?;
+                let partition = own_partition(&turn, slot).ok_or_else(|| Box::new(Plan::Keys(spec, slot)))?;
                 let hash = turn.hash_of(spec, args);
                 if !is_alone {
                     turn.fetch_index(partition, hash);
                 }
                 planned.push(Planned { args, spec, slot, partition, hash });
-            }
+                Ok::<(), Box<Plan>>(())
+            });
             if !is_alone {
                 turn.fetch_records(planned.iter().map(|one| (one.partition, one.hash)));
             }
@@ -223,8 +212,8 @@ impl Connection {
                     return (Stop::Full, turn.end());
                 }
             }
-            if let Some(plan) = other {
-                return (Stop::Other(plan), turn.end());
+            if let Err(other) = batch {
+                return (Stop::Other(*other), turn.end());
             }
         }
         (Stop::End, turn.end())

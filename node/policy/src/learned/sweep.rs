@@ -35,8 +35,14 @@ pub(crate) struct Candidate {
 impl Candidate {
     #[inline(always)]
     fn place(&self, places: &impl Places) -> u64 {
-        self.hint.map_or_else(|| places.place(self.rank, self.cost), Hint::place)
+        place(places, self.hint, self.rank, self.cost)
     }
+}
+
+/// Where an entry stands: by its hint, if it has one.
+#[inline(always)]
+fn place(places: &impl Places, hint: Option<Hint>, rank: Rank, cost: u64) -> u64 {
+    hint.map_or_else(|| places.place(rank, cost), Hint::place)
 }
 
 /// A place in the order of who goes first; the lowest does.
@@ -77,7 +83,7 @@ impl Look {
         let mut looked: [Vec<_>; ARMS] = [Vec::with_capacity(some.size_hint().0), Vec::new()];
         for (rank, shown) in some {
             let hint = self.hints.of(|| shown.hash(), rank);
-            let place = hint.map_or_else(|| places.place(rank, shown.cost()), Hint::place);
+            let place = place(places, hint, rank, shown.cost());
             looked[rank.class().min(ARMS - 1)].push((place, (rank, shown)));
         }
         self.from = next.unwrap_or_default();

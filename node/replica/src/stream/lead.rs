@@ -135,16 +135,15 @@ impl<R: Row> Lead<R> {
     pub fn append(&mut self, now: u64, write: impl FnOnce(&mut R)) -> Sequence {
         if self.peers.is_empty() {
             self.log.skip(self.epoch);
-            self.committed = self.log.last();
-            return self.committed;
-        }
-        self.log.push(self.epoch, write);
-        for peer in self.peers.values_mut() {
-            peer.owes_since.get_or_insert(now);
-        }
-        // Answers trim it, too: here only what they leave is of interest.
-        if self.log.size_bytes() > self.config.keep_bytes.saturating_mul(2) {
-            self.trim(now);
+        } else {
+            self.log.push(self.epoch, write);
+            for peer in self.peers.values_mut() {
+                peer.owes_since.get_or_insert(now);
+            }
+            // Answers trim it, too: here only what they leave is of interest.
+            if self.log.size_bytes() > self.config.keep_bytes.saturating_mul(2) {
+                self.trim(now);
+            }
         }
         // Somebody else in sync cannot have it yet.
         if self.members.in_sync.len() < 2 || planted::active(Bug::AckBeforeInSync) {

@@ -74,9 +74,7 @@ impl Memory {
     fn evict_some(&self, tenant: TenantId, steps: usize) -> bool {
         let (mut version, mut tenants) = (self.tenants.version(), self.tenants.load());
         for _ in 0..steps {
-            if version != self.tenants.version() {
-                (version, tenants) = (self.tenants.version(), self.tenants.load());
-            }
+            self.tenants.refresh(&mut version, &mut tenants);
             let Some(pool) = tenants.pool(tenant) else { return false };
             if !pool.over() {
                 return false;

@@ -192,6 +192,15 @@ impl Tenants {
         self.version.load(Acquire)
     }
 
+    /// Loads a table anew, with its version, if tenants were changed since that version.
+    #[inline]
+    pub(in crate::shards) fn refresh(&self, version: &mut u64, table: &mut Guard<Arc<Table>>) {
+        let now = self.version();
+        if *version != now {
+            (*version, *table) = (now, self.load());
+        }
+    }
+
     fn store(&self, table: Table) {
         self.table.store(Arc::new(table));
         self.version.fetch_add(1, Release);

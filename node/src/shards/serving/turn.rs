@@ -249,11 +249,7 @@ impl Turn<'_> {
     /// Takes up tenants as they are now, if they were changed.
     #[inline]
     fn look_up_anew(&mut self) {
-        let tenants = &self.serving.memory.tenants;
-        let version = tenants.version();
-        if self.version != version {
-            (self.version, self.table) = (version, tenants.load());
-        }
+        self.serving.memory.tenants.refresh(&mut self.version, &mut self.table);
     }
 
     /// Answers from a copy that is not served, which stays as it is; `None`: it is to be served as any other command.
