@@ -48,4 +48,7 @@ pub(super) fn write(folder: &Path, space: Space, pairs: &[Pair]) {
     let tree = db.open_tree(name).unwrap();
     pairs.iter().for_each(|(key, value)| drop(tree.insert(key, value.as_slice()).unwrap()));
     db.flush().unwrap();
+    drop((tree, db));
+    // Sled's own threads may keep its file locked a little longer.
+    fs::File::open(folder.join("db")).unwrap().lock().unwrap();
 }
