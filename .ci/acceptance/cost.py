@@ -1,7 +1,7 @@
 """What replication costs: throughput and the servers' processor time, without copies, with async and with quorum.
 
 usage: cost.py PREDIS [--apart] [--base-port 23101] [--nodes 2] [--rounds 5] [--seconds 3] [--depths 1,16]
-               [--ratios 0:1] [--kinds one,async,quorum] [--old PREDIS] [--json]
+               [--partitions 256] [--ratios 0:1] [--kinds one,async,quorum] [--old PREDIS] [--json]
 
 Clusters of the same size are up at the same time: one copy; two copies under async; two under quorum. In each round
 each is driven once by `predis bench` at each depth, in an order that turns from round to round, while the others idle;
@@ -119,7 +119,7 @@ def begin(args, folder):
             place.mkdir()
             port = args.base_port + args.stride * len(clusters)
             nodes = lab.servers(path, port, place, args.nodes)
-            nodes[0].more += [*KINDS[kind], "--policy", "s3fifo"]
+            nodes[0].more += [*KINDS[kind], "--policy", "s3fifo", "--partitions", str(args.partitions)]
             if args.apart:
                 for node in nodes:
                     node.more += ["--weight", "1" if node.number > 1 else "10000"]
@@ -136,6 +136,7 @@ def arguments():
     parser.add_argument("--old", type=lab.binary)
     parser.add_argument("--base-port", type=int, default=23101)
     parser.add_argument("--nodes", type=int, default=2)
+    parser.add_argument("--partitions", type=int, default=256)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--connections", type=int, default=8, help="to each node")
