@@ -6,12 +6,12 @@
 
 use crate::{
     invariant::{self, Invariant},
-    oracle::{Oracle, lock},
+    oracle::Oracle,
     scenario::{self, Scenario},
     world::{self, World},
 };
 use predis_types::{
-    SplitMix64, mix64,
+    SplitMix64, lock, mix64,
     planted::{self, Bug},
 };
 use serde::{Deserialize, Serialize};
@@ -101,7 +101,7 @@ fn judged(
     let seen = oracle.clone();
     let ran = catch_unwind(AssertUnwindSafe(|| {
         let mut run = Run::new(seed, &by);
-        *seen.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = run.world.oracle();
+        *lock(&seen) = run.world.oracle();
         if keep_trace {
             lock(&run.world.oracle()).trace().keep();
         }
@@ -115,7 +115,7 @@ fn judged(
         let text = text.unwrap_or_else(|| "a panic without words".to_owned());
         (Some(Violation { invariant: "no-panic".to_owned(), at: Duration::ZERO, text }), Duration::ZERO)
     });
-    let oracle = oracle.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone();
+    let oracle = lock(&oracle).clone();
     let mut oracle = lock(&oracle);
     Outcome {
         scenario: scenario.name.to_owned(),

@@ -9,11 +9,11 @@
 
 use predis_device::{DeviceQueue, Rings};
 use predis_raft::{BoxedStream, Connector, Disk, Pending};
-use predis_types::{Clock, Rng, probe::Probe};
+use predis_types::{Clock, Rng, lock, probe::Probe};
 use std::{
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 /// What whoever connected has proved.
@@ -126,6 +126,6 @@ pub struct Io {
 impl Io {
     /// 64 random bits.
     pub fn random(&self) -> u64 {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+        lock(&self.rng).next_u64()
     }
 }

@@ -14,10 +14,10 @@ use crate::{
 use arc_swap::ArcSwapOption;
 use predis_meta::Addresses;
 use predis_raft::MetaRaft;
-use predis_types::NodeId;
+use predis_types::{NodeId, lock};
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -69,7 +69,7 @@ impl Status {
 
     /// Says what the node is waiting for.
     pub(crate) fn doing(&self, what: &'static str) {
-        *self.doing.lock().unwrap_or_else(PoisonError::into_inner) = what;
+        *lock(&self.doing) = what;
     }
 
     /// Begins or ends a life.
@@ -132,7 +132,7 @@ impl Pages for Status {
 
     fn ready(&self) -> Result<(), String> {
         let Some(running) = self.running() else {
-            return Err((*self.doing.lock().unwrap_or_else(PoisonError::into_inner)).to_owned());
+            return Err((*lock(&self.doing)).to_owned());
         };
         if self.is_retiring() {
             return Err("the node is about to stop".to_owned());

@@ -18,10 +18,10 @@ use predis_device::Rings;
 use predis_meta::MetaCommand;
 use predis_raft::{Agreed, Connector, MetaRaft, ProposeError};
 use predis_router::Topology;
-use predis_types::{Clock, NodeId, Replica, Rng};
+use predis_types::{Clock, NodeId, Replica, Rng, lock};
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -163,7 +163,7 @@ impl Serving {
 
     /// 64 random bits.
     pub fn random(&self) -> u64 {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+        lock(&self.rng).next_u64()
     }
 
     /// Proposes a change of the metadata in the name of `actor`, once.

@@ -9,11 +9,11 @@
 //! in time since the Unix epoch is by the wall clock, as it has shown for a while.
 
 use predis_types::{
-    Clock,
+    Clock, lock,
     planted::{self, Bug},
 };
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc, Mutex,
     atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
@@ -116,7 +116,7 @@ impl SteadyTime {
     pub fn look(&self) {
         let now_us = self.clock.mono_us();
         let wall_ahead_ms = signed(self.clock.wall_ms()).saturating_sub(signed(self.at(now_us).steady_ms));
-        let mut jump = self.jump.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut jump = lock(&self.jump);
         let off = |from_ms: i64| wall_ahead_ms.saturating_sub(from_ms).saturating_abs();
         *jump = match *jump {
             _ if off(self.wall_ahead_ms.load(Relaxed)) <= WALL_TOLERANCE_MS => None,

@@ -13,14 +13,14 @@ use openraft::{
 };
 use predis_meta::{ClusterState, decode_command};
 use predis_types::{
-    NodeId,
+    NodeId, lock,
     probe::{Event, Probe},
 };
 use std::{
     collections::BTreeMap,
     io,
     io::Cursor,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 use tokio::sync::watch;
 
@@ -98,7 +98,7 @@ impl StateMachine {
 
     fn lock(&self) -> MutexGuard<'_, Applied> {
         // A panic while applying would poison the lock and openraft stops the member anyway.
-        self.applied.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.applied)
     }
 
     async fn save(&self, applied: &Applied) -> Result<(), StorageError> {

@@ -3,9 +3,10 @@
 use anyhow::Context;
 use predis_client::connect_admin;
 use predis_proto::admin::{StatusRequest, cluster_client::ClusterClient};
+use predis_types::lock;
 use std::{
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -28,7 +29,7 @@ impl Losses {
 
     /// The counts as they were last seen, by partition: they may have grown since.
     pub(crate) fn seen(&self) -> Arc<Vec<u64>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.seen).clone()
     }
 
     /// Looks, through a majority, once every partition is served.
@@ -46,7 +47,7 @@ impl Losses {
                 }
                 let lost =
                     Arc::new(status.partitions.iter().map(|partition| partition.lost).collect::<Vec<_>>());
-                *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = lost.clone();
+                *lock(&self.seen) = lost.clone();
                 return Ok(lost);
             }
             (Instant::now() < deadline)

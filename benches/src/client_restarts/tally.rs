@@ -1,9 +1,10 @@
 //! What the workers count together, and what they found wrong.
 
 use predis_client::{CallError, Setback};
+use predis_types::lock;
 use std::{
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -85,7 +86,7 @@ impl Tally {
 
     /// Something is wrong.
     pub(crate) fn violation(&self, what: String) {
-        self.violations.lock().unwrap_or_else(PoisonError::into_inner).push(what);
+        lock(&self.violations).push(what);
     }
 
     /// The counts in a line.
@@ -104,7 +105,7 @@ impl Tally {
 
     /// Prints what was wrong; whether nothing was.
     pub(crate) fn report(&self) -> bool {
-        let violations = self.violations.lock().unwrap_or_else(PoisonError::into_inner);
+        let violations = lock(&self.violations);
         for violation in violations.iter().take(SHOWN) {
             println!("violation: {violation}");
         }

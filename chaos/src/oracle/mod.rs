@@ -7,10 +7,11 @@ mod trace;
 pub use trace::Trace;
 
 use crate::checker::Operation;
+use predis_types::lock;
 use predis_types::probe::{Event, Probe};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -200,11 +201,6 @@ pub struct Oracle {
     quiet: bool,
     at_rest: bool,
     now: Duration,
-}
-
-/// Locks the oracle, whatever became of other holders.
-pub fn lock(oracle: &Mutex<Oracle>) -> MutexGuard<'_, Oracle> {
-    oracle.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Oracle {

@@ -12,15 +12,15 @@ use super::{
     tenant,
 };
 use crate::{
-    oracle::{Observed, Oracle, lock},
+    oracle::{Observed, Oracle},
     world::{Names, RESP_PORT},
 };
 use predis_resp::Reply;
-use predis_types::{Rng, SplitMix64, mix64};
+use predis_types::{Rng, SplitMix64, lock, mix64};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use turmoil::net::TcpStream;
@@ -69,7 +69,7 @@ impl Writer<'_> {
                 self.read(&key).await;
             }
         }
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = lock(self.known).clone();
         let oracle = self.oracle.clone();
         read_back(&oracle, known, async |key| self.read(key).await).await;
     }
@@ -77,7 +77,7 @@ impl Writer<'_> {
     fn fresh(&mut self) -> Key {
         self.count += 1;
         let key = format!("copied-{}-{}", self.who, self.count);
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(self.known);
         known.push(key.clone());
         if known.len() > READ {
             known.remove(0);
@@ -156,7 +156,7 @@ impl Reader<'_> {
 
 /// One of several.
 fn any<T: Clone>(of: &Mutex<Vec<T>>, rng: &mut SplitMix64) -> Option<T> {
-    let of = of.lock().unwrap_or_else(PoisonError::into_inner);
+    let of = lock(of);
     of.get(rng.below(of.len().max(1) as u64) as usize).cloned()
 }
 

@@ -1,9 +1,9 @@
 //! A client that writes keys with a time to live under `quorum`, and looks whether they are still there.
 
 use super::session::{Ending, Session};
-use crate::oracle::{Observed, Oracle, lock};
+use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex},

@@ -7,9 +7,9 @@ use super::{
     read_back,
     session::{Ending, Session},
 };
-use crate::oracle::{Observed, Oracle, lock};
+use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

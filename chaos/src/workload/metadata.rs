@@ -2,12 +2,12 @@
 
 use super::{models, settings, tenant};
 use crate::{
-    oracle::{Observed, Oracle, lock},
+    oracle::{Observed, Oracle},
     world::Layout,
 };
 use predis_meta::{Action, Expect, MetaCommand};
 use predis_raft::MetaRaft;
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

@@ -31,10 +31,10 @@ pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
 pub use queue::QUEUE;
 
 use crate::{
-    oracle::{Oracle, lock},
+    oracle::Oracle,
     world::{Layout, Names, PROXY_PORT, RESP_PORT},
 };
-use predis_types::mix64;
+use predis_types::{lock, mix64};
 use session::Session;
 use std::{
     sync::{Arc, Mutex},

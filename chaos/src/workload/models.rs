@@ -3,12 +3,12 @@
 //! One model in four is damaged, and is proposed past the check of the admin API.
 
 use super::tenant::CACHE;
-use crate::oracle::{Oracle, lock};
+use crate::oracle::Oracle;
 use predis_meta::{Action, ClusterState, MetaCommand, ModelStatus};
 use predis_model::document::{Document, Draft, key_of_seed, sign};
 use predis_policy::Model;
 use predis_raft::MetaRaft;
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

@@ -2,9 +2,9 @@
 //! as well, each step only if nobody else has counted since it looked: no number comes twice.
 
 use super::session::{Ending, Session};
-use crate::oracle::{Observed, Oracle, lock};
+use crate::oracle::{Observed, Oracle};
 use predis_resp::Reply;
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

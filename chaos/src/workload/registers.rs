@@ -9,11 +9,11 @@ use super::{
 };
 use crate::{
     checker::{Input, Operation, Output, Time},
-    oracle::{Observed, Oracle, lock},
+    oracle::{Observed, Oracle},
 };
 use bytes::Bytes;
 use predis_resp::{Reply, Retry, lookup};
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     iter, str,
     sync::{Arc, Mutex},

@@ -4,12 +4,11 @@
 use crate::world::{Names, host_name};
 use bytes::BytesMut;
 use predis_resp::{Reply, ReplyDecoder, UNACKNOWLEDGED, encode_command};
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     io,
-    sync::PoisonError,
     time::Duration,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -108,12 +107,12 @@ impl Session {
 
     /// Whether a node is there as far as clients know: those whose machines are gone for good are not.
     fn is_listed(&self, node: u64) -> bool {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        lock(&self.names).contains(&node)
     }
 
     /// A node to begin at: one that answered last time, if there is any.
     fn any_node(&mut self) -> u64 {
-        let nodes = self.names.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let nodes = lock(&self.names).clone();
         if nodes.iter().all(|node| self.silent.contains(node)) {
             self.silent.clear();
         }

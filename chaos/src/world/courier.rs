@@ -1,11 +1,11 @@
 //! What becomes of the gRPC calls that a node makes of others: some come twice, late, or are never answered.
 
-use crate::oracle::{Oracle, lock};
+use crate::oracle::Oracle;
 use predis_raft::{Courier, Fate};
-use predis_types::{Rng, SplitMix64};
+use predis_types::{Rng, SplitMix64, lock};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -52,7 +52,7 @@ impl SimCourier {
 
     /// Sets the odds for calls from now on.
     pub(super) fn set(&self, odds: Odds) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).odds = odds;
+        lock(&self.state).odds = odds;
     }
 }
 
@@ -62,7 +62,7 @@ impl Courier for SimCourier {
         if self.in_calls && name == CONVERSE {
             return Fate { unknown: true, ..Fate::default() };
         }
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         if state.odds == Odds::default() {
             return Fate::default();
         }

@@ -14,12 +14,12 @@ use crate::oracle::Oracle;
 use predis_node::{Damping, Node, Profile};
 use predis_raft::{Disk, DiskFaults, MemoryDisk};
 use predis_replica::StreamConfig;
-use predis_types::{Clock, NodeId, Rng, SplitMix64, mix64};
+use predis_types::{Clock, NodeId, Rng, SplitMix64, lock, mix64};
 use std::{
     future::Future,
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -184,7 +184,7 @@ impl Host {
         if !self.is_running() {
             return None;
         }
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(look)
+        lock(&self.slot).as_ref().map(look)
     }
 
     /// Its clocks.
@@ -250,19 +250,19 @@ impl Host {
         let (wire, egress) = (self.wire.clone(), self.egress.clone());
         move || {
             let (calls, called) = mpsc::unbounded_channel();
-            *wire.lock().unwrap_or_else(PoisonError::into_inner) = Some(calls);
+            *lock(&wire) = Some(calls);
             Box::pin(kernel::run(called, egress.clone()))
         }
     }
 
     /// Whether the machine is on and waits for a process.
     pub(crate) fn is_on(&self) -> bool {
-        self.wire.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        lock(&self.wire).is_some()
     }
 
     /// Starts its process. The machine has been switched on.
     pub(crate) fn start(&mut self) {
-        let kernel = self.wire.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let kernel = lock(&self.wire).take();
         (self.stop, self.stopping) = (Arc::default(), false);
         self.broken_device = Arc::default();
         let boot = Boot {
@@ -303,7 +303,7 @@ impl Host {
         // The process first: the node that is left behind only lets go of memory.
         self.process = None;
         self.paused = false;
-        let node = self.slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let node = lock(&self.slot).take();
         drop(node);
         self.disk.crash(usize::try_from(kept).unwrap_or(usize::MAX));
     }

@@ -36,10 +36,10 @@ use links::Links;
 use orders::Order;
 use predis_meta::Action;
 use predis_raft::DiskFaults;
-use predis_types::{NodeId, Rng, SplitMix64, mix64};
+use predis_types::{NodeId, Rng, SplitMix64, lock, mix64};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -142,7 +142,7 @@ impl World {
         }
         host.start();
         self.hosts.insert(node, host);
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).push(node);
+        lock(&self.names).push(node);
     }
 
     /// Adds the clients, which work through RESP, all on one machine: each machine more slows every tick.
@@ -197,7 +197,7 @@ impl World {
         let stepped = self.sim.step().map_err(|error| error.to_string());
         let now = self.sim.elapsed();
         self.time.set(now);
-        crate::oracle::lock(&self.oracle).set_now(now);
+        lock(&self.oracle).set_now(now);
         self.clients_done = stepped?;
         let mut order: Vec<u64> = self.hosts.keys().copied().collect();
         for at in (1..order.len()).rev() {
@@ -290,7 +290,7 @@ impl World {
 
     /// Has a machine gone for good: it is not started again, and clients hear of it no more.
     pub(crate) fn give_up(&mut self, node: u64) {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).retain(|name| *name != node);
+        lock(&self.names).retain(|name| *name != node);
         if let Some(host) = self.hosts.get_mut(&node) {
             host.give_up();
         }
@@ -303,6 +303,6 @@ impl World {
 
     /// Counts a fault, into the trace too; its first word is its kind.
     pub(crate) fn note(&self, fault: String) {
-        crate::oracle::lock(&self.oracle).fault(self.sim.elapsed(), fault);
+        lock(&self.oracle).fault(self.sim.elapsed(), fault);
     }
 }

@@ -8,12 +8,8 @@ use predis_proto::admin::{
     rollouts_client::RolloutsClient,
 };
 use predis_raft::{CallError, MetaRaft};
-use std::{
-    collections::VecDeque,
-    convert::Infallible,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use predis_types::lock;
+use std::{collections::VecDeque, convert::Infallible, sync::Mutex, time::Duration};
 use tokio::sync::Notify;
 
 /// How long an order may take.
@@ -42,7 +38,7 @@ pub(super) struct Orders {
 impl Orders {
     /// Has this done.
     pub(super) fn push(&self, order: Order) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push_back(order);
+        lock(&self.waiting).push_back(order);
         self.more.notify_one();
     }
 
@@ -50,7 +46,7 @@ impl Orders {
     /// came of it.
     pub(super) async fn carry_out(&self, node: u64, meta: &MetaRaft) -> Infallible {
         loop {
-            let next = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+            let next = lock(&self.waiting).pop_front();
             match next {
                 None => self.more.notified().await,
                 Some(Order::Propose(action)) => {

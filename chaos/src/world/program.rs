@@ -16,12 +16,12 @@ use crate::{
 use predis_device::{DeviceQueue, Rings};
 use predis_node::{Ending, Founding, Io, Node, NodeConfig, Profile, Start, Worker, boot};
 use predis_raft::{Disk, MemoryDisk, seeded};
-use predis_types::{PartitionCount, SplitMix64, mix64};
+use predis_types::{PartitionCount, SplitMix64, lock, mix64};
 use std::{
     error::Error,
     future::poll_fn,
     pin::pin,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::sync::Notify;
@@ -97,7 +97,7 @@ impl Boot {
             None => error.to_string(),
         })?;
         let meta = booted.meta().clone();
-        *self.slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(booted);
+        *lock(&self.slot) = Some(booted);
         let (node, layout) = (self.spec.node, self.map.layout);
         tokio::spawn(workload::metadata(node, meta.clone(), layout, mix64(seed ^ 2), self.oracle));
         let ending = tokio::select! {
@@ -115,11 +115,11 @@ impl Boot {
 
 /// Ends the node as its program does after a signal.
 async fn stop(slot: &Slot) -> Exit {
-    let retired = slot.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(Node::retire);
+    let retired = lock(slot).as_ref().map(Node::retire);
     if let Some(retired) = retired {
         retired.await;
     }
-    let node = slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let node = lock(slot).take();
     if let Some(node) = node {
         node.shutdown().await;
     }
@@ -129,7 +129,7 @@ async fn stop(slot: &Slot) -> Exit {
 /// Waits until the node does not go on by itself, without keeping it from those who look at it.
 async fn ended(slot: &Slot) -> Ending {
     poll_fn(|cx| {
-        let mut node = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut node = lock(slot);
         let node = node.as_mut().expect("the process put it there and ends before it is taken away");
         // What has ended is remembered by the node, not by this call.
         pin!(node.ended()).poll(cx)

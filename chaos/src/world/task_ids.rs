@@ -5,7 +5,8 @@
 //! closing is a message with a latency of its own: so the numbers show in the trace. Each run therefore begins
 //! at a number that is a multiple of [`ALIGNMENT`], and only one run is under way at a time.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use predis_types::lock;
+use std::sync::{Mutex, MutexGuard};
 
 /// A multiple of any number of lists that tokio deals the tasks of a single-threaded runtime out to.
 const ALIGNMENT: u64 = 64;
@@ -15,7 +16,7 @@ static RUN: Mutex<()> = Mutex::new(());
 /// Waits for the run under way to end and aligns the numbers; the next run may begin when this is dropped.
 pub fn alone() -> MutexGuard<'static, ()> {
     // A run that panicked is over as well.
-    let guard = RUN.lock().unwrap_or_else(PoisonError::into_inner);
+    let guard = lock(&RUN);
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     let runtime = runtime.expect("a runtime without drivers needs nothing of the system");
     let next = || {

@@ -16,10 +16,10 @@ use crate::{
 use anyhow::Context;
 use predis_node::{Founding, Running, Start, Status};
 use predis_policy::PolicyKind;
-use predis_types::{PartitionCount, SplitMix64, TenantId, mix64};
+use predis_types::{PartitionCount, SplitMix64, TenantId, lock, mix64};
 use std::{
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -101,7 +101,7 @@ impl Cluster {
     /// Drops a node, given by its place, with all that it is doing.
     pub(super) fn kill(&mut self, index: usize) -> Lost {
         let member = &self.watch.members[index];
-        let status = member.status.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let status = lock(&member.status).take();
         let running = status.and_then(|status| status.running());
         let lost = running.map_or_else(Lost::default, |running| {
             let shards = &running.serving.shards;
@@ -231,7 +231,7 @@ impl Watch {
     }
 
     fn alive(&self) -> impl Iterator<Item = Arc<Status>> + '_ {
-        let status = |member: &Member| member.status.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let status = |member: &Member| lock(&member.status).clone();
         self.members.iter().filter_map(status)
     }
 
@@ -265,7 +265,7 @@ impl Watch {
         let partitions = usize::from(PartitionCount::default().get());
         let mut look = Look { served_by: vec![None; partitions], ..Look::default() };
         for (index, member) in self.members.iter().enumerate() {
-            let status = member.status.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let status = lock(&member.status).clone();
             look.nodes.push(member.look(status.as_deref()));
             let Some(status) = status else { continue };
             let state = status.meta().published().state;

@@ -8,11 +8,12 @@
 //! Nodes' log lines come through here, so that they cannot tear the screen. Does not know the view.
 
 use crate::output;
+use predis_types::lock;
 use std::{
     collections::VecDeque,
     fmt::{self, Write},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
@@ -70,7 +71,7 @@ impl Journal {
         if self.echo.load(Relaxed) {
             output::say(&entry);
         }
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock(&self.entries);
         if entries.len() == KEPT {
             entries.pop_front();
         }
@@ -79,7 +80,7 @@ impl Journal {
 
     /// The last events, oldest first.
     pub(super) fn last(&self, how_many: usize) -> Vec<Entry> {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = lock(&self.entries);
         entries.iter().skip(entries.len().saturating_sub(how_many)).cloned().collect()
     }
 

@@ -19,9 +19,10 @@ mod start;
 mod sweep;
 mod worth;
 
+use predis_types::lock;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use crate::ghost::Ghost;
 use crate::policy::{Key, Policy, Verdict};
@@ -69,7 +70,7 @@ impl Arm {
     }
 
     fn learner(&self) -> MutexGuard<'_, Learner> {
-        self.learner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.learner)
     }
 
     /// Changes its learner; the table follows at once.
@@ -127,7 +128,7 @@ impl Learning {
     }
 
     pub(crate) fn sweep(&self) -> MutexGuard<'_, Sweep> {
-        self.sweep.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sweep)
     }
 
     /// Where entries stand now.

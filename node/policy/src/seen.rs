@@ -6,8 +6,9 @@
 //! Of a key everything is seen or nothing, by its hash. Shadows judge by other keys than a model was learned from. Nobody waits:
 //! what comes while another thread writes, or where nobody has looked for long, is dropped and counted.
 
+use predis_types::lock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError, TryLockError};
+use std::sync::{Mutex, TryLockError};
 
 use crate::rank::Rank;
 
@@ -104,7 +105,7 @@ impl Sample {
 
     /// All that was seen since this was last called; `spare` is written into from now on.
     pub(crate) fn take(&self, spare: Vec<Seen>) -> Vec<Seen> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = lock(&self.seen);
         self.count.store(0, Relaxed);
         std::mem::replace(&mut seen, spare)
     }

@@ -8,9 +8,10 @@
 //! plain age limit does not do (on the trace P6 of Megiddo and Modha that moves the miss ratio by 1.8
 //! points). Does not know keys or partitions.
 
+use predis_types::lock;
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 
 /// A bucket is closed when this fraction of the capacity has entered it: the window is exact to that
 /// fraction.
@@ -80,13 +81,13 @@ impl GhostWindow {
 
     /// The summed cost of what is remembered.
     pub(crate) fn remembered(&self) -> u64 {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner).remembered_cost
+        lock(&self.buckets).remembered_cost
     }
 
     /// Numbers a key that left, by `least` or more, and forgets the oldest until what is remembered costs at most
     /// `capacity`.
     pub(crate) fn enter(&self, cost: u64, capacity: u64, least: u64) -> Entered {
-        let mut guard = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = lock(&self.buckets);
         let buckets = &mut *guard;
         let number = buckets.next.max(least);
         buckets.next = number + 1;
@@ -117,7 +118,7 @@ impl GhostWindow {
     /// Takes a key that came back out of the sum; `false` if it was forgotten meanwhile. Once per number,
     /// with the cost it entered with.
     pub(crate) fn take(&self, number: u64, cost: u64) -> bool {
-        let mut guard = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = lock(&self.buckets);
         let buckets = &mut *guard;
         let after = buckets.runs.partition_point(|run| run.first <= number);
         after.checked_sub(1).is_some_and(|at| buckets.take(at, cost))
@@ -125,7 +126,7 @@ impl GhostWindow {
 
     /// The same for whoever knows the key's bucket.
     pub(crate) fn take_from(&self, bucket: u64, cost: u64) -> bool {
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = lock(&self.buckets);
         let at = bucket.checked_sub(buckets.dropped).and_then(|at| usize::try_from(at).ok());
         at.is_some_and(|at| buckets.take(at, cost))
     }

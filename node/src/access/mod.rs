@@ -23,9 +23,9 @@ use arc_swap::ArcSwap;
 use directory::Directory;
 use predis_meta::ClusterState;
 use predis_raft::Published;
-use predis_types::{Clock, TenantId, TokenDigest};
+use predis_types::{Clock, TenantId, TokenDigest, lock};
 use refusals::RefusalLog;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 /// The dynamic setting that says whether clients must authenticate: `yes` or `no`, which is the default.
@@ -59,7 +59,7 @@ impl Access {
 
     /// Takes over users, tenants and settings of a state, unless a newer one was taken over before.
     pub fn update(&self, published: &Published) {
-        let _updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
+        let _updating = lock(&self.updating);
         let before = self.directory.load();
         let state: &ClusterState = &published.state;
         if state.cluster().is_some() && published.index > before.index {
@@ -163,6 +163,6 @@ impl Access {
     }
 
     fn log(&self) -> std::sync::MutexGuard<'_, RefusalLog> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.refusals)
     }
 }

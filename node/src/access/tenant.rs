@@ -4,9 +4,9 @@
 
 use predis_meta::{Tenant, TenantPlacement, TenantSettings};
 use predis_router::colocated_partition;
-use predis_types::{PartitionCount, PartitionId, TenantId};
+use predis_types::{PartitionCount, PartitionId, TenantId, lock};
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc, Mutex,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
@@ -104,7 +104,7 @@ impl Gate {
     #[inline(never)]
     fn admit_within(&self, limit: u64, now_us: u64) -> Result<(), OverQuota> {
         const OP: u64 = 1_000_000;
-        let mut allowance = self.allowance.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = lock(&self.allowance);
         let full = limit.saturating_mul(OP);
         let passed_us = now_us.saturating_sub(allowance.as_of_us);
         allowance.micro_ops = allowance.micro_ops.saturating_add(passed_us.saturating_mul(limit)).min(full);

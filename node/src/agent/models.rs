@@ -4,12 +4,12 @@ use predis_meta::{ClusterState, ModelStatus};
 use predis_model::{Document, document::short};
 use predis_policy::Model;
 use predis_types::{
-    TenantId,
+    TenantId, lock,
     planted::{self, Bug},
 };
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use crate::shards::{Known, Models, Tried};
@@ -56,12 +56,12 @@ impl Library {
 
     /// Forgets all but those that are known still.
     pub fn keep(&self, state: &ClusterState) {
-        let mut looked_through = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looked_through = lock(&self.0);
         looked_through.retain(|id, _| state.models().contains_key(id));
     }
 
     fn look_through(&self, id: &str, document: &str) -> Option<Read> {
-        let mut looked_through = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looked_through = lock(&self.0);
         if let Some(known) = looked_through.get(id) {
             return known.clone();
         }

@@ -1,10 +1,11 @@
 //! Who is connected: the registry behind CLIENT LIST, CLIENT KILL and the limit on connections.
 
 use super::session::{Door, Session};
+use predis_types::lock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The connections that are open, by id.
 #[derive(Default)]
@@ -15,7 +16,7 @@ pub(super) struct Clients {
 
 impl Clients {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 
     /// Enters a connection unless there are `limit` already.

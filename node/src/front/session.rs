@@ -23,11 +23,11 @@ use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use predis_device::Ring;
 use predis_resp::{Protocol, Reply};
-use predis_types::{Database, Epoch, PartitionId, Secret, Sequence, TenantId};
+use predis_types::{Database, Epoch, PartitionId, Secret, Sequence, TenantId, lock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use written::Written;
 
 /// What a client calls itself; empty when it did not say.
@@ -178,7 +178,7 @@ impl Session {
     pub(super) fn note_writes(&self, partitions: impl Iterator<Item = PartitionId>) {
         let mut partitions = partitions.peekable();
         if partitions.peek().is_some() {
-            let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut written = lock(&self.written);
             partitions.for_each(|partition| written.add(partition));
         }
     }
@@ -186,12 +186,12 @@ impl Session {
     /// Where it wrote what not every replica is known to have, and up to which change that has been looked at; `None` where
     /// it wrote since. Nothing of it is remembered.
     pub(super) fn take_written(&self) -> BTreeMap<PartitionId, Option<(Epoch, Sequence)>> {
-        std::mem::take(&mut *self.written.lock().unwrap_or_else(PoisonError::into_inner)).partitions()
+        std::mem::take(&mut *lock(&self.written)).partitions()
     }
 
     /// Remembers that some replica has not all that was written to a partition before a change.
     pub(super) fn note_lacking(&self, partition: PartitionId, at: (Epoch, Sequence)) {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner).lacks(partition, at);
+        lock(&self.written).lacks(partition, at);
     }
 
     /// Who it is; `None` before it has authenticated.
@@ -219,7 +219,7 @@ impl Session {
     /// # Errors
     /// When that somebody's tenant has no connection to spare; then it is who it was.
     pub(super) fn assume(&self, identity: Arc<Identity>) -> Result<(), OverQuota> {
-        let mut seat = self.seat.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seat = lock(&self.seat);
         self.settle(&mut seat, identity)
     }
 
@@ -245,7 +245,7 @@ impl Session {
     }
 
     fn presented(&self) -> MutexGuard<'_, Presented> {
-        self.presented.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.presented)
     }
 
     /// Takes over what has become of the identity that it was `before`; without effect when it is another by now.
@@ -253,7 +253,7 @@ impl Session {
     /// # Errors
     /// As [`Session::assume`].
     pub(super) fn renew(&self, before: &Arc<Identity>, now: Arc<Identity>) -> Result<(), OverQuota> {
-        let mut seat = self.seat.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seat = lock(&self.seat);
         if self.is_still(before) {
             self.settle(&mut seat, now)?;
         }
@@ -276,7 +276,7 @@ impl Session {
 
     /// Is nobody from now on.
     fn forget(&self, now_us: u64) {
-        let mut seat = self.seat.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seat = lock(&self.seat);
         self.nameless_us.store(now_us, Relaxed);
         self.identity.store(None);
         *seat = None;
@@ -289,7 +289,7 @@ impl Session {
 
     /// What it calls itself.
     pub(super) fn labels(&self) -> MutexGuard<'_, Labels> {
-        self.labels.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.labels)
     }
 
     /// Back to how it was accepted; the library's name and version stay, as in Redis. It is `anonymous` again, or

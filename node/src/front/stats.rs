@@ -13,8 +13,8 @@ use super::histogram::Histogram;
 use super::rates::Rates;
 use predis_resp::CommandId;
 use predis_types::lock;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use std::{array, collections::BTreeMap};
 
 /// How many copies of the counters there are: enough for the cores of one machine to spread over.
@@ -299,13 +299,13 @@ impl Stats {
 
     /// Events a second over the last samples: commands, bytes in, bytes out.
     pub fn per_second(&self) -> Totals {
-        self.rates.lock().unwrap_or_else(PoisonError::into_inner).per_second()
+        lock(&self.rates).per_second()
     }
 
     /// Takes a sample for [`Stats::per_second`].
     pub(super) fn sample(&self, now_us: u64) {
         let totals = self.totals();
-        self.rates.lock().unwrap_or_else(PoisonError::into_inner).sample(now_us, totals);
+        lock(&self.rates).sample(now_us, totals);
     }
 
     fn totals(&self) -> Totals {
@@ -323,7 +323,7 @@ impl Stats {
         self.refused.store(0, Relaxed);
         self.cut_off.store(0, Relaxed);
         self.forwarded.store(0, Relaxed);
-        *self.rates.lock().unwrap_or_else(PoisonError::into_inner) = Rates::default();
+        *lock(&self.rates) = Rates::default();
     }
 }
 

@@ -19,7 +19,7 @@ use predis_shard::{Effect, Effects};
 use predis_types::{Database, PartitionCount, PartitionId, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The most keys that are remembered by default, over all partitions, and the most bytes they may have; beyond it,
 /// clients are told that one changed.
@@ -146,7 +146,7 @@ impl Tracking {
     }
 
     fn change(&self, edit: impl FnOnce(&mut BTreeMap<u64, Client>) -> Option<Client>) {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = lock(&self.changing);
         let mut clients = BTreeMap::clone(&self.clients.load());
         edit(&mut clients);
         self.count.store(clients.len(), Relaxed);
@@ -160,7 +160,7 @@ impl Tracking {
 
     fn readers(&self, partition: PartitionId) -> Option<MutexGuard<'_, Readers>> {
         let readers = self.partitions.get(usize::from(partition.0))?;
-        Some(readers.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(lock(readers))
     }
 
     /// Tells each client of the keys that concern it.

@@ -11,10 +11,10 @@ use crate::{config::Profile, links};
 use predis_meta::ClusterState;
 use predis_raft::MetaRaft;
 use predis_replica::{Answer, Grantor, LeaseConfig, Refusal, Renewal};
-use predis_types::{Clock, Incarnation, NodeId, PartitionId, Replica};
+use predis_types::{Clock, Incarnation, NodeId, PartitionId, Replica, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -102,7 +102,7 @@ impl Desk {
 
     /// The state, having noticed whether time passed unseen: whoever looks first after a stand-still must know.
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = lock(&self.inner);
         let now = self.clock.mono_us();
         let still_us = now.saturating_sub(std::mem::replace(&mut inner.awake_us, now));
         if let Some(grantor) = &mut inner.grantor

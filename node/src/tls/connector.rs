@@ -2,10 +2,11 @@
 
 use super::{Tls, heard::Watched, peer, words};
 use predis_raft::{BoxedStream, Connector, Pending};
+use predis_types::lock;
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 use tokio_rustls::TlsConnector;
 
@@ -22,7 +23,7 @@ pub(super) struct Complaints(Mutex<BTreeMap<String, String>>);
 
 impl Complaints {
     pub(super) fn log(&self, addr: &str, reason: &str) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         if known.get(addr).is_none_or(|known| known != reason) {
             tracing::warn!(addr, reason, "no TLS connection to a member");
             known.insert(addr.to_owned(), reason.to_owned());
@@ -30,7 +31,7 @@ impl Complaints {
     }
 
     pub(super) fn forget(&self, addr: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(addr);
+        lock(&self.0).remove(addr);
     }
 }
 

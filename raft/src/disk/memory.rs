@@ -10,10 +10,11 @@
 //! never by a server.
 
 use super::{Change, Disk, Pair, Pending, Space, check_sizes};
+use predis_types::lock;
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -114,7 +115,7 @@ impl MemoryDisk {
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         // Every critical section leaves the maps whole, so a poisoned lock is as good as a clean one.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     fn working(&self) -> io::Result<MutexGuard<'_, Inner>> {

@@ -2,7 +2,7 @@
 
 use super::{MetaRaft, majority::GENERATION};
 use crate::generation::Generation;
-use std::sync::PoisonError;
+use predis_types::lock;
 use tokio::{sync::RwLockReadGuard, time::Instant};
 use tonic::{Request, Status};
 
@@ -39,11 +39,11 @@ impl MetaRaft {
 
     /// Notes that a leader was heard of.
     pub(crate) fn hear(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *lock(&self.heard) = Instant::now();
     }
 
     /// When a leader was last heard of, by this process.
     pub(super) fn heard(&self) -> Instant {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.heard)
     }
 }

@@ -9,9 +9,10 @@
 use super::MetaRaft;
 use futures_util::future::join_all;
 use predis_proto::raft::{KnockReply, KnockRequest, raft_client::RaftClient};
+use predis_types::lock;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -52,7 +53,7 @@ impl Whereabouts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Said>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

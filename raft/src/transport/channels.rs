@@ -6,10 +6,11 @@ use super::{
 };
 use crate::generation::Fence;
 use hyper_util::rt::TokioIo;
+use predis_types::lock;
 use std::{
     collections::BTreeMap,
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::time::{Instant, error::Elapsed};
@@ -239,7 +240,7 @@ impl Channels {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Line>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

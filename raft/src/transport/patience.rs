@@ -4,9 +4,10 @@
 //! slow link or to a slow disk, its answers would never be heard, the same would be sent for ever, and nothing would be
 //! committed, without an election. How long answers take is known of those that came too late as well.
 
+use predis_types::lock;
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -46,7 +47,7 @@ impl Patience {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Slowest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -3,9 +3,10 @@
 //! A call takes the round trip and what the other side does meanwhile. That is next to nothing for some of them, so the
 //! quickest answer of some seconds comes near to the round trip, whatever the others wait for.
 
+use predis_types::lock;
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -60,7 +61,7 @@ impl RoundTrips {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Quickest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

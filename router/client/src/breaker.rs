@@ -7,9 +7,10 @@
 //! Knows nothing of what a failure is.
 
 use crate::settings::BreakerSettings;
+use predis_types::lock;
 use std::{
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
@@ -82,7 +83,7 @@ impl Breaker {
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.phase)
     }
 }
 

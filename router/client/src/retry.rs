@@ -4,10 +4,10 @@
 //! nothing of calls.
 
 use crate::settings::RetrySettings;
-use predis_types::Rng;
+use predis_types::{Rng, lock};
 use std::{
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
@@ -55,7 +55,7 @@ impl Budget {
 
     /// Takes a token; whether there was one.
     pub(crate) fn withdraw(&self, now: Instant) -> bool {
-        let mut filled_at = self.filled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut filled_at = lock(&self.filled_at);
         let earned = (now.saturating_duration_since(*filled_at).as_secs_f64() * self.per_second) as i64;
         if earned > 0 {
             *filled_at = now;

@@ -9,11 +9,11 @@ use crate::{
 };
 use arc_swap::ArcSwapOption;
 use predis_router::{NodeInfo, Route};
-use predis_types::{NodeId, PartitionId};
+use predis_types::{NodeId, PartitionId, lock};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -146,7 +146,7 @@ impl Upstreams {
 
     /// The node at an address.
     pub(crate) fn at(&self, addr: &str) -> Arc<Upstream> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.known);
         if let Some(upstream) = known.get(addr) {
             return upstream.clone();
         }
@@ -158,6 +158,6 @@ impl Upstreams {
     /// Forgets nodes that are no members any more. Calls under way to them go on.
     pub(crate) fn keep_members(&self, view: &View) {
         let members: Vec<String> = view.topology.nodes.values().map(|info| dialled(&info.resp)).collect();
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).retain(|addr, _| members.contains(addr));
+        lock(&self.known).retain(|addr, _| members.contains(addr));
     }
 }

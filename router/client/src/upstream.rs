@@ -18,8 +18,8 @@ use crate::{
     tls::Tls,
 };
 use arc_swap::ArcSwapOption;
-use predis_types::{Database, Rng};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use predis_types::{Database, Rng, lock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
@@ -50,7 +50,7 @@ impl Reach {
 
     /// Draws something.
     pub(crate) fn with_rng<T>(&self, draw: impl FnOnce(&mut dyn Rng) -> T) -> T {
-        draw(self.rng.lock().unwrap_or_else(PoisonError::into_inner).as_mut())
+        draw(lock(&self.rng).as_mut())
     }
 }
 
@@ -158,14 +158,13 @@ impl Upstream {
     /// A connection for one call alone. Dropping it closes it, which ends the call's waiting at the node.
     pub(crate) async fn lend(self: &Arc<Self>) -> Result<Arc<Connection>, NoConnection> {
         self.breaker.admit(Instant::now()).map_err(NoConnection::LeftAlone)?;
-        let spare = std::iter::from_fn(|| self.spare.lock().unwrap_or_else(PoisonError::into_inner).pop())
-            .find(|spare| spare.is_open());
+        let spare = std::iter::from_fn(|| lock(&self.spare).pop()).find(|spare| spare.is_open());
         if let Some(spare) = spare { Ok(spare) } else { Box::pin(self.open(Mode::Primary)).await }
     }
 
     /// Takes such a connection back, once its call is answered.
     pub(crate) fn take_back(&self, connection: Arc<Connection>) {
-        let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spare = lock(&self.spare);
         spare.push(connection);
         spare.truncate(SPARE);
     }
@@ -195,7 +194,7 @@ impl Upstream {
     /// The attempt to open a connection that is under way, or a new one.
     fn opening(self: &Arc<Self>, mode: Mode, number: usize) -> Arc<Opening> {
         let lane = self.lane(mode, number);
-        let mut opening = lane.opening.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opening = lock(&lane.opening);
         if let Some(under_way) = opening.as_ref() {
             return under_way.clone();
         }
@@ -219,7 +218,7 @@ impl Upstream {
                 Err(NoConnection::Auth(_)) => {}
                 Err(_) => upstream.failed(),
             }
-            *lane.opening.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *lock(&lane.opening) = None;
             finished.finish(result);
         });
         begun

@@ -10,10 +10,10 @@ use predis_proto::admin::{
     CountBackupRequest, Node, StatusReply, StatusRequest, backup_client::BackupClient,
     cluster_client::ClusterClient,
 };
-use predis_types::limits::MAX_MESSAGE_BYTES;
+use predis_types::{limits::MAX_MESSAGE_BYTES, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl<'a> Members<'a> {
 
     /// The cluster as it was last seen.
     pub(super) fn status(&self) -> Arc<StatusReply> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.status).clone()
     }
 
     /// The cluster as of now, from the node that was named or, should that be gone, from any other.
@@ -90,7 +90,7 @@ impl<'a> Members<'a> {
             }
         }
         let status = Arc::new(answered?);
-        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status.clone();
+        *lock(&self.status) = status.clone();
         Ok(status)
     }
 
@@ -101,13 +101,13 @@ impl<'a> Members<'a> {
 
     async fn channel(&self, asked: &Asked) -> Result<AdminChannel, Refused> {
         let addr = &asked.addr;
-        let known = self.channels.lock().unwrap_or_else(PoisonError::into_inner).get(addr).cloned();
+        let known = lock(&self.channels).get(addr).cloned();
         if let Some(channel) = known {
             return Ok(channel);
         }
         let channel = self.session.target.connect_to(addr).await;
         let channel = channel.map_err(|failure| Refused::Again(asked.words(&failure.to_string())))?;
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = lock(&self.channels);
         channels.insert(addr.clone(), channel.clone());
         Ok(channel)
     }

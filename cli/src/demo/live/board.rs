@@ -4,7 +4,8 @@ use crate::{
     demo::score::{Hits, POLICIES},
     latencies::Latencies,
 };
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use predis_types::lock;
+use std::sync::{Mutex, MutexGuard};
 
 /// What came of one batch of requests.
 #[derive(Default)]
@@ -44,7 +45,7 @@ pub(super) struct Board(Mutex<Inner>);
 
 impl Board {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Counts a batch.

@@ -22,10 +22,10 @@ use crate::{
 use anyhow::Context;
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Reply, encode_command};
-use predis_types::key_slot;
+use predis_types::{key_slot, lock};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 use tokio::runtime::Runtime;
@@ -151,7 +151,7 @@ impl Load {
     }
 
     fn feed(&self) -> MutexGuard<'_, Feed> {
-        self.feed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.feed)
     }
 
     /// Whether everything is sent, or cannot be.
@@ -201,7 +201,7 @@ impl Worker {
     async fn run(mut self) {
         self.learn().await;
         loop {
-            let due = self.feed.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let due = lock(&self.feed).take();
             match due {
                 Due::Batch(batch, shadows) => {
                     let mut served = Served { shadows, ..Served::default() };

@@ -2,8 +2,9 @@
 //!
 //! Where the policy does not learn, models and trials are nothing to it.
 
+use predis_types::lock;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError};
 
 use super::Pool;
 use crate::learned::{Learning, Lesson, Model};
@@ -64,7 +65,7 @@ impl Pool {
         if !is_due && !self.sample.is_worth_a_look() {
             return;
         }
-        let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spare = lock(&self.spare);
         let mut seen = self.sample.take(std::mem::take(&mut spare));
         if let Some(learning) = self.learner() {
             learning.learn(&seen, self.items(), self.has_evicted());

@@ -19,10 +19,10 @@ use super::error::Error;
 use super::session::Session;
 use crate::serving::Serving;
 use predis_client::{Connector, Credentials};
-use predis_types::{Database, Secret};
+use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 /// Clients of the cluster, one for each caller that is connected.
 pub(super) struct Proxy {
@@ -50,7 +50,7 @@ impl Proxy {
             }
         };
         let key = (key, session.database());
-        let mut upstreams = self.upstreams.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut upstreams = lock(&self.upstreams);
         upstreams.retain(|_, upstream| upstream.strong_count() > 0);
         let upstream = match upstreams.get(&key).and_then(Weak::upgrade) {
             Some(shared) => shared,

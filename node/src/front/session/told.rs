@@ -5,8 +5,9 @@ use crate::front::tracking::Mode;
 use arc_swap::Guard;
 use bytes::BytesMut;
 use predis_resp::{Protocol, Reply};
+use predis_types::lock;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
-use std::sync::{Arc, PoisonError};
 
 /// How much of what it is to be told may wait for a client, in bytes.
 const PUSH_BYTES: usize = 8 * 1024 * 1024;
@@ -38,7 +39,7 @@ impl Session {
 
     /// Tracks no more; what it had still to be told is of no use to it.
     pub(in crate::front) fn end_tracking(&self) {
-        let mut pushes = self.pushes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pushes = lock(&self.pushes);
         self.tracking_id.store(0, Relaxed);
         self.tracking.store(None);
         self.end_exception();
@@ -102,7 +103,7 @@ impl Session {
     }
 
     fn push_if(&self, is_wanted: impl FnOnce() -> bool, message: &Reply, most_bytes: usize) {
-        let mut pushes = self.pushes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pushes = lock(&self.pushes);
         if !is_wanted() {
             return;
         }

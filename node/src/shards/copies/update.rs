@@ -9,11 +9,11 @@ use crate::shards::{
 };
 use predis_changes::Changes;
 use predis_replica::{CopyStep, Follow, Freshness, HandOverConfig, Lead, Members, Ownership, copy_step};
-use predis_types::{Epoch, PartitionId, probe::Event};
+use predis_types::{Epoch, PartitionId, lock, probe::Event};
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{
             AtomicU64,
             Ordering::{AcqRel, Acquire, Relaxed},
@@ -73,7 +73,7 @@ impl Copies {
     /// Takes note of who holds what by the state applied at this index: makes the copies that should be here now,
     /// carries those on that are good still, and drops the others. Partitions that are not named stay as they are.
     pub fn update(&self, index: u64, owners: impl Iterator<Item = (PartitionId, Ownership, Members)>) {
-        let _updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
+        let _updating = lock(&self.updating);
         self.begin_update(index);
         for (id, owner, members) in owners {
             if let Some(partition) = self.partitions.get(id) {

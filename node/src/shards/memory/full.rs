@@ -2,10 +2,10 @@
 //!
 //! Does not know what follows from that.
 
-use predis_types::{Replica, TenantId};
+use predis_types::{Replica, TenantId, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 /// How full replicas said that their parts for copies are, by tenant, in thousandths.
@@ -14,7 +14,7 @@ pub(super) struct Full(Mutex<BTreeMap<Replica, BTreeMap<TenantId, u32>>>);
 
 impl Full {
     pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<Replica, BTreeMap<TenantId, u32>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Forgets all but these replicas.

@@ -11,11 +11,11 @@ use predis_model::{
     shadows::{Score, Shadows},
 };
 use predis_policy::{Lesson, PolicyKind, Pool};
-use predis_types::TenantId;
+use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::Ordering::{Relaxed, Release},
     },
 };
@@ -54,7 +54,7 @@ pub(super) struct Watched(Mutex<BTreeMap<TenantId, Of>>);
 
 impl Watched {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TenantId, Of>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// The tenant's hits and misses are counted anew.

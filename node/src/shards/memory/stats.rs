@@ -4,8 +4,7 @@
 
 use super::tenancy::Memory;
 use predis_shard::{Counters, Stats};
-use predis_types::{Database, PartitionId, TenantId};
-use std::sync::PoisonError;
+use predis_types::{Database, PartitionId, TenantId, lock};
 
 impl Memory {
     /// A tenant's counts and sums over all partitions that this node is the primary of; events since it booted or since
@@ -26,7 +25,7 @@ impl Memory {
         }
         let mean = expire_at_ms.checked_div(u128::from(sum.expiring));
         sum.mean_expire_at_ms = mean.and_then(|mean| u64::try_from(mean).ok());
-        let retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
+        let retired = lock(&self.retired);
         sum.counters += retired.get(&tenant).copied().unwrap_or_default();
         sum
     }
@@ -62,7 +61,7 @@ impl Memory {
                 copy.shard.reset_counters(tenant);
             }
         }
-        let mut retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut retired = lock(&self.retired);
         retired.insert(tenant, Counters::default());
         drop(retired);
         self.watched.reset_counters(tenant);

@@ -13,11 +13,11 @@ use crate::shards::{
 };
 use predis_policy::{PolicyKind, Pool};
 use predis_shard::{Counters, Discarded};
-use predis_types::{Replica, TenantId};
+use predis_types::{Replica, TenantId, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{
             AtomicBool,
             Ordering::{AcqRel, Release},
@@ -107,7 +107,7 @@ impl Memory {
             drop(guarded);
             drop(garbage);
         }
-        self.retired.lock().unwrap_or_else(PoisonError::into_inner).remove(&tenant);
+        lock(&self.retired).remove(&tenant);
     }
 
     /// Changes what the shards may take together, in bytes; keys are evicted as by [`Memory::configure_tenant`].
@@ -208,7 +208,7 @@ impl Memory {
         let now = self.partitions.now();
         let cx = now.context(tenant, 0, &pool);
         let counters = copy.shard.stats(tenant).counters;
-        let mut retired = self.retired.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut retired = lock(&self.retired);
         *retired.entry(tenant).or_default() += counters;
         drop(retired);
         Some(copy.shard.drop_tenant(&cx))

@@ -5,11 +5,11 @@
 use super::models::Models;
 use arc_swap::{ArcSwap, Guard};
 use predis_policy::{PolicyKind, Pool};
-use predis_types::TenantId;
+use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{
             AtomicU64,
             Ordering::{Acquire, Release},
@@ -208,7 +208,7 @@ impl Tenants {
 
     /// To be held by whoever changes them, until the change has reached the partitions.
     pub(in crate::shards) fn change(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.changing)
     }
 
     /// Adds a tenant or changes it.

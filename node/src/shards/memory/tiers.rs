@@ -9,11 +9,11 @@
 use super::tenancy::Memory;
 use bytes::Bytes;
 use predis_shard::{Context, Met, Shard};
-use predis_types::{PartitionId, TenantId};
+use predis_types::{PartitionId, TenantId, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -110,8 +110,7 @@ impl Tiers {
         }
         let mut sample = self.sample(device.is_fragmented());
         rank(&mut sample);
-        let (mut waiting, mut seen) =
-            (self.waiting.lock().unwrap_or_else(PoisonError::into_inner), BTreeSet::new());
+        let (mut waiting, mut seen) = (lock(&self.waiting), BTreeSet::new());
         sample.extend(waiting.drain(..).take(WAITING).map(|one| Candidate { steps: one.steps + 1, ..one }));
         sample.retain(|one| one.steps <= STEPS && seen.insert((one.keyspace, one.met.key.clone())));
         sample.sort_by(|one, other| other.standing.total_cmp(&one.standing));

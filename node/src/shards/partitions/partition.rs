@@ -8,8 +8,8 @@
 use super::copy::{Leading, ShardCopy, Stream};
 use super::waiters::Waiters;
 use predis_replica::{HandOver, Held, Hold, Local, Ownership, Role};
-use predis_types::{Epoch, PartitionId, Replica, TenantId, mix64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool};
+use predis_types::{Epoch, PartitionId, Replica, TenantId, lock, mix64};
+use std::sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool};
 use tokio::sync::Notify;
 
 /// A script that has let go of the lock in the middle of its step. What it wrote is in the shard and not yet told to anybody, so
@@ -148,6 +148,6 @@ impl Partition {
     }
 
     pub(in crate::shards) fn lock(&self) -> MutexGuard<'_, Guarded> {
-        self.guarded.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.guarded)
     }
 }

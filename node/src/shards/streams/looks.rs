@@ -2,12 +2,8 @@
 //!
 //! Written under partitions' locks. Does not know why a set may have to change.
 
-use predis_types::{Clock, PartitionId};
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use predis_types::{Clock, PartitionId, lock};
+use std::{collections::BTreeSet, sync::Mutex, time::Duration};
 use tokio::sync::Notify;
 
 /// Partitions, each with a time in microseconds of the node's clock.
@@ -20,7 +16,7 @@ pub(super) struct Looks {
 impl Looks {
     /// Has a partition looked at then.
     pub(super) fn note(&self, at_us: u64, partition: PartitionId) {
-        let mut looks = self.looks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looks = lock(&self.looks);
         let next = looks.first().copied();
         looks.insert((at_us, partition));
         if looks.first().copied() != next {
@@ -33,7 +29,7 @@ impl Looks {
         loop {
             let now_us = clock.mono_us();
             let (due, next) = {
-                let mut looks = self.looks.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut looks = lock(&self.looks);
                 let later = looks.split_off(&(now_us.saturating_add(1), PartitionId(0)));
                 let due: BTreeSet<PartitionId> = std::mem::replace(&mut *looks, later)
                     .into_iter()

@@ -10,11 +10,11 @@ use super::{
 use crate::shards::partitions::{Leading, Partitions, Queue, ShardCopy};
 use predis_changes::{Changes, Draft};
 use predis_replica::{Lead, StreamConfig};
-use predis_types::{PartitionId, Replica};
+use predis_types::{PartitionId, Replica, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -169,14 +169,14 @@ impl Streams {
     }
 
     fn queue(&self, to: Replica) -> Arc<Queue> {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = lock(&self.queues);
         let count = self.partitions.all().len();
         queues.entry(to).or_insert_with(|| Arc::new(Queue::new(to, count))).clone()
     }
 
     /// Closes the queues of all but those that are told something still, and has new ones noticed.
     pub(in crate::shards) fn settle(&self, told: &BTreeSet<Replica>) {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = lock(&self.queues);
         queues.retain(|to, queue| {
             let keep = told.contains(to);
             if !keep {
@@ -208,12 +208,12 @@ impl Streams {
 
     /// The queue of one of them.
     pub fn queue_to(&self, to: Replica) -> Option<Arc<Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner).get(&to).cloned()
+        lock(&self.queues).get(&to).cloned()
     }
 
     /// Somebody waits until replicas have what there is to tell.
     pub fn hurry(&self) {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner).values().for_each(|queue| queue.hurry());
+        lock(&self.queues).values().for_each(|queue| queue.hurry());
     }
 
     /// The partitions that a replica is told of by this node.

@@ -6,10 +6,11 @@
 use super::{Closed, End};
 use bytes::{Bytes, BytesMut};
 use predis_resp::{LONG_BYTES, Reply, encode_array_len, encode_bulk, encode_bulk_head};
+use predis_types::lock;
 use std::{
     collections::VecDeque,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -241,6 +242,6 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 }

@@ -5,11 +5,11 @@
 use super::Source;
 use bytes::Bytes;
 use predis_resp::CommandId;
-use predis_types::Epoch;
+use predis_types::{Epoch, lock};
 use std::{
     collections::{HashMap, VecDeque, hash_map::RandomState},
     hash::BuildHasher,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 use tokio::time::Instant;
 
@@ -103,7 +103,7 @@ impl Store {
     /// Anything may have changed.
     pub(super) fn clear(&self) {
         for shard in &self.shards {
-            let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shard = lock(shard);
             let last_number = shard.last_number;
             *shard = Shard { last_number, ..Shard::default() };
         }
@@ -111,7 +111,7 @@ impl Store {
 
     fn shard(&self, key: &[u8]) -> MutexGuard<'_, Shard> {
         let index = self.hasher.hash_one(key) as usize % self.shards.len();
-        self.shards[index].lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shards[index])
     }
 }
 
