@@ -8,7 +8,8 @@ long_value  what a SET of 500 MB adds to resident memory, and how long 100 MB th
 collection  how long a list and a hash of two million elements keep their partition, when copied, renamed and deleted
 full        processor time of a SET into a full node, for three numbers of partitions, and as a part of Valkey's
 proxy       processor time of the proxy endpoint for the node's own keys, as a part of that of its cluster port
-give_back   resident memory some seconds after each of two lower maxmemory, and after FLUSHALL; fails if too little is given back
+give_back   resident memory some seconds after each of two lower maxmemory, and after FLUSHALL; fails if too little is given back,
+            or if it is taken again
 """
 
 import argparse
@@ -169,6 +170,10 @@ def give_back(args: argparse.Namespace, folder: pathlib.Path) -> None:
             # Huge pages that are used in part, and what the policy has learned.
             if after_mb > empty_mb + keys_mb + 60:
                 raise lab.Failed(f"an empty node takes {empty_mb:.0f} MB, and the keys {keys_mb} MB")
+        # Linux makes huge pages of those that are used in part, some every ten seconds.
+        time.sleep(30)
+        if (later_mb := node.rss_bytes() / 1e6) > after_mb + 8:
+            raise lab.Failed(f"{after_mb:.0f} MB have become {later_mb:.0f} MB within 30 s without a write")
 
 
 def main() -> None:

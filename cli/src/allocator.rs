@@ -47,19 +47,18 @@ pub(crate) fn begin_small() -> bool {
     *BEGAN_SMALL
 }
 
-/// Allows huge pages once the node has keys, and gives memory back whenever these have shrunk.
+/// Gives memory back whenever keys have shrunk, and allows huge pages once they grow.
 pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
-    while began_small && status.used_bytes() < HUGE_FROM_BYTES {
-        sleep(LOOK).await;
-    }
-    if began_small && let Err(error) = disable_transparent_huge_pages(false) {
-        tracing::warn!(%error, "huge pages cannot be allowed again");
-    }
+    // From how many bytes of keys on huge pages are allowed again.
+    let mut huge_from = began_small.then_some(HUGE_FROM_BYTES);
     // What keys took at most since memory was last collected, and since it was last defragmented.
     let (mut most, mut fullest) = (0, 0);
     loop {
         sleep(LOOK).await;
         let mut used = status.used_bytes();
+        if huge_from.take_if(|from| used >= *from).is_some() {
+            allow_huge_pages(true);
+        }
         (most, fullest) = (used.max(most), used.max(fullest));
         if most - used <= SHRUNK_BYTES.max(most / 8) {
             continue;
@@ -71,6 +70,18 @@ pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
             collect_until_calm(&status).await;
         }
         most = used;
+        if began_small {
+            // The system would fill up what is left to huge pages, and so take much of it again.
+            allow_huge_pages(false);
+            huge_from = Some(used + HUGE_FROM_BYTES.max(used / 8));
+        }
+    }
+}
+
+/// Says whether the process may get further huge pages; those that it has stay.
+fn allow_huge_pages(allowed: bool) {
+    if let Err(error) = disable_transparent_huge_pages(!allowed) {
+        tracing::warn!(%error, allowed, "cannot say whether huge pages are allowed");
     }
 }
 
