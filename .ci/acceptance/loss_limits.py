@@ -1,0 +1,106 @@
+"""Cases of loss.py at a limit: a memory budget, or the number of elements in a collection."""
+
+import lab
+from loss_lab import Case, check_list, holds_for, name_of
+
+MAX_ELEMENTS = 1 << 21
+
+
+def jobs(count: int) -> list[bytes]:
+    """Distinct list elements of 1000 bytes each."""
+    return [(b"job-%d" % number).ljust(1000, b".") for number in range(count)]
+
+
+def is_out_of_memory(reply: object) -> bool:
+    """Whether a reply rejects a command for lack of memory."""
+    return isinstance(reply, lab.RespError) and reply.startswith("OOM")
+
+
+def drain_keeps_large_list(case: Case) -> None:
+    """A list of 20 MB survives the drain of its primary, in three nodes of 64 MB."""
+    with case.cluster(3, "--memory", "64mb") as cluster:
+        client, drained = cluster.client(), cluster.nodes[2]
+        # The last partition moves last, when the node holds little else.
+        key = cluster.keys_on(drained)[-1]
+        elements = jobs(20_000)
+        client.push_all(key, elements, batch=100)
+        is_kept = holds_for(3, lambda: client.retry("LLEN", key) == len(elements))
+        case.checks.that(is_kept, "the list was evicted before the drain")
+
+        cluster.ctl("cluster", "drain", name_of(drained), "--timeout", "50s")
+        case.expect("replicas left on the drained node", cluster.member(drained)["seats"], 0)
+        is_kept = holds_for(2, lambda: client.retry("LLEN", key) == len(elements))
+        case.checks.that(is_kept, "the drain evicted the list")
+        check_list(case.checks, client, key, elements)
+
+
+def skewed_replicas_are_not_evicted(case: Case) -> None:
+    """Two lists of 17 MB have different primaries, and their replicas on the same node of 64 MB."""
+    with case.cluster(3, "--memory", "64mb") as cluster:
+        client = cluster.client()
+        keys = [cluster.keys_on(primary, replica=cluster.nodes[2])[0] for primary in cluster.nodes[:2]]
+        elements = jobs(17_000)
+        for key in keys:
+            client.push_all(key, elements, batch=100)
+
+        are_kept = holds_for(6, lambda: all(client.retry("LLEN", key) == len(elements) for key in keys))
+        case.checks.that(are_kept, "a list was evicted although every node is within its budget")
+        for key in keys:
+            check_list(case.checks, client, key, elements)
+
+
+def script_over_budget_is_atomic(case: Case) -> None:
+    """Over budget, a script or transaction that moves a job runs completely or not at all, as in Redis."""
+    waiting, active = "{queue}waiting", "{queue}active"
+    with case.cluster(1, "--memory", "64mb", "--policy", "noeviction") as cluster:
+        client = cluster.client()
+        elements = jobs(10_000)
+        client.push_all(waiting, elements, batch=100)
+        case.expect("CONFIG SET", client.call("CONFIG", "SET", "maxmemory", "5mb"), "OK")
+        lab.until("writes are rejected", 10, lambda: is_out_of_memory(client.call("SET", "{queue}probe", "x")))
+
+        # The first write frees memory, so the script is admitted, and its second write must succeed too.
+        move = "return redis.call('RPUSH', KEYS[2], redis.call('LPOP', KEYS[1]))"
+        case.expect("a script that pops, then pushes", client.call("EVAL", move, 2, waiting, active), 1)
+
+        push_first = "redis.call('RPUSH', KEYS[2], 'job') return redis.call('LPOP', KEYS[1])"
+        reply = client.call("EVAL", push_first, 2, waiting, active)
+        case.checks.that(is_out_of_memory(reply), f"a script that pushes first: {reply!r:.100}, expected OOM")
+
+        with client.connect() as connection:
+            replies = connection.pipeline([("MULTI",), ("LPOP", waiting), ("RPUSH", active, "job"), ("EXEC",)])
+        case.checks.that(isinstance(replies[-1], lab.RespError), f"EXEC: {replies[-1]!r:.100}, expected an error")
+
+        case.expect("RPOP, which frees memory", client.call("RPOP", waiting), elements[-1])
+        check_list(case.checks, client, active, elements[:1])
+        check_list(case.checks, client, waiting, elements[1:-1])
+
+
+def full_stream_can_be_consumed(case: Case) -> None:
+    """A stream at the element limit can be read by its group, acknowledged and trimmed."""
+    fill = """
+        for id = ARGV[1] + 1, ARGV[1] + 100000 do
+            local reply = redis.pcall('XADD', KEYS[1], id .. '-0', 'field', id)
+            if type(reply) == 'table' then return reply end
+        end
+        return 1
+    """
+    with case.cluster(1, "--policy", "noeviction") as cluster:
+        client = cluster.client()
+        case.expect("XGROUP CREATE", client.call("XGROUP", "CREATE", "queue", "workers", 0, "MKSTREAM"), "OK")
+        for added in range(0, MAX_ELEMENTS + 100_000, 100_000):
+            if (reply := client.call("EVAL", fill, 1, "queue", added)) != 1:
+                break
+        if f"{MAX_ELEMENTS} elements" not in str(reply):
+            raise lab.Failed(f"the stream did not reach the element limit: {reply!r}")
+
+        entries = [[b"%d-0" % number, [b"field", b"%d" % number]] for number in range(1, 11)]
+        read = client.call("XREADGROUP", "GROUP", "workers", "first", "COUNT", 10, "STREAMS", "queue", ">")
+        case.expect("XREADGROUP", read, [[b"queue", entries]])
+        case.expect("XACK", client.call("XACK", "queue", "workers", *(entry[0] for entry in entries)), 10)
+        case.expect("XADD MAXLEN", client.call("XADD", "queue", "MAXLEN", 1_000_000, "9000000-0", "field", 1), b"9000000-0")
+        case.expect("XLEN", client.call("XLEN", "queue"), 1_000_000)
+        case.expect("XTRIM", client.call("XTRIM", "queue", "MAXLEN", 900_000), 100_000)
+
+
+CASES = [drain_keeps_large_list, skewed_replicas_are_not_evicted, script_over_budget_is_atomic, full_stream_can_be_consumed]
