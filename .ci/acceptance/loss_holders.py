@@ -90,6 +90,32 @@ def quorum_waits_until_accept_loss(case: Case) -> None:
         check_only_lost(case, cluster, dataset, orphans)
 
 
+def quorum_snapshot_waits_for_operator(case: Case) -> None:
+    """After a crash, a snapshot may lack acknowledged writes. A quorum tenant resumes from it only on `accept-loss`."""
+    with case.cluster(1, "--ack", "quorum", "--copies", "1") as cluster:
+        node, client = cluster.nodes[0], cluster.client()
+        saved = cluster.fill(Dataset(count=20_000))
+        case.expect("SAVE", client.call("SAVE"), "OK")
+        case.expect("SET", client.call("SET", "unsaved", "value"), "OK")
+        node.kill()
+        node.start()
+
+        def waits_for_operator() -> bool:
+            status = cluster.status()
+            if status["partitions_lost"]:
+                raise lab.Ended(f"{status['partitions_lost']} partitions restarted without an operator")
+            waiting = sum(len(wait["partitions"]) for wait in status.get("waits", []) if wait["reason"] == "operator")
+            return bool(waiting == status["partition_count"])
+
+        lab.until("all partitions wait for an operator", 30, waits_for_operator, 0.1)
+        case.checks.that(holds_for(DEFAULT_LOST_AFTER_S + 3, waits_for_operator), "the wait ended without an operator")
+        accepted = json.loads(cluster.ctl("--json", "cluster", "accept-loss", "--yes"))
+        partition_count = cluster.status()["partition_count"]
+        case.expect("accept-loss --yes", accepted, {"complete": 0, "outdated": partition_count, "empty": 0, "done": True})
+        saved.check(case.checks, client, "after accept-loss")
+        case.expect("the key that was written after SAVE", client.retry("GET", "unsaved"), None)
+
+
 def async_waits_for_paused_holder(case: Case) -> None:
     """The only holder of some partitions loses its lease, and returns with its keys within the default `lost-after`."""
     with case.cluster(3, "--copies", "1") as cluster:
@@ -140,6 +166,7 @@ def lost_after_zero_does_not_wait(case: Case) -> None:
 
 CASES = [
     quorum_waits_until_accept_loss,
+    quorum_snapshot_waits_for_operator,
     async_waits_for_paused_holder,
     async_restarts_after_lost_after,
     lost_after_zero_does_not_wait,

@@ -44,6 +44,11 @@ from soak_clients import HeavyReader, Writer
 
 MAX_PAUSE_S = 30
 
+# Values of `copy-rate`. At the first, a full sync outlasts the time between two pauses. The second keeps restarts and drains
+# short enough for many faults to fit into a run.
+SLOW_SYNC = "1mb"
+FAST_SYNC = "20mb"
+
 
 class Soak:
     """Injects faults into a running cluster."""
@@ -62,6 +67,10 @@ class Soak:
         acknowledged = sum(writer.acknowledged for writer in self.writers)
         elapsed_s = time.monotonic() - self.began
         print(f"{time.strftime('%H:%M:%S', time.gmtime())} {elapsed_s:4.0f} s {acknowledged:7} writes  {message}", flush=True)
+
+    def set_copy_rate(self, rate: str) -> None:
+        """Retries while Raft recovers from the previous fault."""
+        lab.until("ctl config set", 60, lambda: self.cluster.ctl("config", "set", "copy-rate", rate), 0.2)
 
     def pause_length_s(self) -> float:
         """From 1 to 30 s, evenly on a logarithmic scale: most races are near the end of a lease."""
@@ -157,10 +166,11 @@ class Soak:
             node = self.random.choice(self.cluster.nodes)
             self.log(f"{self.heavy.start_command(Client(node.proxy), self.random)} through {name_of(node)}")
 
-    def schedule(self) -> Iterator[Callable[[], None]]:
-        """Shuffles all faults again and again, so that even a short run has most of them."""
-        faults = [self.pause, self.staggered_pauses, self.overlapping_pauses, self.restart, self.rolling_restart]
-        faults += [self.drain, self.replace, self.heavy_commands, self.heavy_commands]
+    def schedule(self) -> Iterator[tuple[Callable[[], None], str]]:
+        """Yields faults, each with its `copy-rate`. Shuffles them again and again, so that even a short run has most."""
+        stalls = [self.pause, self.staggered_pauses, self.overlapping_pauses, self.heavy_commands, self.heavy_commands]
+        moves = [self.restart, self.rolling_restart, self.drain, self.replace]
+        faults = [(fault, SLOW_SYNC) for fault in stalls] + [(fault, FAST_SYNC) for fault in moves]
         while True:
             yield from self.random.sample(faults, len(faults))
 
@@ -169,7 +179,9 @@ class Soak:
         self.began = time.monotonic()
         schedule = self.schedule()
         while time.monotonic() - self.began < seconds:
-            next(schedule)()
+            fault, copy_rate = next(schedule)
+            self.set_copy_rate(copy_rate)
+            fault()
             self.faults += 1
             time.sleep(self.random.uniform(0, 4))
             for node in self.cluster.nodes:
@@ -183,8 +195,6 @@ class Soak:
         client = self.cluster.client()
         client.push_all(self.heavy.KEY, self.heavy.elements, batch=50_000)
         dataset = self.cluster.fill(Dataset(value_bytes=1000))
-        # At this rate a full sync takes some seconds, so the next fault often interrupts it.
-        self.cluster.ctl("config", "set", "copy-rate", "20mb")
         for writer in self.writers:
             writer.start()
         with counting_failures(self.checks):
@@ -197,6 +207,7 @@ class Soak:
 
         self.log("wait until all replicas are in sync")
         with counting_failures(self.checks):
+            self.set_copy_rate(FAST_SYNC)
             self.cluster.settle()
         self.log("read everything back")
         client = self.cluster.client()
@@ -205,6 +216,8 @@ class Soak:
         dataset.check(self.checks, client, "keys from before the faults")
         check_list(self.checks, client, self.heavy.KEY, self.heavy.elements)
         expect(self.checks, "wrong replies to heavy commands", self.heavy.wrong, [])
+        for command, expected in self.heavy.commands:
+            expect(self.checks, f"{command[0]} after the faults", client.call(*command), expected)
         expect(self.checks, "partitions lost", self.cluster.status()["partitions_lost"], 0)
 
     def summary(self) -> str:

@@ -4,6 +4,7 @@ import collections
 import heapq
 import random
 import threading
+import time
 
 import lab
 from loss_lab import Client, Dataset, unsorted_elements
@@ -11,6 +12,8 @@ from loss_lab import Client, Dataset, unsorted_elements
 # With these, a writer sends at most 200 commands a second.
 KEYS_PER_BATCH = 8
 BATCH_INTERVAL_S = 0.05
+
+BATCHES_PER_CONNECTION = 20
 
 # Shorter than most pauses, so that a writer leaves a paused node and keeps writing to the others.
 REPLY_TIMEOUT_S = 3
@@ -20,7 +23,10 @@ SHARED_KEYS = 32
 
 
 class Writer(threading.Thread):
-    """Sets new keys, increments counters and appends to lists, through the proxy endpoint of any node.
+    """Sets new keys, increments counters and appends to lists, at any node.
+
+    Every other writer uses the nodes' own ports and ignores redirects. Those keep writing to the partitions that are available
+    while the others wait at a proxy endpoint for one that is not.
 
     A write that fails or times out may or may not have been executed, and is never repeated.
     """
@@ -30,6 +36,7 @@ class Writer(threading.Thread):
         # Shared with the main thread, which adds and removes nodes.
         self.nodes = nodes
         self.prefix = f"writer-{number}"
+        self.uses_proxy = number % 2 == 0
         self.values = Dataset(prefix=self.prefix)
         self.random = random.Random(f"{seed}-{number}")
         self.stopping = threading.Event()
@@ -46,8 +53,10 @@ class Writer(threading.Thread):
         """Writes until `stopping` is set."""
         while not self.stopping.is_set():
             try:
-                with lab.Resp(self.random.choice(self.nodes.copy()).proxy, REPLY_TIMEOUT_S) as connection:
-                    while not self.stopping.wait(BATCH_INTERVAL_S):
+                node = self.random.choice(self.nodes.copy())
+                with lab.Resp(node.proxy if self.uses_proxy else node.resp, REPLY_TIMEOUT_S) as connection:
+                    for _ in range(BATCHES_PER_CONNECTION):
+                        time.sleep(BATCH_INTERVAL_S)
                         self.write_batch(connection)
             except OSError:
                 self.stopping.wait(0.1)
@@ -70,6 +79,7 @@ class Writer(threading.Thread):
         for name, key, *_ in commands:
             reply = connection.reply()
             if isinstance(reply, lab.RespError):
+                self.unacknowledged -= reply.startswith("MOVED")
                 continue
             self.unacknowledged -= 1
             self.acknowledged += 1
