@@ -19,7 +19,7 @@ services:
     cpus: {{ group.cpus }}
     mem_limit: {{ group.limit_mib }}m
     memswap_limit: {{ group.limit_mib }}m
-    stop_grace_period: 15s
+    stop_grace_period: 2m
     environment:
       PREDIS_CONFIG: /predis.toml
       PREDIS_NAME: {{ node.name }}

@@ -73,7 +73,7 @@ spec:
         {{- end }}
     spec:
       {{- include "predis.pod" $ | nindent 6 }}
-      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 15 }}
+      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 120 }}
       nodeSelector: {{ toJson $.Values.nodeSelector }}
       tolerations: {{ toJson $.Values.tolerations }}
       topologySpreadConstraints:
