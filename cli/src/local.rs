@@ -92,9 +92,10 @@ impl LocalNode {
     }
 
     /// Stops as a node stops that was asked to.
-    pub(crate) fn stop(self) {
-        self.runtime.block_on(self.node.shutdown());
+    pub(crate) fn stop(self) -> Result<(), Failure> {
+        let saved = self.runtime.block_on(self.node.shutdown());
         self.runtime.shutdown_timeout(THREADS_LIMIT);
+        saved.map_err(|error| Failure::failed(anyhow!("keys cannot be saved: {error}")))
     }
 }
 

@@ -23,6 +23,9 @@ impl Signals {
 
     /// The same for a server, to which SIGHUP says something else.
     pub(crate) fn of_server() -> anyhow::Result<(Signals, Hangups)> {
+        // A write beyond the limit on file sizes then fails with an error that names the file, instead of killing the process.
+        // The handler stays installed when its stream is dropped.
+        drop(install(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
         Ok((Signals::with(None)?, Hangups(install(SignalKind::hangup())?)))
     }
 

@@ -83,9 +83,10 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
     };
     tracing::info!("stopping");
     // Followers first: a leader that goes last need not be replaced.
-    nodes.into_iter().rev().for_each(LocalNode::stop);
+    // Every node is stopped, even after one has failed to save.
+    let stopped: Vec<Result<(), Failure>> = nodes.into_iter().rev().map(LocalNode::stop).collect();
     tracing::info!("stopped");
-    result
+    result.and(stopped.into_iter().collect())
 }
 
 /// Has the cluster learn from its traffic, where a tenant's policy is `learned`.

@@ -15,13 +15,14 @@ pub use error::BootError;
 
 use crate::{
     access::Access,
-    config::{NodeConfig, Start},
+    config::{NodeConfig, Profile, Start},
     front, grpc, http,
     identity::Identity,
     io::{Io, Listener},
     life::{Lives, announcer},
     links,
     node::{Node, Status},
+    planes::Planes,
     steady::SteadyTime,
     supervisor::{Desk, Supervisor, steer},
     tls::Tls,
@@ -48,8 +49,10 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     if let Some(tls) = &tls {
         io.connector = tls.connector(io.connector);
     }
+    let control = io.control.take();
+    let planes = Planes::new(control.as_ref());
     let Ports { resp, proxy, grpc, metrics, addrs, inner_resp } =
-        Ports::bind(&config, &io, tls.as_ref()).await?;
+        Ports::bind(&config, &io, &planes, tls.as_ref()).await?;
     // Until the node belongs to a cluster, clients are told so instead of waiting.
     let mut identity = tokio::select! {
         identity = joining::identify(&config, &addrs, &io) => identity?,
@@ -59,13 +62,14 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let incarnation = identity.boot(io.disk.as_ref()).await?;
     tracing::info!(node = %identity.node, cluster = %identity.cluster, %incarnation, "booting");
 
-    let meta = start_raft(&config, &identity, &addrs.grpc, &io).await?;
+    let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, &io)).await?;
     access.update(&meta.published());
-    let desk = Arc::new(Desk::new(meta.clone(), io.clock.clone(), config.profile));
+    let desk = Arc::new(
+        planes.for_control(async { Desk::new(meta.clone(), io.clock.clone(), config.profile) }).await,
+    );
     let time = Arc::new(SteadyTime::new(io.clock.clone()));
     let (stop, stopped) = watch::channel(false);
     let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, Tunables::new(&config)));
-    let mut tasks = Tasks::new();
     let announcer = announcer(identity.node, io.random());
     let shared = grpc::Shared {
         node: identity.node,
@@ -82,15 +86,8 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         damping: config.profile.damping,
         members_only: config.tls.is_some(),
     };
-    tasks.spawn(serve_grpc(shared, grpc, stopped.clone()));
-    tasks.spawn(quietly(http::serve(status.clone(), metrics, stopped.clone())));
-    tasks.spawn(quietly(Supervisor::new(meta.clone(), desk.clone(), &io, config.profile).run()));
-    tasks.spawn(quietly(desk.clone().watch_time()));
-    tasks.spawn(quietly(links::watch(meta.clone(), identity.round_trip_ms)));
-    tasks.spawn(quietly(access.clone().follow(meta.watch())));
-    tasks.spawn(quietly(warn_of_being_given_up(meta.clone(), config.profile.propose)));
+    let mut tasks = spawn_tasks(shared, [grpc, metrics], config.profile, &io, &planes, &stopped);
     let device = io.device.clone();
-    tasks.spawn(quietly(steer(meta.clone(), io.clock.clone(), config.profile)));
     let lives = Lives {
         labels: Labels { group: config.group.clone(), inner_resp },
         config,
@@ -106,10 +103,34 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         proxy,
         status: status.clone(),
         stop: stopped,
+        planes,
     };
     let living = JoinSet::from_iter([lives.run(incarnation)]);
     tasks.spawn(fail_with(meta.clone(), device));
-    Ok(Node::new(addrs, meta, status, stop, living, tasks))
+    Ok(Node::new(addrs, meta, status, stop, living, tasks, control))
+}
+
+/// Starts what outlives incarnations.
+fn spawn_tasks(
+    shared: grpc::Shared,
+    [grpc, metrics]: [Box<dyn Listener>; 2],
+    profile: Profile,
+    io: &Io,
+    Planes { control, data }: &Planes,
+    stopped: &watch::Receiver<bool>,
+) -> Tasks {
+    let grpc::Shared { meta, desk, status, access, round_trip_ms, .. } = shared.clone();
+    let mut tasks = Tasks::new();
+    let served = grpc::serve(shared, grpc, data.clone(), stopped.clone());
+    tasks.spawn_on(async { served.await.map_err(|error| format!("gRPC: {error}")) }, control);
+    tasks.spawn_on(quietly(http::serve(status, metrics, data.clone(), stopped.clone())), control);
+    tasks.spawn_on(quietly(Supervisor::new(meta.clone(), desk.clone(), io, profile).run()), control);
+    tasks.spawn_on(quietly(desk.watch_time()), control);
+    tasks.spawn_on(quietly(links::watch(meta.clone(), round_trip_ms)), control);
+    tasks.spawn(quietly(access.follow(meta.watch())));
+    tasks.spawn(quietly(warn_of_being_given_up(meta.clone(), profile.propose)));
+    tasks.spawn(quietly(steer(meta, io.clock.clone(), profile)));
+    tasks
 }
 
 async fn start_raft(
@@ -148,14 +169,6 @@ async fn warn_of_being_given_up(meta: MetaRaft, limit: Duration) {
         );
     };
     tokio::join!(warn, meta.knock(limit));
-}
-
-async fn serve_grpc(
-    shared: grpc::Shared,
-    listener: Box<dyn Listener>,
-    stop: watch::Receiver<bool>,
-) -> Result<(), String> {
-    grpc::serve(shared, listener, stop).await.map_err(|error| format!("gRPC: {error}"))
 }
 
 /// Ends when Raft or the device cannot go on.

@@ -8,8 +8,8 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::{sync::watch, task::JoinSet};
+use std::{sync::Arc, time::Duration};
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 /// What the pages tell.
 pub trait Pages: Send + Sync + 'static {
@@ -26,8 +26,13 @@ const MOST: usize = 64;
 /// How long a connection may last: scrapers and probes come back.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Serves until `stop` turns true.
-pub async fn serve(pages: Arc<dyn Pages>, mut listener: Box<dyn Listener>, mut stop: watch::Receiver<bool>) {
+/// Serves until `stop` turns true. Metrics need the partitions' locks, so they are rendered on `data` if there is one.
+pub async fn serve(
+    pages: Arc<dyn Pages>,
+    mut listener: Box<dyn Listener>,
+    data: Option<Handle>,
+    mut stop: watch::Receiver<bool>,
+) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -37,7 +42,7 @@ pub async fn serve(pages: Arc<dyn Pages>, mut listener: Box<dyn Listener>, mut s
         };
         match accepted {
             Ok(incoming) => {
-                connections.spawn(connection(pages.clone(), incoming.stream));
+                connections.spawn(connection(pages.clone(), data.clone(), incoming.stream));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept an HTTP connection");
@@ -47,10 +52,11 @@ pub async fn serve(pages: Arc<dyn Pages>, mut listener: Box<dyn Listener>, mut s
     }
 }
 
-async fn connection(pages: Arc<dyn Pages>, stream: predis_raft::BoxedStream) {
-    let service = service_fn(move |request| {
-        let answer = answer(pages.as_ref(), &request);
-        async move { Ok::<_, Infallible>(answer) }
+async fn connection(pages: Arc<dyn Pages>, data: Option<Handle>, stream: predis_raft::BoxedStream) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let (pages, data) = (pages.clone(), data.clone().filter(|_| request.uri().path() == "/metrics"));
+        let answer = async move { answer(pages.as_ref(), &request) };
+        async move { if let Some(data) = data { data.spawn(answer).await } else { Ok(answer.await) } }
     });
     let serving = hyper::server::conn::http1::Builder::new()
         .max_buf_size(64 * 1024)

@@ -5,7 +5,7 @@
 //!                    io = turmoil's     the simulator
 //! ```
 //! Everything a node does to or learns from the outside comes through here; tasks run on the tokio runtime
-//! that called `boot`.
+//! that called `boot`, except those of the control plane.
 
 use predis_device::{DeviceQueue, Rings};
 use predis_raft::{BoxedStream, Connector, Disk, Pending};
@@ -113,6 +113,8 @@ pub struct Io {
     pub disk: Arc<dyn Disk>,
     /// Does long calculations.
     pub worker: Arc<dyn Worker>,
+    /// The threads of Raft, leases and health checks; `None`: they run with everything else.
+    pub control: Option<crate::ControlRuntime>,
     /// Holds strings; `None`: the host holds all.
     pub device: Option<Arc<DeviceQueue>>,
     /// Where programs on this machine come in.

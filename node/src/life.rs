@@ -1,23 +1,25 @@
 //! One incarnation after the other, until the node stops.
 //!
-//! A life ends when the cluster has judged this incarnation dead: everything it held is dropped, the boot
-//! counter is moved on, and the node announces itself anew. Raft and the sockets stay.
+//! An incarnation ends when the cluster has declared it dead. The node then retains its replicas, advances its boot counter
+//! and announces the next incarnation, which inherits them. Raft and the sockets stay.
 
 mod announce;
+mod bootstrap;
 mod meanwhile;
 
 pub use announce::announcer;
 
 use crate::{
-    access::{self, Access, REQUIRE_AUTH},
+    access::{self, Access},
     agent::{self, LeaseAgent},
     config::NodeConfig,
     front::{Audience, Channels, Door, Front, Tracking},
-    identity::{Founded, Identity},
+    identity::Identity,
     io::{Io, SharedListener},
     lease::Lease,
     links,
     node::{Running, Status},
+    planes::Planes,
     replication,
     saving::{self, Saves},
     serving::{Parts, Serving},
@@ -26,13 +28,10 @@ use crate::{
     supervisor::Desk,
     topology,
 };
-use predis_meta::{
-    Action, Addresses, ClusterInfo, MetaCommand, NewMember, NewTenant, NewToken, NewUser, TenantPlacement,
-    TenantSettings, UserRole, VERSION,
-};
+use predis_meta::{Action, Addresses, MetaCommand};
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
-use predis_types::{Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use predis_types::{Incarnation, NodeId, Replica, Rng, SplitMix64};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -76,6 +75,8 @@ pub struct Lives {
     pub status: Arc<Status>,
     /// Turns true when the node stops.
     pub stop: watch::Receiver<bool>,
+    /// Where its tasks run.
+    pub planes: Planes,
 }
 
 /// How a node's lives ended.
@@ -121,13 +122,14 @@ impl Lives {
             }
             let boot = self.identity.boot(self.io.disk.as_ref()).await;
             incarnation = boot.map_err(|error| format!("data directory: {error}"))?;
-            tracing::warn!(%incarnation, "the cluster took this node to be dead: it begins anew, empty");
+            tracing::warn!(%incarnation, "the cluster took this node to be dead: it rejoins with the replicas that it has");
         }
     }
 
     /// Notes that the node is a member no more: the next start says so, instead of knocking in vain.
     async fn leave(&mut self) -> Result<(), String> {
         self.status.doing("having left the cluster");
+        self.status.latest.store(None);
         let left = self.identity.leave(self.io.disk.as_ref()).await;
         left.map_err(|error| format!("data directory: {error}"))
     }
@@ -145,9 +147,20 @@ impl Lives {
             return Err(OPEN.to_owned());
         }
         let identity = Replica { node: self.identity.node, incarnation };
-        let saves = Saves::open(self.io.disk.clone(), self.io.clock.wall_ms()).await;
+        let previous = self.status.latest.load_full();
+        let saves = match &previous {
+            Some(previous) => previous.saves.clone(),
+            None => {
+                let opened = Saves::open(self.io.disk.clone(), incarnation, self.io.clock.wall_ms()).await;
+                Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)
+            }
+        };
         let serving =
-            self.serving(identity, &published, saves.map_err(|error| format!("data directory: {error}"))?)?;
+            self.serving(identity, &published, saves, previous.as_ref().map(|previous| &*previous.shards))?;
+        if previous.is_none() {
+            saving::begin_loading(&serving);
+        }
+        self.status.latest.store(Some(serving.clone()));
         agent::apply(&serving, &published);
         Ok(Some(serving))
     }
@@ -188,10 +201,8 @@ impl Lives {
         // Clients get the replies that are under way, then they are disconnected.
         over.send_replace(true);
         while accepting.join_next().await.is_some() {}
-        if ended.is_none() || self.status.is_retiring() && matches!(ended, Some(Some(Ok(_)))) {
-            agents.shutdown().await;
-            self.status.stopped.store(Some(serving));
-        }
+        agents.shutdown().await;
+        agent::retain_replicas(&serving).await;
         match ended {
             None => Ok(true),
             Some(Some(Err(error))) => Err(format!("a task of the node failed: {error}")),
@@ -216,7 +227,7 @@ impl Lives {
             moves,
             probe: self.io.probe.clone(),
         };
-        agents.spawn(async move { agent::hold_lease(lease).await.to_string() });
+        agents.spawn_on(async move { agent::hold_lease(lease).await.to_string() }, &self.planes.control);
         agents.spawn(agent::follow(serving.clone()));
         agents.spawn(agent::give_away(serving.clone(), wanted));
         agents.spawn(replication::send(serving.clone()));
@@ -225,6 +236,7 @@ impl Lives {
         agents.spawn(saving::keep(serving.clone()));
         agents.spawn(agent::expire(serving.clone()));
         agents.spawn(agent::budget(serving.clone()));
+        agents.spawn(agent::watch_busy(serving.clone()));
         agents.spawn(agent::learn(serving.clone()));
         agents.spawn(agent::end_trials(serving.clone()));
         if self.io.device.is_some() {
@@ -237,7 +249,8 @@ impl Lives {
         &self,
         identity: Replica,
         published: &Published,
-        saves: Saves,
+        saves: Arc<Saves>,
+        previous: Option<&Shards>,
     ) -> Result<Arc<Serving>, String> {
         let cluster = published.state.cluster().ok_or("the cluster is not known")?;
         let clock = self.io.clock.clone();
@@ -255,7 +268,7 @@ impl Lives {
             device: self.io.device.clone(),
             sink: Some(Box::new(Audience(tracking.clone(), channels.clone()))),
         };
-        let shards = Arc::new(Shards::new(config, clock.clone(), lease.clone(), self.rng()));
+        let shards = Arc::new(Shards::after(previous, config, clock.clone(), lease.clone(), self.rng()));
         let topology = topology::of(published).ok_or("the cluster is not known")?;
         Ok(Arc::new(Serving::new(Parts {
             identity,
@@ -284,65 +297,6 @@ impl Lives {
         Box::new(SplitMix64::new(self.io.random()))
     }
 
-    /// Creates the cluster, if that has not happened yet.
-    async fn found(&self, founded: &Founded, incarnation: Incarnation) -> Result<(), String> {
-        self.meta.initialize(&self.addrs.grpc).await.map_err(|error| error.to_string())?;
-        loop {
-            let published = match self.meta.read(self.config.profile.propose).await {
-                Ok(published) => published,
-                Err(_) if self.meta.published().state.cluster().is_some() => return Ok(()),
-                Err(error) => {
-                    tracing::debug!(%error, "no majority yet");
-                    self.pause().await;
-                    continue;
-                }
-            };
-            if published.state.cluster().is_some() {
-                return Ok(());
-            }
-            if let Err(error) = self.propose("bootstrap", self.creation(founded, incarnation)).await {
-                tracing::info!(%error, "the cluster is not created yet");
-                self.pause().await;
-            }
-        }
-    }
-
-    fn creation(&self, founded: &Founded, incarnation: Incarnation) -> Action {
-        let settings = TenantSettings::unlimited(founded.ack, &founded.policy);
-        let (mut config, users) = founded.admin.as_deref().map(guarded).unwrap_or_default();
-        if self.identity.round_trip_ms > 0 {
-            config.insert(links::ROUND_TRIP.to_owned(), self.identity.round_trip_ms.to_string());
-        }
-        Action::CreateCluster {
-            info: ClusterInfo {
-                id: self.identity.cluster,
-                created_at_ms: self.io.clock.wall_ms(),
-                partitions: founded.partitions,
-                copies: founded.copies,
-                hash_key: founded.hash_key,
-            },
-            founder: NewMember {
-                id: self.identity.node,
-                name: self.config.name.clone(),
-                addrs: self.addrs.clone(),
-                zone: self.config.zone.clone(),
-                region: self.config.region.clone(),
-                weight: self.config.weight,
-                metadata_version: VERSION,
-            },
-            incarnation,
-            tenant: NewTenant {
-                id: TenantId(0),
-                name: "default".to_owned(),
-                placement: TenantPlacement::Spread,
-                settings,
-            },
-            placement: vec![vec![self.identity.node]; usize::from(founded.partitions.get())],
-            config,
-            users,
-        }
-    }
-
     async fn propose(&self, actor: &str, action: Action) -> Result<(), ProposeError> {
         let at_ms = self.io.clock.wall_ms();
         let command = MetaCommand { at_ms, actor: actor.to_owned(), action };
@@ -362,14 +316,6 @@ fn given_up(node: NodeId, generation: Generation) -> String {
         "the cluster went on without its majority and gave node {node} up (generation {generation}): a node comes back as \
          a new one, with an empty directory and --join"
     )
-}
-
-/// The settings and users of a cluster that requires authentication: one user, whose token has this digest.
-fn guarded(admin: &str) -> (BTreeMap<String, String>, Vec<NewUser>) {
-    let token = NewToken { id: "bootstrap".to_owned(), hash: admin.to_owned(), expires_at_ms: None };
-    let user =
-        NewUser { name: "admin".to_owned(), tenant: TenantId(0), role: UserRole::Admin, tokens: vec![token] };
-    (BTreeMap::from([(REQUIRE_AUTH.to_owned(), "yes".to_owned())]), vec![user])
 }
 
 /// The incarnation of a node in a state, unless the node is unknown there.

@@ -5,7 +5,9 @@ use crate::{
     front::Front,
     http::Pages,
     life::End,
-    metrics, readiness,
+    metrics,
+    planes::ControlRuntime,
+    readiness,
     serving::Serving,
     supervisor::Desk,
     tls::{Tls, TlsError},
@@ -27,6 +29,9 @@ use tokio::{sync::watch, task::JoinSet};
 /// How long others may take to go on with what a stopping node has.
 const RETIRE_LIMIT: Duration = Duration::from_secs(4);
 
+/// How long they may take to replicate the partitions that only a stopping node has, if it may not save them.
+const REPLICATE_LIMIT: Duration = Duration::from_secs(60);
+
 /// How long a stopping node waits for its tasks.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
@@ -46,10 +51,12 @@ pub struct Status {
     tls: Option<Arc<Tls>>,
     tunables: Arc<Tunables>,
     running: ArcSwapOption<Running>,
-    /// The life that a stop has ended, whose keys are still to be saved.
-    pub(crate) stopped: ArcSwapOption<Serving>,
+    /// The latest incarnation, even if it has ended. It has the replicas that the next one inherits, or that a stop saves.
+    pub(crate) latest: ArcSwapOption<Serving>,
     doing: Mutex<&'static str>,
     retiring: AtomicBool,
+    /// Whether the process has been ready once. A replica that another node loses later must not make it unready.
+    was_ready: AtomicBool,
 }
 
 impl Status {
@@ -61,7 +68,8 @@ impl Status {
             tls,
             tunables: Arc::new(tunables),
             running: ArcSwapOption::empty(),
-            stopped: ArcSwapOption::empty(),
+            latest: ArcSwapOption::empty(),
+            was_ready: AtomicBool::new(false),
             doing: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
@@ -141,7 +149,13 @@ impl Pages for Status {
         if !lease.is_valid() {
             return Err(lease.missing());
         }
-        readiness::missing(&self.meta.published().state).map_or(Ok(()), Err)
+        let state = self.meta.published().state;
+        readiness::missing(&state).map_or(Ok(()), Err)?;
+        if !self.was_ready.load(Ordering::Relaxed) {
+            readiness::unreplicated(&state).map_or(Ok(()), Err)?;
+            self.was_ready.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 }
 
@@ -162,6 +176,8 @@ pub struct Node {
     stop: watch::Sender<bool>,
     lives: JoinSet<Result<End, String>>,
     tasks: JoinSet<Result<(), String>>,
+    /// Dropped last, with whatever still runs on it.
+    _control: Option<ControlRuntime>,
 }
 
 impl Node {
@@ -172,8 +188,9 @@ impl Node {
         stop: watch::Sender<bool>,
         lives: JoinSet<Result<End, String>>,
         tasks: JoinSet<Result<(), String>>,
+        control: Option<ControlRuntime>,
     ) -> Node {
-        Node { addrs, meta, status, stop, lives, tasks }
+        Node { addrs, meta, status, stop, lives, tasks, _control: control }
     }
 
     /// Where it is reached.
@@ -239,7 +256,8 @@ impl Node {
     }
 
     /// Lets others go on with what this node does before it is shut down: its partitions go to those that have them in
-    /// sync, it is agreed on that it is gone, and if it leads, another member is elected. Takes a few seconds at most,
+    /// sync, it is agreed on that it is gone, and if it leads, another member is elected. Takes a few seconds at most
+    /// (a minute under `save no`),
     /// and next to nothing where the node is alone or all others stop as well. Dropping the future ends that at once;
     /// what is left then fails over. Afterwards the node is only good for [`Node::shutdown`].
     pub fn retire(&self) -> impl Future<Output = ()> + Send + use<> {
@@ -247,6 +265,8 @@ impl Node {
         async move {
             status.retiring.store(true, Ordering::Relaxed);
             let Some(running) = status.running() else { return };
+            let _ =
+                tokio::time::timeout(REPLICATE_LIMIT, agent::hand_over_last_replicas(&running.serving)).await;
             if tokio::time::timeout(RETIRE_LIMIT, agent::retire(&running.serving)).await.is_err() {
                 tracing::warn!("others could not go on with everything in time: the rest fails over");
             }
@@ -254,7 +274,10 @@ impl Node {
     }
 
     /// Stops serving, then Raft, then saves the keys that nobody else may have. Clients get the replies under way and are disconnected.
-    pub async fn shutdown(mut self) {
+    ///
+    /// # Errors
+    /// When the keys cannot be saved. The error names the file and the cause, and the previous save is still there.
+    pub async fn shutdown(mut self) -> std::io::Result<()> {
         self.stop.send_replace(true);
         // What does not end in time is cut off.
         let _ =
@@ -262,10 +285,10 @@ impl Node {
         self.lives.shutdown().await;
         self.meta.shutdown().await;
         self.tasks.shutdown().await;
-        if let Some(serving) = self.status.stopped.swap(None)
-            && let Err(error) = crate::saving::at_stop(&serving).await
-        {
-            tracing::error!(%error, "keys cannot be saved");
-        }
+        self.status.set_running(None);
+        let Some(serving) = self.status.latest.swap(None) else { return Ok(()) };
+        serving.lease.give_up();
+        agent::retain_replicas(&serving).await;
+        crate::saving::at_stop(&serving).await
     }
 }

@@ -1,6 +1,6 @@
-//! Whether an ordinary write to any key would be taken; pure.
+//! Whether an ordinary write to any key would be taken, and whether the next node may be restarted; pure.
 
-use crate::agent::min_in_sync;
+use crate::{agent::min_in_sync, regions};
 use predis_meta::{Ack, ClusterState};
 
 /// What is missing for that, by the agreed state.
@@ -17,5 +17,16 @@ pub fn missing(state: &ClusterState) -> Option<String> {
             )),
             () => None,
         }
+    })
+}
+
+/// Names a partition that has a single replica in sync while another is on its way. A rolling restart must not go on then.
+pub fn unreplicated(state: &ClusterState) -> Option<String> {
+    let home = regions::home(state);
+    (0..).zip(state.partitions()).find_map(|(id, partition): (u16, _)| {
+        let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
+        let expected = assigned.filter(|member| member.is_up() && !regions::is_apart(home, member)).count();
+        (partition.in_sync.len() < expected.min(2))
+            .then(|| format!("partition {id} has no replica in sync yet"))
     })
 }

@@ -89,6 +89,15 @@ pub fn decision(state: &ClusterState, at_ms: u64) -> Option<&str> {
     lines.find(|(time, _)| time.parse() == Ok(at_ms)).map(|(_, words)| words)
 }
 
+/// Whether a member was already down when an operator last decided to go on without the members that were: by a recovery of a
+/// region or of the majority, or by accepting a loss.
+pub fn is_given_up(state: &ClusterState, member: &Member) -> bool {
+    let is_decision = |key: &str| key == DECISIONS || key == predis_raft::GENERATION;
+    let mut audit = state.audit().iter().rev();
+    let decision = audit.find(|entry| entry.subject.strip_prefix("config ").is_some_and(is_decision));
+    !member.is_up() && decision.is_some_and(|decision| decision.at_ms >= member.changed_at_ms)
+}
+
 /// Whether copies may be about that nobody waits for, or were until a setting was changed a moment ago.
 fn may_be_apart(state: &ClusterState) -> bool {
     home(state).is_some() || copies_elsewhere(state) > 0

@@ -54,7 +54,7 @@ pub struct Serving {
     /// Who listens to what.
     pub channels: Arc<Channels>,
     /// Its keys on its disk.
-    pub saves: Saves,
+    pub saves: Arc<Saves>,
     /// How it reaches the other members.
     pub connector: Arc<dyn Connector>,
     /// The agreed metadata.
@@ -73,6 +73,8 @@ pub struct Serving {
     pub library: Library,
     /// Whether it is about to stop: nobody should give it a partition any more.
     pub stopping: AtomicBool,
+    /// When the data plane last got through all partitions' locks, in microseconds of its monotonic clock.
+    pub scanned_us: AtomicU64,
     rng: Mutex<Box<dyn Rng>>,
 }
 
@@ -99,7 +101,7 @@ pub struct Parts {
     /// See [`Serving::channels`]; the same.
     pub channels: Arc<Channels>,
     /// See [`Serving::saves`].
-    pub saves: Saves,
+    pub saves: Arc<Saves>,
     /// See [`Serving::connector`].
     pub connector: Arc<dyn Connector>,
     /// See [`Serving::meta`].
@@ -125,6 +127,7 @@ impl Serving {
             identity: parts.identity,
             name: parts.name,
             booted_us: parts.clock.mono_us(),
+            scanned_us: AtomicU64::new(parts.clock.mono_us()),
             clock: parts.clock,
             time: parts.time,
             lease: parts.lease,

@@ -51,6 +51,9 @@ pub enum DataDirError {
         /// One of the strange files.
         found: String,
     },
+    /// The threads that would use it cannot be started.
+    #[error("cannot start threads")]
+    NoThreads(#[source] io::Error),
     /// Another process uses it.
     #[error("data directory {path} is in use by another process")]
     InUse {
@@ -83,6 +86,7 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
         rng: Mutex::new(os_rng()),
         disk: Arc::new(disk),
         worker: Arc::new(Threads),
+        control: Some(crate::ControlRuntime::start().map_err(DataDirError::NoThreads)?),
         device: None,
         unixsocket: None,
         rings: Rings::new(0),

@@ -72,13 +72,13 @@ async fn a_cluster_may_begin_with_a_user_and_require_authentication() {
     let [token] = user.tokens.as_slice() else { panic!("{user:?}") };
     assert_eq!((token.id.as_str(), token.expires_at_ms), ("bootstrap", None));
     assert_eq!(token.hash, digest.to_string());
-    node.shutdown().await;
+    node.shutdown().await.unwrap();
 
     let open = tempfile::tempdir().unwrap();
     let node = founder(open.path(), Founding::default()).await;
     let state = node.meta().published().state;
     assert!(state.users().is_empty() && state.config().is_empty());
-    node.shutdown().await;
+    node.shutdown().await.unwrap();
 }
 
 #[tokio::test]
@@ -105,5 +105,5 @@ async fn what_is_set_while_a_node_runs_outlives_its_lives() {
     assert_eq!((running.front.max_clients(), running.serving.tunables.timeout_s()), (200, 0));
     node.tunables().set_memory_bytes(None);
     budget_is(&node, None).await;
-    node.shutdown().await;
+    node.shutdown().await.unwrap();
 }

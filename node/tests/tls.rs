@@ -200,7 +200,7 @@ async fn a_cluster_with_mutual_tls_serves_those_who_prove_themselves() {
         assert!(page.contains(&line), "{line}{page}");
     }
     for node in nodes {
-        node.shutdown().await;
+        node.shutdown().await.unwrap();
     }
 }
 
@@ -235,7 +235,7 @@ async fn what_members_call_on_each_other_is_not_for_clients() {
         assert_eq!(code(renewal.await.map(|_| ())), expected);
     }
     for node in nodes {
-        node.shutdown().await;
+        node.shutdown().await.unwrap();
     }
 }
 
@@ -284,6 +284,6 @@ async fn one_authority_replaces_another_under_a_running_cluster() {
     let page = metrics(&nodes[3], &new_client).await;
     assert!(page.contains("predis_tls_handshakes_total{port=\"members\",result=\"completed\"}"), "{page}");
     for node in nodes {
-        node.shutdown().await;
+        node.shutdown().await.unwrap();
     }
 }

@@ -199,5 +199,5 @@ async fn every_way_in_answers_alike() {
         let args: Vec<Bytes> = line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         assert_eq!(shown(&client.call_raw(&args, LIMIT).await.unwrap()), *expected, "{line}");
     }
-    node.shutdown().await;
+    node.shutdown().await.unwrap();
 }

@@ -30,7 +30,7 @@ pub use error::{ProposeError, RecoverError, StartError};
 pub use first_run::is_whole;
 pub use generation::Generation;
 pub use last_known::last_known;
-pub use metadata::{Agreed, Decision, Leadership, MetaRaft, RollCall, Standing};
+pub use metadata::{Agreed, Decision, GENERATION, Leadership, MetaRaft, RollCall, Standing};
 pub use options::{Options, Timing};
 pub use runtime::seeded;
 pub use snapshot::FILE as SNAPSHOT_FILE;

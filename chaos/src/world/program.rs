@@ -85,6 +85,7 @@ impl Boot {
             rng: Mutex::new(Box::new(SplitMix64::new(mix64(seed ^ 1)))),
             disk: Arc::new(self.disk.clone()),
             worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
+            control: None,
             device,
             unixsocket: None,
             rings: Rings::new(0),
@@ -121,7 +122,7 @@ async fn stop(slot: &Slot) -> Exit {
     }
     let node = lock(slot).take();
     if let Some(node) = node {
-        node.shutdown().await;
+        node.shutdown().await.map_err(|error| format!("keys cannot be saved: {error}"))?;
     }
     Ok(())
 }

@@ -84,8 +84,8 @@ pub(crate) struct File {
     /// For how many seconds a node that is told to stop may first have its copies made elsewhere.
     #[schemars(range(min = 0, max = 86_400), extend("x-value" = "SECONDS", "x-change" = "restart"))]
     pub(crate) drain_timeout: u32,
-    /// How much memory keys may take on the node, copies for other nodes included, as 512mb or 8gb. Without it there is no
-    /// bound.
+    /// How much memory keys may take on the node, copies for other nodes included, as 512mb or 8gb. Without it, three quarters
+    /// of the container's memory limit; no bound outside a container.
     #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) memory: Option<String>,

@@ -1,6 +1,7 @@
 //! `predis ctl cluster`: the cluster as a whole, and who its members are to be.
 
 use super::{
+    accept_loss::{self, AcceptLossArgs},
     answer::Answer,
     drain::{self, DrainArgs},
     events::WatchArgs,
@@ -45,6 +46,8 @@ pub(super) enum ClusterCommand {
         /// A member's name or id.
         node: String,
     },
+    /// Stop waiting for the nodes that last held partitions, and resume from the best replicas that running nodes have.
+    AcceptLoss(AcceptLossArgs),
     /// Go on from the asynchronous copies in a region, where nobody in sync is left. What they lack is lost.
     Recover(RecoverArgs),
     /// Go on without a majority of the voters that is lost for good.
@@ -76,6 +79,7 @@ pub(super) async fn run(session: &Session, command: &ClusterCommand) -> Result<O
             let json = json!({ "node": node.id, "name": node.name, "weight": weight });
             Answer::new(format!("node {} {} has weight {weight}", node.id, node.name), json)
         }
+        ClusterCommand::AcceptLoss(args) => accept_loss::run(session, args).await?,
         ClusterCommand::Recover(args) => recover::run(session, args).await?,
         ClusterCommand::RecoverMajority(args) => majority::run(session, args).await?,
         ClusterCommand::Forget { node } => {

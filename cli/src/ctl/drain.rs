@@ -6,7 +6,8 @@
 //! Following changes nothing: whoever stops following leaves the draining going.
 
 use super::{
-    answer::Answer, bar::bar, cluster::set_mode, follow::Follow, session::Session, time::parse_duration,
+    answer::Answer, bar::bar, blocked, cluster::set_mode, follow::Follow, session::Session,
+    time::parse_duration,
 };
 use crate::{failure::Failure, stop::Signals};
 use anyhow::anyhow;
@@ -14,7 +15,10 @@ use clap::Args;
 use indicatif::ProgressBar;
 use predis_proto::admin::{Node, StatusReply};
 use serde_json::json;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// A drain is given up when only moves that do not fit have been left for this long. Others may free memory as they finish.
+const BLOCKED_LIMIT: Duration = Duration::from_secs(3);
 
 /// Whom, and how long to follow.
 #[derive(Debug, Args)]
@@ -76,7 +80,7 @@ impl<'a> Draining<'a> {
         let template = "{prefix} {bar:30} {pos}/{len} seats given up, {msg}";
         let bar = bar(u64::from(node.seats), template, format!("node {} {}", node.id, node.name));
         Draining {
-            follow: Follow::new(session, addrs, false),
+            follow: Follow::new(session, addrs, true),
             node: node.clone(),
             mode,
             left: node.seats,
@@ -86,6 +90,7 @@ impl<'a> Draining<'a> {
 
     /// Looks until nothing is left to do.
     async fn until_done(&mut self) -> Result<(), Failure> {
+        let mut progressed = Instant::now();
         loop {
             let looked = self.follow.look().await;
             let status = looked.map_err(|failure| {
@@ -96,7 +101,19 @@ impl<'a> Draining<'a> {
                 let words = format!("node {} is {}: it was called off", node.id, node.mode);
                 return Err(Failure::failed(anyhow!(words)));
             }
-            self.left = node.seats;
+            let is_syncing = status
+                .partitions
+                .iter()
+                .flat_map(|partition| &partition.copying)
+                .any(|copying| !copying.no_room);
+            let has_shrunk = std::mem::replace(&mut self.left, node.seats) != node.seats;
+            match blocked::moves(&status).filter(|_| !is_syncing && !has_shrunk && node.seats > 0) {
+                Some([what, remedy]) if progressed.elapsed() >= BLOCKED_LIMIT => {
+                    return Err(self.unfinished(&what).say(|words| format!("{words}; to go on, {remedy}")));
+                }
+                Some(_) => {}
+                None => progressed = Instant::now(),
+            }
             self.bar.set_length(self.bar.length().unwrap_or(0).max(u64::from(node.seats)));
             self.bar.set_position(self.bar.length().unwrap_or(0) - u64::from(node.seats));
             self.bar.set_message(format!("{} partitions left that it serves", node.primaries));

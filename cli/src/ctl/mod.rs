@@ -3,10 +3,12 @@
 //! One file a group of commands. A command asks through a [`session::Session`] and gives an [`answer::Answer`], which
 //! is printed here; only what goes on for long prints for itself.
 
+mod accept_loss;
 pub(crate) mod answer;
 mod audit;
 mod backup;
 mod bar;
+mod blocked;
 mod cluster;
 pub(crate) mod collect;
 pub(crate) mod compliance;

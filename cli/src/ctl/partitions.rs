@@ -58,7 +58,10 @@ fn ids(nodes: &[u64]) -> String {
 
 /// Whose copies are being made, and how much of each is there.
 fn copying(copies: &[Copying]) -> String {
-    let copy = |copy: &Copying| format!("{}: {:.0}%", copy.node_id, 100.0 * copy.share);
+    let copy = |copy: &Copying| match copy.no_room {
+        true => format!("{}: no room", copy.node_id),
+        false => format!("{}: {:.0}%", copy.node_id, 100.0 * copy.share),
+    };
     if copies.is_empty() { "-".to_owned() } else { copies.iter().map(copy).collect::<Vec<_>>().join(", ") }
 }
 
@@ -73,7 +76,7 @@ pub(super) fn json(partition: &Partition) -> Value {
         "id": partition.id, "first_slot": partition.first_slot, "last_slot": partition.last_slot,
         "epoch": partition.epoch, "primary": known(partition.primary),
         "replicas": partition.replicas, "in_sync": partition.in_sync, "lost": partition.lost,
-        "copying": partition.copying.iter().map(|copy| json!({ "node": copy.node_id, "share": copy.share }))
+        "copying": partition.copying.iter().map(|copy| json!({ "node": copy.node_id, "share": copy.share, "no_room": copy.no_room }))
             .collect::<Vec<_>>(),
     })
 }

@@ -2,7 +2,7 @@
 
 use super::{
     answer::Answer,
-    nodes,
+    blocked, nodes,
     partitions::{self, id, known},
     session::Session,
     tenants,
@@ -29,7 +29,11 @@ pub(super) struct StatusArgs {
 /// Asks.
 pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, Failure> {
     let request = StatusRequest { stale: args.stale, copying: args.partitions };
-    let reply = session.ask_status(request).await?;
+    let mut reply = session.ask_status(request).await?;
+    // Only the primaries know whether a sync that is due does not fit.
+    if reply.copies_due > 0 && !args.partitions && !args.stale {
+        reply = session.ask_status(StatusRequest { copying: true, ..request }).await?;
+    }
     let memory = if args.stale { None } else { memory(session, &reply).await };
     let mut answer = Answer::new(text(&reply, memory, args.partitions), json(&reply));
     if let Some(Memory { keys, used_bytes, copies_bytes }) = memory {
@@ -83,6 +87,10 @@ fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String
         reply.answered_by,
         reply.metadata_version,
     );
+    let waits = reply.waits.iter().map(|wait| ("waiting", blocked::wait(reply, wait)));
+    for (label, [what, remedy]) in waits.chain(blocked::moves(reply).map(|lines| ("blocked", lines))) {
+        out += &format!("{label:12}{what}\n{:12}{remedy}\n", "");
+    }
     out += &round_trips(reply);
     out += &clocks(&reply.nodes);
     for tenant in &reply.tenants {
@@ -142,6 +150,7 @@ fn json(reply: &StatusReply) -> Value {
         "partitions_lost": reply.partitions_lost, "metadata_version": reply.metadata_version,
         "round_trip_ms": reply.round_trip_ms, "advised_round_trip_ms": known(reply.advised_round_trip_ms.into()),
         "partitions_in_place": reply.partitions_in_place, "copies_due": reply.copies_due,
+        "waits": reply.waits.iter().map(blocked::wait_json).collect::<Vec<_>>(),
         "nodes": reply.nodes.iter().map(nodes::json).collect::<Vec<_>>(),
         "partitions": reply.partitions.iter().map(partitions::json).collect::<Vec<_>>(),
         "tenants": reply.tenants.iter().map(tenants::json).collect::<Vec<_>>(),

@@ -2,7 +2,7 @@
 //!
 //! What is agreed on says so; a node that has just died is missed after a second.
 
-use super::{answer::Answer, bar::Steps, follow::Follow, session::Session, time::parse_duration};
+use super::{answer::Answer, bar::Steps, blocked, follow::Follow, session::Session, time::parse_duration};
 use crate::{failure::Failure, stop::Signals};
 use anyhow::anyhow;
 use clap::Args;
@@ -58,13 +58,15 @@ pub(super) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Fa
 }
 
 /// How far a cluster is.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 struct Standing {
     partitions: u32,
     in_place: u32,
     copies_due: u32,
     /// How many copies are being made, and how many that comes to by what there is of them.
     copying: (usize, f64),
+    /// What is in the way.
+    obstacles: Vec<String>,
 }
 
 impl Standing {
@@ -76,9 +78,14 @@ impl Standing {
             ))
         })?;
         let copying = status.partitions.iter().flat_map(|partition| &partition.copying);
-        let copying = copying.fold((0, 0.0), |(count, there), copy| (count + 1, there + copy.share));
+        let copying = copying
+            .filter(|copying| !copying.no_room)
+            .fold((0, 0.0), |(count, there), copy| (count + 1, there + copy.share));
         let (partitions, copies_due) = (status.partition_count, status.copies_due);
-        Ok(Standing { partitions, in_place, copies_due, copying })
+        let waits =
+            status.waits.iter().map(|wait| format!("waiting: {}", blocked::wait(status, wait).join("; ")));
+        let obstacles = waits.chain(blocked::moves(status).map(|lines| lines.join("; "))).collect();
+        Ok(Standing { partitions, in_place, copies_due, copying, obstacles })
     }
 
     fn is_settled(&self) -> bool {
@@ -89,12 +96,12 @@ impl Standing {
 impl fmt::Display for Standing {
     /// As `12 of 16 partitions in place, 4 copies to go, 2 of them being made (31% there)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Standing { partitions, in_place, copies_due, copying: (count, there) } = self;
+        let Standing { partitions, in_place, copies_due, copying: (count, there), obstacles } = self;
         write!(f, "{in_place} of {partitions} partitions in place, {copies_due} copies to go")?;
         if *count > 0 {
             write!(f, ", {count} being made ({:.0}% there)", 100.0 * there / *count as f64)?;
         }
-        Ok(())
+        obstacles.iter().try_for_each(|obstacle| write!(f, "; {obstacle}"))
     }
 }
 
@@ -105,8 +112,10 @@ mod tests {
 
     #[test]
     fn a_cluster_says_how_far_it_is() {
-        let copying =
-            |share| Partition { copying: vec![Copying { node_id: 3, share }], ..Partition::default() };
+        let copying = |share| Partition {
+            copying: vec![Copying { node_id: 3, share, no_room: false }],
+            ..Partition::default()
+        };
         let mut status = StatusReply {
             partition_count: 16,
             partitions_in_place: Some(12),

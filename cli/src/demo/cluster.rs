@@ -16,7 +16,9 @@ use crate::{
 use anyhow::Context;
 use predis_node::{Founding, Running, Start, Status};
 use predis_policy::PolicyKind;
+use predis_proto::admin::{SetConfigRequest, config_client::ConfigClient};
 use predis_types::{PartitionCount, SplitMix64, TenantId, lock, mix64};
+use std::time::Duration;
 use std::{
     path::Path,
     sync::{Arc, Mutex},
@@ -29,6 +31,9 @@ pub(super) const NODES: usize = 3;
 
 /// How many client connections a node takes.
 const CLIENTS: usize = 256;
+
+/// How long the cluster may take to agree on a setting.
+const SET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The tenant of clients that do not say who they are.
 const TENANT: TenantId = TenantId(0);
@@ -84,6 +89,7 @@ impl Cluster {
             runtime.block_on(local::settled(&nodes)).map_err(Failure::failed)?;
             ready(name);
         }
+        runtime.block_on(never_wait_for_holders(&nodes[0]))?;
         let member = |(node, name): (&LocalNode, &String)| Member {
             name: name.clone(),
             addr: node.node().addresses().resp.clone(),
@@ -117,8 +123,17 @@ impl Cluster {
     /// Stops the nodes that are left.
     pub(super) fn stop(self) {
         // Followers first: a leader that goes last need not be replaced.
-        self.nodes.into_iter().rev().for_each(LocalNode::stop);
+        // The data directories are temporary, so a failed save costs nothing.
+        self.nodes.into_iter().rev().map(LocalNode::stop).for_each(drop);
     }
+}
+
+/// A killed node never returns here, so its partitions may as well restart at once.
+async fn never_wait_for_holders(node: &LocalNode) -> Result<(), Failure> {
+    let request = SetConfigRequest { name: "lost-after".to_owned(), value: Some("0".to_owned()) };
+    let set = |channel| async move { ConfigClient::new(channel).set(request).await };
+    let reply = node.node().meta().channels().call(&node.node().addresses().grpc, SET_TIMEOUT, set).await;
+    reply.map(drop).context("cannot set lost-after").map_err(Failure::failed)
 }
 
 fn boot(

@@ -5,6 +5,7 @@
 
 mod admin_token;
 pub(crate) mod bind;
+mod container;
 pub(crate) mod control;
 pub(crate) mod device;
 mod founding;
@@ -113,7 +114,10 @@ async fn serve(
     if matches!(ended, Some(Ending::Failed(_))) {
         device::end_in_time();
     }
-    node.shutdown().await;
+    let saved = node.shutdown().await;
+    if let Err(error) = &saved {
+        tracing::error!(%error, "keys cannot be saved");
+    }
     match ended {
         Some(Ending::Failed(reason)) => Err(Failure::failed(anyhow!("the node cannot go on: {reason}"))),
         Some(Ending::Left) => {
@@ -121,6 +125,7 @@ async fn serve(
             Ok(())
         }
         None => {
+            saved.map_err(|error| Failure::failed(anyhow!("keys cannot be saved: {error}")))?;
             tracing::info!("stopped");
             Ok(())
         }
@@ -162,7 +167,9 @@ fn affordable_clients(wanted: usize) -> usize {
 pub(crate) fn data_dir_failure(error: DataDirError) -> Failure {
     match error {
         DataDirError::Foreign { .. } => Failure::usage(error),
-        DataDirError::Unusable { .. } | DataDirError::InUse { .. } => Failure::failed(error),
+        DataDirError::Unusable { .. } | DataDirError::InUse { .. } | DataDirError::NoThreads(_) => {
+            Failure::failed(error)
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a node is booted with, out of the settings that were resolved. Knows no source of them, and no rule.
 
-use super::bind;
+use super::{bind, container};
 use crate::config::{Clients, File};
 use predis_node::{
     Founding, NodeConfig, Profile, Start,
@@ -14,9 +14,9 @@ pub(crate) fn profile() -> Profile {
     Profile::lan()
 }
 
-/// How much memory the node's keys may take, in bytes.
+/// How much memory the node's keys may take, in bytes: as it is set, or else what the container's limit allows.
 pub(super) fn memory_bytes(file: &File) -> Option<u64> {
-    file.memory.as_deref().and_then(|text| parse_size(text).ok())
+    file.memory.as_deref().and_then(|text| parse_size(text).ok()).or_else(container::memory_budget)
 }
 
 /// How much a client may send ahead of the replies that it reads, in bytes.

@@ -108,6 +108,11 @@ impl Evictor {
         std::mem::take(&mut self.has_news)
     }
 
+    /// Asks to be published again, after the pool has withdrawn this partition's candidates.
+    pub fn republish(&mut self) {
+        self.has_news = true;
+    }
+
     /// A key entered.
     pub fn insert(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
         self.policy.holds(self.entries() + 1);

@@ -24,6 +24,6 @@ pub use partition::{
     reading,
 };
 pub use stream::{
-    Ack, Cursor, Entries, Follow, Freshness, Lead, Members, PageHead, Part, Received, Row, Run, SetChange,
-    StreamConfig,
+    Ack, Cursor, Entries, EpochEnd, Follow, Freshness, Lead, Members, PageHead, Part, Received, Row, Run,
+    SetChange, StreamConfig,
 };

@@ -1,13 +1,14 @@
-//! Which writes find no room: an entry that would cost more than the tenant's whole budget is refused before it pushes
-//! everything else out, and whatever adds something is, once the budget is used up and nothing may go.
+//! Admission control for writes. A write that alone exceeds the tenant's budget is rejected before anything is evicted for
+//! it. Any write that adds data is rejected once the budget is used up and the policy has nothing to evict.
 //!
-//! Judges by what a command says of its largest entry. What it lets through by mistake (an option's few bytes, spare room of a
-//! string that grows) is evicted after the write.
+//! The decision uses the size that a command's arguments state. What that misses, such as the spare capacity of a growing
+//! string, is evicted after the write.
 
 use predis_policy::Pool;
 use predis_resp::{CommandId, Flag, parse_integer};
 
 use crate::collection::Order;
+use crate::commands::bit_field;
 use crate::context::Context;
 use crate::cost::{Cost, of_field};
 use crate::effect::Journal;
@@ -39,7 +40,7 @@ impl Shard {
 
     fn budget_admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
         let adds = request.command.flags.contains(Flag::Denyoom);
-        let cost = largest_entry(request);
+        let cost = stated_cost(request);
         if (cost > 0 || adds) && !self.has_room(cx.tenant) {
             return false;
         }
@@ -50,6 +51,12 @@ impl Shard {
             return false;
         }
         cost == 0 || self.grown(cx, request, cost, effects) <= most(cx.pool)
+    }
+
+    /// Whether what the commands of a transaction write could fit into the tenant's budget together.
+    pub fn admits_together<'a>(cx: &Context<'_>, requests: impl Iterator<Item = Request<'a>>) -> bool {
+        cx.pool.budget() == u64::MAX
+            || requests.map(|request| stated_cost(&request)).sum::<u64>() <= most(cx.pool)
     }
 
     /// Whether there is room for these entries, each in place of what its key holds.
@@ -81,8 +88,8 @@ impl Shard {
     }
 }
 
-/// The cost of the largest entry that the arguments make by themselves; 0 when they make none of note.
-fn largest_entry(request: &Request<'_>) -> u64 {
+/// The cost of the entries that the arguments make by themselves; 0 when they make none of note.
+fn stated_cost(request: &Request<'_>) -> u64 {
     let args = request.args;
     let cost = |key: Option<&&[u8]>, value_bytes: usize| {
         key.map_or(0, |key| Cost::Memory.of(key.len(), value_bytes, false))
@@ -96,6 +103,7 @@ fn largest_entry(request: &Request<'_>) -> u64 {
             let bit = args.get(2).and_then(|text| u32::try_from(parse_integer(text)?).ok());
             cost(args.get(1), bit.unwrap_or(0) as usize / 8)
         }
+        CommandId::Bitfield => cost(args.get(1), bit_field::written_len(args)),
         CommandId::Setex | CommandId::Psetex | CommandId::Restore => cost(args.get(1), size(3)),
         CommandId::Setrange => {
             let offset = args.get(2).and_then(|text| parse_integer(text));
@@ -110,7 +118,7 @@ fn largest_entry(request: &Request<'_>) -> u64 {
         }
         CommandId::Mset | CommandId::Msetnx => {
             let pairs = args.get(1..).unwrap_or_default().chunks_exact(2);
-            pairs.map(|pair| cost(pair.first(), pair[1].len())).max().unwrap_or(0)
+            pairs.map(|pair| cost(pair.first(), pair[1].len())).sum()
         }
         _ if request.command.flags.contains(Flag::Denyoom) && Kind::written_by(request.command).is_some() => {
             // As if each argument were a field of a table.

@@ -257,6 +257,17 @@ impl Keyspace {
         }
     }
 
+    /// What the keyspace counts against its tenant's budget.
+    #[inline]
+    pub(crate) fn cost(&self) -> u64 {
+        self.used + self.standing.unwrap_or_default()
+    }
+
+    /// Makes the next [`Keyspace::settle`] publish the eviction candidates, even if they have not changed.
+    pub(crate) fn republish(&mut self) {
+        self.evictor.republish();
+    }
+
     /// See [`crate::Shard::defragment`].
     pub(crate) fn defragment(
         &mut self,
@@ -321,7 +332,7 @@ impl Keyspace {
             keys: self.len() as u64,
             expiring: self.expiring.keys(),
             mean_expire_at_ms: self.expiring.mean_ms(),
-            cost: self.used + self.standing.unwrap_or_default(),
+            cost: self.cost(),
             counters: self.counters,
         }
     }

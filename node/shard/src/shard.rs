@@ -261,6 +261,11 @@ impl Shard {
         })
     }
 
+    /// Offers the tenant's keys for eviction again, after [`Pool::withdraw`].
+    pub fn republish(&mut self, cx: &Context<'_>) {
+        self.with(cx, &mut Effects::new(), |store| store.keyspace.republish());
+    }
+
     /// Removes up to `limit` of the tenant's keys whose time has come; how many it removed.
     pub fn expire(&mut self, cx: &Context<'_>, limit: usize, effects: &mut dyn Journal) -> usize {
         self.with(cx, effects, |store| {

@@ -5,7 +5,7 @@
 use bytes::{Bytes, BytesMut};
 use predis_types::packed::Unpack;
 
-use crate::collection::MAX_FIELDS;
+use crate::collection::limits;
 use crate::types::Kind;
 
 /// Past this length a growing string gets this much spare room instead of as much again.
@@ -51,10 +51,10 @@ impl Value {
 
     /// Whether a key can hold it: a collection from outside must be whole, and neither empty nor too large.
     pub fn is_sound(&self) -> bool {
-        let Value::Collection(_, packed) = self else { return true };
+        let Value::Collection(kind, packed) = self else { return true };
         let mut fields = Unpack(packed);
         let count = fields.try_fold(0, |count, (_, value)| value.map(|_| count + 1));
-        count.is_some_and(|count| (1..=MAX_FIELDS).contains(&count)) && fields.0.is_empty()
+        count.is_some_and(|count| (1..=limits(*kind).0).contains(&count)) && fields.0.is_empty()
     }
 }
 

@@ -19,7 +19,10 @@ pub async fn budget(serving: Arc<Serving>) -> String {
             changed = wanted.changed() => if changed.is_err() {
                 return "nobody holds the node's tunables any more".to_owned();
             },
-            () = beat(&*serving.clock, LOOK) => serving.shards.memory.leave_room(),
+            () = beat(&*serving.clock, LOOK) => {
+                serving.shards.memory.leave_room();
+                serving.shards.streams.trim_backlogs(bytes);
+            }
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Follows the agreed state: topology, shards and tenants are what it says.
 
-use crate::{regions, serving::Serving, topology};
-use predis_meta::{Ack, ClusterState, PartitionState};
+use crate::{regions, serving::Serving, shards::MoveEviction, topology};
+use predis_meta::{Ack, ClusterState, Mode, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
 use predis_types::{PartitionId, Replica, parse_size};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// The setting that says how many copies must be in sync for writes under quorum.
 pub const MIN_IN_SYNC: &str = "min-in-sync";
@@ -16,6 +16,12 @@ pub const MAX_STALENESS: &str = "max-staleness-ms";
 
 /// The setting that says how many bytes a second a node sends in pages of copies.
 pub const COPY_RATE: &str = "copy-rate";
+
+/// The setting that says whether keys are evicted to make room for a replica.
+pub const EVICT_FOR_MOVES: &str = "evict-for-moves";
+
+/// How often a partition that a long command occupies is tried again.
+const RETAIN_AGAIN: Duration = Duration::from_millis(10);
 
 /// The policy of a tenant whose policy this version does not know.
 const FALLBACK: PolicyKind = PolicyKind::S3fifo;
@@ -29,11 +35,22 @@ pub async fn follow(serving: Arc<Serving>) -> String {
         if let Some(over) = verdict(&serving, &now) {
             return over;
         }
+        // A node that is down for its wrong clock goes on following the state, in which it has no replicas any more.
+        if !now.state.is_live(serving.identity) {
+            retain_replicas(&serving).await;
+        }
         apply_since(&serving, &now, before.as_ref());
         before = Some(now);
         if published.changed().await.is_err() {
             return "raft stopped".to_owned();
         }
+    }
+}
+
+/// Keeps the replicas of an incarnation that serves nothing any more, for the next one or for the disk.
+pub async fn retain_replicas(serving: &Serving) {
+    while !serving.shards.copies.retain_all() {
+        tokio::time::sleep(RETAIN_AGAIN).await;
     }
 }
 
@@ -77,6 +94,9 @@ fn apply_since(serving: &Serving, published: &Published, before: Option<&Publish
         }
     }
     serving.shards.streams.set_min_in_sync(min_in_sync(&published.state));
+    let copies = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
+    serving.shards.streams.set_replication_factor(copies.min(published.state.nodes().len()));
+    serving.shards.memory.set_move_eviction(move_eviction(&published.state));
     serving.shards.serving.set_max_staleness_us(max_staleness_us(&published.state));
     serving.shards.serving.set_level(published.state.level());
     let copy_rate = published.state.config().get(COPY_RATE);
@@ -102,6 +122,17 @@ fn apply_since(serving: &Serving, published: &Published, before: Option<&Publish
 pub fn min_in_sync(state: &ClusterState) -> usize {
     let set = state.config().get(MIN_IN_SYNC).and_then(|text| text.parse().ok());
     set.unwrap_or_else(|| state.cluster().map_or(1, |cluster| usize::from(cluster.copies / 2 + 1)))
+}
+
+/// Under `auto` a drain never evicts: an operator can call it off, or add memory first.
+fn move_eviction(state: &ClusterState) -> MoveEviction {
+    let mut draining = state.nodes().values().filter(|member| member.is_up() && member.mode != Mode::Active);
+    match state.config().get(EVICT_FOR_MOVES).map(String::as_str) {
+        Some("yes") => MoveEviction::Always,
+        Some("no") => MoveEviction::Never,
+        _ if draining.any(|member| state.seats_of(member.id).next().is_some()) => MoveEviction::Never,
+        _ => MoveEviction::WhenFull,
+    }
 }
 
 /// How old a copy may be that reads are answered from, in microseconds; `None`: as old as it may be.

@@ -91,7 +91,9 @@ fn change(serving: &Serving, ask: &Ask) -> Option<PlacementChange> {
         return None;
     }
     // Others may have left the set since this was first asked.
-    if ask.leaves && partition.in_sync.len() <= min_in_sync(&published.state) {
+    // A partition that is stuck here is better off with too few replicas elsewhere.
+    let is_stuck = || serving.shards.copies.is_busy(ask.partition);
+    if ask.leaves && partition.in_sync.len() <= min_in_sync(&published.state) && !is_stuck() {
         return None;
     }
     let leaves = |node: &NodeId| ask.leaves && *node == serving.node();

@@ -9,6 +9,7 @@ use predis_proto::node::{RenewRequest, node_client::NodeClient, renew_reply};
 use predis_replica::{Holder, LeaseConfig, Refusal, Renewal};
 use predis_types::{
     NodeId, PartitionId,
+    planted::{self, Bug},
     probe::{Event, Probe},
 };
 use std::{sync::Arc, time::Duration};
@@ -33,8 +34,19 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
     let serving = &agent.serving;
     let identity = serving.identity;
     let mut holder = Holder::new(identity.node, identity.incarnation, agent.config);
-    let mut answered = None;
+    let (mut answered, mut was_stuck) = (None, false);
     loop {
+        let is_stuck = super::busy::is_stuck(serving)
+            || planted::active(Bug::LeaseWaitsForData) && !serving.shards.partitions.busy().is_empty();
+        if !std::mem::replace(&mut was_stuck, is_stuck) && is_stuck {
+            tracing::warn!(
+                "the data plane has stalled for longer than busy-timeout: the node stops renewing its lease"
+            );
+        }
+        if is_stuck {
+            tokio::time::sleep(Duration::from_micros(agent.config.renew_every_us / 4)).await;
+            continue;
+        }
         let Some(renewal) = holder.poll(serving.clock.mono_us()) else {
             if let Some(over) = holder.over() {
                 serving.lease.set(0);

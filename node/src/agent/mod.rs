@@ -6,6 +6,7 @@
 //! hand_over  moves that came with a lease -> stop, drain, commit, resume or redirect
 //! expiry     expired keys, a bounded number at a time
 //! budget     the shards' budget, whenever the node's tunables change
+//! busy       partitions that a command occupies for too long fail over
 //! learn      policies draw conclusions, shadows see the traffic; trials end in time
 //! tiers      the warmest strings to the device, the coldest to the host
 //! drain      before the node stops, if it has the time: its copies are made elsewhere
@@ -13,6 +14,7 @@
 //! ```
 
 mod budget;
+mod busy;
 mod drain;
 mod expiry;
 mod follow;
@@ -24,12 +26,15 @@ mod retire;
 mod tiers;
 
 pub use budget::budget;
+pub use busy::{BUSY_TIMEOUT, watch_busy};
 pub use drain::{drain, end_draining};
 pub use expiry::expire;
-pub use follow::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync};
+pub use follow::{
+    COPY_RATE, EVICT_FOR_MOVES, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync, retain_replicas,
+};
 pub use hand_over::{carry_out, give_away};
 pub use learn::{DRIFT_THRESHOLDS, end_trials, learn};
 pub use lease::{LeaseAgent, WRONG_CLOCK, hold_lease, refusal_name};
 pub use models::{ANYBODY, Library, MODEL_SIGNERS, is_trusted};
-pub use retire::retire;
+pub use retire::{hand_over_last_replicas, retire};
 pub use tiers::sweep;

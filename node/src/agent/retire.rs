@@ -7,8 +7,10 @@
 //! nothing any more, and nobody asks anything of a majority that is not there.
 
 use super::hand_over::carry_out;
-use crate::{serving::Serving, supervisor::Move};
-use predis_meta::{Action, ClusterState, PartitionState, limits::CHANGES_PER_COMMAND};
+use crate::{saving::ensure_allowed, serving::Serving, supervisor::Move};
+use predis_meta::{
+    Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
+};
 use predis_raft::ProposeError;
 use predis_types::{NodeId, PartitionId};
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
@@ -27,11 +29,10 @@ const GIVE_AWAY: Duration = Duration::from_secs(2);
 /// it may take; wherever it is dropped, what is left fails over.
 pub async fn retire(serving: &Serving) {
     serving.stopping.store(true, Ordering::Relaxed);
-    let _ = tokio::time::timeout(GIVE_AWAY + 8 * serving.round_trip, give_away_all(serving)).await;
-    // Taken down, it would have its last copies begin empty at a node that may be about to stop too.
-    if serving.shards.copies.has_last_copies()
-        && crate::saving::ensure_allowed(&serving.meta.published().state).is_ok()
-    {
+    let give_away = tokio::time::timeout(GIVE_AWAY + 8 * serving.round_trip, give_away_all(serving));
+    let _ = tokio::join!(announce(serving), give_away);
+    // It saves the replicas that only it has. The others may be stopping too, so it asks no more of them.
+    if serving.shards.copies.has_last_copies() && ensure_allowed(&serving.meta.published().state).is_ok() {
         return;
     }
     take_down(serving).await;
@@ -44,6 +45,43 @@ pub async fn retire(serving: &Serving) {
         if !serving.meta.pass_leadership_on(PATIENCE + 8 * serving.round_trip).await {
             tracing::info!("no other member leads yet");
         }
+    }
+}
+
+/// Where no key may be saved, waits until other nodes have the partitions that only this one has, as long as any can take them.
+pub async fn hand_over_last_replicas(serving: &Serving) {
+    let can_take = |member: &Member| {
+        member.id != serving.node() && member.is_up() && member.mode == Mode::Active && !member.stopping
+    };
+    let is_needed = || {
+        let state = serving.meta.published().state;
+        ensure_allowed(&state).is_err()
+            && serving.lease.is_valid()
+            && state.nodes().values().any(can_take)
+            && serving.shards.copies.has_last_copies()
+    };
+    if !is_needed() {
+        return;
+    }
+    tracing::info!("waiting for other nodes to replicate the partitions that only this one has");
+    serving.stopping.store(true, Ordering::Relaxed);
+    announce(serving).await;
+    while is_needed() {
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Records that this incarnation ends by a clean stop, so that its partitions wait longer for it. One attempt is enough.
+async fn announce(serving: &Serving) {
+    let (state, me) = (serving.meta.published().state, serving.identity);
+    let is_known = state.node(me.node).is_none_or(|member| member.stopping);
+    if is_known || state.level() < HOLDERS_VERSION || !is_missed(serving) || !serving.lease.is_valid() {
+        return;
+    }
+    let (actor, stopping) =
+        (format!("node:{}", me.node), Action::Stopping { node: me.node, incarnation: me.incarnation });
+    if let Err(error) = serving.propose_within(PATIENCE + 4 * serving.round_trip, &actor, stopping).await {
+        tracing::info!(%error, "the cluster is not told that this node stops");
     }
 }
 

@@ -4,6 +4,7 @@ use super::BootError;
 use crate::{
     config::NodeConfig,
     io::{Io, Listener, SharedListener},
+    planes::Planes,
     tls::{Port, Tls},
 };
 use predis_meta::Addresses;
@@ -25,6 +26,7 @@ impl Ports {
     pub(super) async fn bind(
         config: &NodeConfig,
         io: &Io,
+        planes: &Planes,
         tls: Option<&Arc<Tls>>,
     ) -> Result<Ports, BootError> {
         let bind = async |what: &'static str, port: Port, addr: &str| {
@@ -36,8 +38,8 @@ impl Ports {
             })
         };
         let resp = bind("RESP", Port::Resp, &config.listen).await?;
-        let grpc = bind("gRPC", Port::Grpc, &config.grpc).await?;
-        let metrics = bind("metrics", Port::Metrics, &config.metrics).await?;
+        let grpc = planes.for_control(bind("gRPC", Port::Grpc, &config.grpc)).await?;
+        let metrics = planes.for_control(bind("metrics", Port::Metrics, &config.metrics)).await?;
         let proxy = match &config.proxy_listen {
             Some(addr) => Some(SharedListener::new(bind("the proxy endpoint", Port::Proxy, addr).await?)),
             None => None,

@@ -43,7 +43,7 @@ impl Connection {
 
     /// Whether what was refused here is sent on.
     pub(super) fn sends_on(&self, refused: Refused) -> bool {
-        self.session.door == Door::Proxy && !refused.is_final() && refused != Refused::Withheld
+        self.session.door == Door::Proxy && !refused.is_final() && !refused.was_executed()
     }
 
     async fn block(
@@ -84,6 +84,8 @@ impl Connection {
                 Ok(None) => done,
                 Ok(reply) => Ok(reply),
                 Err(refused) if self.sends_on(refused) => Ok(None),
+                // A read can wait on at the next primary, from the ids that it was pinned to here.
+                Err(Refused::Withheld) if session.door == Door::Proxy && !spec.may_write() => Ok(None),
                 Err(refused) => Err(self.refused(refused, place)),
             };
         }
@@ -95,7 +97,7 @@ impl Connection {
                 let answered = async {
                     tokio::select! {
                         biased;
-                        reply = upstream.block(&call.args) => Some(reply),
+                        reply = upstream.block(&call, deadline) => Some(reply),
                         Ok(reply) = session.block() => Some(reply),
                         () = session.stops() => None,
                     }

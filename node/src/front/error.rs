@@ -5,7 +5,7 @@
 use super::transaction::{QUEUED_ARGS, WATCHED_KEYS};
 use crate::access::{OverQuota, WrongPass};
 use crate::shards::{NO_ROOM, Refused};
-use predis_resp::{LookupError, Reply, UNACKNOWLEDGED, WrongArity};
+use predis_resp::{LookupError, Reply, UNACKNOWLEDGED, WOULD_BLOCK, WrongArity};
 use predis_router::{CrossSlot, Endpoint, Route, Topology};
 use predis_types::{NodeId, PartitionId, Slot, limits::MAX_BULK_BYTES};
 use std::sync::Arc;
@@ -40,6 +40,8 @@ pub(super) enum Error {
     ClusterDown,
     #[error("{UNACKNOWLEDGED}")]
     Withheld,
+    #[error("{WOULD_BLOCK}")]
+    WouldBlock,
     #[error("TRYAGAIN Multiple keys request during rehashing of slot")]
     TryAgain,
     #[error("ERR Command not allowed inside a transaction")]
@@ -149,7 +151,8 @@ pub(super) fn refusal(refused: Refused, slot: Slot, partition: PartitionId, topo
             Route::Unserved { .. } => Error::NotServed,
             Route::Primary { .. } => Error::ClusterDown,
         },
-        Refused::Withheld => Error::Withheld,
+        Refused::Withheld | Refused::Interrupted => Error::Withheld,
+        Refused::WouldBlock => Error::WouldBlock,
         Refused::NoReplicas => Error::NoReplicas,
         Refused::Busy => Error::Busy,
         Refused::NoRoom => Error::NoRoom,

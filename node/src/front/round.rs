@@ -102,9 +102,12 @@ impl Connection {
                 next += 1;
             }
             let (stop, rests) = self.turn((requests, some.end), &mut next, &mut said, now_us);
+            // A long command may be why this node lost its lease, so it is not sent to another.
+            let may_resend = !rests.ran_long;
             let (withheld, until_us) = self.withheld(rests).await;
             let is_proxy = self.session.door == Door::Proxy;
             if is_proxy
+                && may_resend
                 && withheld != Withheld::Nothing
                 && let Some(first) = said.first()
             {
@@ -237,7 +240,9 @@ impl Connection {
         let request = predis_shard::Request { command: spec, args, owned, hash };
         let asked = Asked { partition, request, reader, from_copy };
         let done = turn.command(&asked, (&mut self.output, &mut self.long, &mut self.gaps));
-        if done.is_err_and(|refused| refused == Refused::Held || self.session.door == Door::Proxy) {
+        if done.is_err_and(|refused| {
+            refused == Refused::Held || self.session.door == Door::Proxy && !refused.was_executed()
+        }) {
             return None;
         }
         self.session.end_exception();

@@ -91,6 +91,8 @@ pub(super) struct Session {
     readonly: AtomicBool,
     no_evict: AtomicBool,
     pub(super) no_touch: AtomicBool,
+    /// Whether another node's proxy endpoint shares it between clients.
+    pub(super) is_shared: AtomicBool,
     /// Whether writes of its tenant are paused during the command at hand.
     pub(super) is_paused: AtomicBool,
     /// How it tracks; read for each command only while it does.
@@ -138,6 +140,7 @@ impl Session {
             is_monitor: AtomicBool::new(false),
             unsampled: AtomicU64::new(id % 128),
             is_local: AtomicBool::new(false),
+            is_shared: AtomicBool::new(false),
             ring: ArcSwapOption::empty(),
             identity: ArcSwapOption::empty(),
             presented: Mutex::default(),

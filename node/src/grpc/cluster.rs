@@ -3,6 +3,7 @@
 //! Says what is wanted of a member; moving its partitions away and ending its membership is the supervisor's part.
 
 use super::{
+    accept_loss,
     change::Admin,
     codes, copying,
     events::{Watcher, events},
@@ -17,10 +18,10 @@ use futures_util::stream::BoxStream;
 use predis_meta::{Action, ClusterState, Member, Mode, Rejected};
 use predis_proto::{
     admin::{
-        Event, ForgetReply, ForgetRequest, InsightsReply, InsightsRequest, MetricsReply, MetricsRequest,
-        RecoverMajorityReply, RecoverMajorityRequest, RecoverReply, RecoverRequest, RemediateReply,
-        RemediateRequest, SetModeReply, SetModeRequest, SetWeightReply, SetWeightRequest, StatusReply,
-        StatusRequest, WatchRequest, cluster_server,
+        AcceptLossReply, AcceptLossRequest, Event, ForgetReply, ForgetRequest, InsightsReply,
+        InsightsRequest, MetricsReply, MetricsRequest, RecoverMajorityReply, RecoverMajorityRequest,
+        RecoverReply, RecoverRequest, RemediateReply, RemediateRequest, SetModeReply, SetModeRequest,
+        SetWeightReply, SetWeightRequest, StatusReply, StatusRequest, WatchRequest, cluster_server,
     },
     node::HeardReply,
 };
@@ -147,6 +148,14 @@ impl cluster_server::Cluster for Cluster {
     async fn recover(&self, request: Request<RecoverRequest>) -> Result<Response<RecoverReply>, Status> {
         let permit = Permit::of(&request)?;
         recover::recover(&self.admin, &permit, &request.into_inner()).await.map(Response::new)
+    }
+
+    async fn accept_loss(
+        &self,
+        request: Request<AcceptLossRequest>,
+    ) -> Result<Response<AcceptLossReply>, Status> {
+        let permit = Permit::of(&request)?;
+        accept_loss::accept(&self.admin, &permit, request.into_inner()).await.map(Response::new)
     }
 
     async fn recover_majority(

@@ -142,7 +142,7 @@ mod tests {
         let says = |judges_by_ms| {
             let members =
                 state.nodes().keys().map(|node| Heard { node_id: node.0, judges_by_ms, ..Heard::default() });
-            HeardReply { members: members.collect() }
+            HeardReply { members: members.collect(), waits: Vec::new() }
         };
         let check = |value, judged_ms, judges_by_ms| {
             let checked = check_round_trip(&state, value, judged_ms, &says(judges_by_ms));

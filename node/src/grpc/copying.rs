@@ -27,7 +27,11 @@ pub(super) async fn add(shared: &Shared, reply: &mut StatusReply) {
     let answers: Vec<Option<CopiesReply>> = join_all(asked).await;
     for copying in answers.into_iter().flatten().flat_map(|answer| answer.copies) {
         if let Some(partition) = reply.partitions.get_mut(copying.partition as usize) {
-            partition.copying.push(Copying { node_id: copying.node_id, share: copying.share });
+            partition.copying.push(Copying {
+                node_id: copying.node_id,
+                share: copying.share,
+                no_room: copying.no_room,
+            });
         }
     }
 }

@@ -64,7 +64,7 @@ fn heard(desk: &Desk) -> HeardReply {
         furthest_us: said.furthest.map_or(0, |(_, us)| us),
         alive: alive.iter().find(|life| life.node == node).map_or(0, |life| life.incarnation.0),
     });
-    HeardReply { members: members.collect() }
+    HeardReply { members: members.collect(), waits: desk.waits() }
 }
 
 /// What the leader knows of members by their renewals; nothing when it cannot be asked within `limit`.

@@ -3,6 +3,7 @@
 //! One port for all. Conversions between messages and domain types live beside each service; the services of the
 //! admin API are behind one guard.
 
+mod accept_loss;
 mod audit;
 mod backup;
 mod change;
@@ -10,6 +11,7 @@ mod cluster;
 mod codes;
 mod config;
 mod copying;
+mod data_plane;
 mod events;
 mod gather;
 mod guard;
@@ -120,10 +122,11 @@ pub struct Shared {
     pub members_only: bool,
 }
 
-/// Serves until `stop` turns true.
+/// Serves until `stop` turns true. Most calls run on `data`, if that is another runtime than this one.
 pub async fn serve(
     shared: Shared,
     listener: Box<dyn Listener>,
+    data: Option<tokio::runtime::Handle>,
     stop: watch::Receiver<bool>,
 ) -> Result<(), tonic::transport::Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -155,6 +158,7 @@ pub async fn serve(
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let status = shared.status.clone();
     let server = tonic::transport::Server::builder()
+        .layer(tower::layer::layer_fn(|service| data_plane::OnDataPlane { service, data: data.clone() }))
         .layer(tower::layer::layer_fn(|service| traced::Traced(service, status.clone())))
         .max_concurrent_streams(MAX_CALLS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))

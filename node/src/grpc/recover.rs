@@ -15,7 +15,7 @@ use crate::{
 };
 use predis_meta::{
     Action, ClusterState, Expect, Member, MetaCommand, PartitionState, PlacementChange, PlacementKind,
-    limits::CHANGES_PER_COMMAND,
+    limits::{CHANGES_PER_COMMAND, MAX_SEATS},
 };
 use predis_proto::admin::{RecoverReply, RecoverRequest};
 use predis_raft::Published;
@@ -62,9 +62,8 @@ pub(super) async fn recover(
     tracing::warn!(decision, "partitions go on from asynchronous copies");
     note(admin, permit, &decision).await?;
     if !holders.is_empty() {
-        let at_ms = admin.shared.clock.wall_ms();
-        agree_on_time(admin, permit, at_ms).await?;
-        place(admin, permit, &read.state, at_ms, &holders).await?;
+        let restarts = holders.iter().map(|(&id, &(to, _))| (id, to.node, PlacementKind::Restart { to }));
+        place(admin, permit, &read.state, restarts.collect()).await?;
     }
     settle(admin, permit, &request.region).await?;
     Ok(reply)
@@ -138,7 +137,7 @@ async fn holders(admin: &Admin, read: &Published, region: &str) -> Result<Holder
 }
 
 /// Leaves word of what is decided, for the audit.
-async fn note(admin: &Admin, permit: &Permit, decision: &str) -> Result<(), Status> {
+pub(super) async fn note(admin: &Admin, permit: &Permit, decision: &str) -> Result<(), Status> {
     let changed = admin.change(permit, |state, at_ms| {
         let expect = state.config().get(DECISIONS).cloned().map_or(Expect::Absent, Expect::Value);
         let value = Some(regions::with_decision(state, at_ms, decision));
@@ -157,26 +156,28 @@ async fn agree_on_time(admin: &Admin, permit: &Permit, at_ms: u64) -> Result<(),
     changed.await.map(|_| ())
 }
 
-/// Makes the holders primaries, as of that time.
-async fn place(
+/// Gives vacant partitions new primaries, which keep every key that they have.
+pub(super) async fn place(
     admin: &Admin,
     permit: &Permit,
     state: &ClusterState,
-    at_ms: u64,
-    holders: &Holders,
+    primaries: Vec<(PartitionId, NodeId, PlacementKind)>,
 ) -> Result<(), Status> {
-    let change = |(&id, &(to, _)): (&PartitionId, &(Replica, Has))| {
+    let at_ms = admin.shared.clock.wall_ms();
+    agree_on_time(admin, permit, at_ms).await?;
+    let change = |(id, primary, kind)| {
         let partition = state.partition(id)?;
-        let others = partition.replicas.iter().copied().filter(|node| *node != to.node);
+        let others = partition.replicas.iter().copied().filter(|node| *node != primary);
+        let replicas = std::iter::once(primary).chain(others).take(MAX_SEATS).collect();
         Some(PlacementChange {
             partition: id,
             epoch: partition.epoch,
             version: partition.version,
-            replicas: std::iter::once(to.node).chain(others).collect(),
-            kind: PlacementKind::Restart { to },
+            replicas,
+            kind,
         })
     };
-    let changes: Vec<PlacementChange> = holders.iter().filter_map(change).collect();
+    let changes: Vec<PlacementChange> = primaries.into_iter().filter_map(change).collect();
     for chunk in changes.chunks(CHANGES_PER_COMMAND) {
         let action = Action::Place { changes: chunk.to_vec() };
         let command = MetaCommand { at_ms, actor: permit.actor(), action };

@@ -105,7 +105,8 @@ impl Replica for Replication {
 
     async fn saved(&self, request: Request<SavedRequest>) -> Result<Response<SavedReply>, Status> {
         self.shared.meta.admit(&request)?;
-        Ok(Response::new(crate::saving::report(&self.running_in(&request.get_ref().cluster)?.serving)))
+        let running = self.running_in(&request.get_ref().cluster)?;
+        Ok(Response::new(crate::saving::report(&running.serving, request.get_ref()).await))
     }
 
     async fn copies(&self, request: Request<CopiesRequest>) -> Result<Response<CopiesReply>, Status> {

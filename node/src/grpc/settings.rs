@@ -4,9 +4,14 @@
 
 use crate::{
     access::REQUIRE_AUTH,
-    agent::{ANYBODY, COPY_RATE, DRIFT_THRESHOLDS, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS},
+    agent::{
+        ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, EVICT_FOR_MOVES, MAX_STALENESS, MIN_IN_SYNC,
+        MODEL_SIGNERS,
+    },
+    durations,
     links::{MOST_ROUND_TRIP_MS, ROUND_TRIP},
     regions::{HOME_REGION, MOST_REGION_COPIES, NO_HOME, REGION_COPIES},
+    supervisor::LOST_AFTER,
 };
 use predis_meta::limits;
 use predis_model::drift::Thresholds;
@@ -25,7 +30,14 @@ pub(super) struct Setting {
 }
 
 /// All of them, by name.
-pub(super) const SETTINGS: [Setting; 11] = [
+pub(super) const SETTINGS: [Setting; 14] = [
+    Setting {
+        name: BUSY_TIMEOUT,
+        default: "60s",
+        rule: "a duration from 1s, such as 60s or 5m",
+        summary: "How long one command may occupy a partition before the partition fails over.",
+        accepts: |value| durations::parse(value).is_some_and(|limit| limit.as_secs() >= 1),
+    },
     Setting {
         name: COPY_RATE,
         default: "none",
@@ -41,11 +53,25 @@ pub(super) const SETTINGS: [Setting; 11] = [
         accepts: |value| value.parse::<Thresholds>().is_ok(),
     },
     Setting {
+        name: EVICT_FOR_MOVES,
+        default: "auto",
+        rule: "auto, yes or no",
+        summary: "Whether keys are evicted to make room for a replica; auto is only in a full cache, never for a drain.",
+        accepts: |value| matches!(value, "auto" | "yes" | "no"),
+    },
+    Setting {
         name: HOME_REGION,
         default: NO_HOME,
         rule: "none or the name of a region",
         summary: "The region of primaries and of the copies that are waited for; none is anywhere.",
         accepts: |value| limits::name(HOME_REGION, value).is_ok(),
+    },
+    Setting {
+        name: LOST_AFTER,
+        default: "10s",
+        rule: "a duration, such as 0, 10s or 5m",
+        summary: "How long a partition of async tenants waits for its last holder before it restarts without it.",
+        accepts: |value| durations::parse(value).is_some(),
     },
     Setting {
         name: MAX_STALENESS,

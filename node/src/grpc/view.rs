@@ -52,6 +52,19 @@ pub(super) fn reply(shared: &Shared, published: &Published, heard: &HeardReply) 
         advised_round_trip_ms: links::advised_ms(round_trip_ms, furthest).unwrap_or(0),
         partitions_in_place: Some(in_place as u32),
         copies_due: copies_due as u32,
+        waits: heard.waits.iter().filter_map(|heard| wait(state, heard)).collect(),
+    })
+}
+
+/// The leader's report may be a moment old, so partitions that have a primary by now are left out.
+fn wait(state: &ClusterState, heard: &predis_proto::node::Wait) -> Option<admin::Wait> {
+    let is_vacant = |id: &u32| state.partitions().get(*id as usize).is_some_and(PartitionState::is_vacant);
+    let partitions: Vec<u32> = heard.partitions.iter().copied().filter(is_vacant).collect();
+    (!partitions.is_empty()).then(|| admin::Wait {
+        partitions,
+        reason: heard.reason.clone(),
+        nodes: heard.nodes.clone(),
+        remaining_ms: heard.remaining_ms,
     })
 }
 

@@ -26,7 +26,7 @@ impl Lives {
         let identity = Replica { node: self.identity.node, incarnation };
         let serving = known.map_err(|_| "raft stopped".to_owned()).and_then(|now| {
             self.access.update(&now);
-            self.serving(identity, &now, crate::saving::Saves::new(self.io.disk.clone(), 0))
+            self.serving(identity, &now, Arc::new(crate::saving::Saves::new(self.io.disk.clone(), 0)), None)
         });
         let Ok(serving) = serving else { return front::refuse_all(&self.resp, self.proxy.as_ref()).await };
         let front = Front::new(serving.clone());

@@ -54,6 +54,7 @@ pub fn copies(serving: &Serving, request: &CopiesRequest) -> Result<CopiesReply,
         partition: u32::from(copying.partition.0),
         node_id: copying.to.node.0,
         share: copying.share,
+        no_room: copying.no_room,
     };
     Ok(CopiesReply { copies: serving.shards.streams.copies().into_iter().map(wire).collect() })
 }

@@ -22,7 +22,7 @@ pub(super) async fn alive(serving: &Serving, desk: &Desk) -> BTreeSet<Replica> {
     let asked = meta
         .channels()
         .call(&addr, limit, |channel| async move { NodeClient::new(channel).heard(HeardRequest {}).await });
-    let HeardReply { members } = asked.await.unwrap_or_default();
+    let HeardReply { members, .. } = asked.await.unwrap_or_default();
     let alive = members.into_iter().filter(|member| member.alive > 0);
     alive
         .map(|member| Replica { node: NodeId(member.node_id), incarnation: Incarnation(member.alive) })

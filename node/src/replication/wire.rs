@@ -4,7 +4,7 @@ use crate::shards::{Heard, Outgoing, Page};
 use bytes::Bytes;
 use predis_changes::Changes;
 use predis_proto::replica as wire;
-use predis_replica::{Ack, Cursor, Entries, PageHead, Part, Row, Run};
+use predis_replica::{Ack, Cursor, Entries, EpochEnd, PageHead, Part, Row, Run};
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};
 use prost::Message;
 
@@ -39,7 +39,7 @@ pub(super) fn long_part(told: Outgoing) -> Vec<Bytes> {
 
 /// A part without its entries, and these.
 fn part(told: Outgoing) -> (wire::Part, Changes) {
-    let Outgoing { partition, part, page, vouched, beat: _ } = told;
+    let Outgoing { partition, part, page, vouched, beat: _, sizes } = told;
     let runs = part.entries.runs().iter().map(|run| wire::Run { epoch: run.epoch.0, count: run.count });
     let page = part.page.zip(page).map(|(head, page)| wire::Page {
         copy: head.copy,
@@ -61,6 +61,15 @@ fn part(told: Outgoing) -> (wire::Part, Changes) {
         page,
         session: part.session,
         vouched,
+        history: part
+            .history
+            .iter()
+            .map(|end| wire::EpochEnd { epoch: end.epoch.0, last: end.last.0 })
+            .collect(),
+        sizes: sizes
+            .into_iter()
+            .map(|(tenant, bytes)| wire::TenantSize { tenant: tenant.0, bytes })
+            .collect(),
     };
     (head, part.entries.into_row())
 }
@@ -72,6 +81,7 @@ pub(super) fn part_of(part: &Bytes) -> Option<Outgoing> {
     let part = wire::Part::decode(rest).ok()?;
     let partition = PartitionId(u16::try_from(part.partition).ok()?);
     let vouched = part.vouched;
+    let sizes = part.sizes.iter().map(|size| (TenantId(size.tenant), size.bytes)).collect();
     let runs = part.runs.iter().map(|run| Run { epoch: Epoch(run.epoch), count: run.count });
     let entries = Entries::new(runs, changes)?;
     let cursor = |tenant, position| Cursor { tenant: TenantId(tenant), position };
@@ -92,8 +102,13 @@ pub(super) fn part_of(part: &Bytes) -> Option<Outgoing> {
         committed: Sequence(part.committed),
         last: Sequence(part.last),
         page: head,
+        history: part
+            .history
+            .iter()
+            .map(|end| EpochEnd { epoch: Epoch(end.epoch), last: Sequence(end.last) })
+            .collect(),
     };
-    Some(Outgoing { partition, part, page, vouched, beat: false })
+    Some(Outgoing { partition, part, page, vouched, beat: false, sizes })
 }
 
 pub(super) fn ack(partition: PartitionId, heard: Heard) -> wire::Ack {
@@ -102,9 +117,18 @@ pub(super) fn ack(partition: PartitionId, heard: Heard) -> wire::Ack {
         Heard::OtherEpoch(epoch) => {
             wire::Ack { partition, other_epoch: Some(epoch.0), ..wire::Ack::default() }
         }
+        Heard::NoRoom => wire::Ack { partition, no_room: true, ..wire::Ack::default() },
         Heard::Ack(Ack { session, matched, copying }) => {
             let (copy, pages) = copying.unwrap_or_default();
-            wire::Ack { partition, other_epoch: None, matched: matched.0, copy, pages, session }
+            wire::Ack {
+                partition,
+                other_epoch: None,
+                matched: matched.0,
+                copy,
+                pages,
+                session,
+                no_room: false,
+            }
         }
     }
 }
@@ -112,6 +136,7 @@ pub(super) fn ack(partition: PartitionId, heard: Heard) -> wire::Ack {
 pub(super) fn heard(ack: &wire::Ack) -> Heard {
     match ack.other_epoch {
         Some(epoch) => Heard::OtherEpoch(Epoch(epoch)),
+        None if ack.no_room => Heard::NoRoom,
         None => {
             let copying = (ack.copy != 0).then_some((ack.copy, ack.pages));
             Heard::Ack(Ack { session: ack.session, matched: Sequence(ack.matched), copying })
@@ -153,7 +178,12 @@ mod tests {
         assert_eq!(got.part.entries.runs(), [run(5, 2), run(7, 1)]);
         let changes: Vec<Vec<u8>> = got.part.entries.row().iter().map(|change| change.to_vec()).collect();
         assert_eq!(changes, [&b"a"[..], b"", b"c"]);
-        let sent = Part { session: 3, page: Some(head), ..got.part };
+        let sent = Part {
+            session: 3,
+            page: Some(head),
+            history: vec![EpochEnd { epoch: Epoch(5), last: Sequence(6) }],
+            ..got.part
+        };
         let told = Outgoing { part: sent.clone(), page: Some(page()), vouched: true, beat: false, ..got };
         let encoded = parts(vec![told, received()]);
         let generated: Vec<_> =
@@ -179,6 +209,7 @@ mod tests {
     fn answers_come_back() {
         for heard_before in [
             Heard::OtherEpoch(Epoch(3)),
+            Heard::NoRoom,
             Heard::Ack(Ack { session: 2, matched: Sequence(4), copying: None }),
             Heard::Ack(Ack { session: 1, matched: Sequence(0), copying: Some((1, 0)) }),
         ] {

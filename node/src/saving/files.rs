@@ -12,7 +12,7 @@ use crc::{CRC_32_ISO_HDLC, Crc, Table};
 use predis_raft::Disk;
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};
-use std::io;
+use std::{collections::BTreeMap, io, ops::Range};
 
 const INDEX: &str = "keys";
 const FORMAT: u32 = 1;
@@ -27,6 +27,9 @@ pub(super) struct Index {
     pub(super) copies: Vec<(PartitionId, Saved)>,
     set: u8,
     checksums: Vec<u32>,
+    /// The segments that each partition's changes are in. Older releases did not write this.
+    #[serde(default)]
+    ranges: Option<BTreeMap<u16, Range<usize>>>,
 }
 
 impl Index {
@@ -38,11 +41,25 @@ impl Index {
     }
 
     pub(super) async fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        disk.put_file(INDEX, serde_json::to_vec(self)?).await
+        disk.put_file(INDEX, serde_json::to_vec(&Index { format: FORMAT, ..self.clone() })?).await
     }
 
     pub(super) fn segments(&self) -> usize {
         self.checksums.len()
+    }
+
+    /// The segments that may have changes of a partition.
+    pub(super) fn segments_of(&self, id: PartitionId) -> Range<usize> {
+        let Some(ranges) = &self.ranges else { return 0..self.segments() };
+        ranges.get(&id.0).map_or(0..0, |range| range.start..range.end.min(self.segments()))
+    }
+
+    /// Forgets the replicas that have changes in a damaged segment, and returns their partitions.
+    pub(super) fn forget_segment(&mut self, segment: usize) -> Vec<PartitionId> {
+        let ids = self.copies.iter().map(|(id, _)| *id);
+        let damaged: Vec<PartitionId> = ids.filter(|id| self.segments_of(*id).contains(&segment)).collect();
+        self.copies.retain(|(id, _)| !damaged.contains(id));
+        damaged
     }
 
     fn name(&self, segment: usize) -> String {
@@ -85,13 +102,21 @@ impl<'d> Writer<'d> {
     pub(super) fn after(before: &Index, disk: &'d dyn Disk) -> Writer<'d> {
         Writer {
             disk,
-            index: Index { format: FORMAT, set: before.set ^ 1, ..Index::default() },
+            index: Index {
+                format: FORMAT,
+                set: before.set ^ 1,
+                ranges: Some(BTreeMap::new()),
+                ..Index::default()
+            },
             segment: Vec::new(),
         }
     }
 
     pub(super) async fn add(&mut self, id: PartitionId, change: &[u8]) -> io::Result<()> {
         if !change.is_empty() {
+            let segment = self.index.segments();
+            self.index.ranges.get_or_insert_default().entry(id.0).or_insert(segment..segment).end =
+                segment + 1;
             self.segment.extend(id.0.to_be_bytes().into_iter().chain((change.len() as u32).to_be_bytes()));
             self.segment.extend_from_slice(change);
         }
@@ -110,6 +135,7 @@ impl<'d> Writer<'d> {
             written = self.flush().await;
         }
         if written.is_ok() {
+            self.index.copies.sort_by_key(|(id, _)| *id);
             self.index.write(self.disk).await?;
             std::mem::swap(before, &mut self.index);
         }

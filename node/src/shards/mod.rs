@@ -22,7 +22,7 @@ pub(crate) mod tests;
 
 pub use backup::{Backup, Cut, KeyCount, Piece, ReadError, Reading};
 pub use copies::{Copies, Extent, HandOverAction, Saved};
-pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, Tiers, Tried};
+pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, MoveEviction, Tiers, Tried};
 pub use partitions::{Caller, LongScript, Partitions, Queue};
 pub use serving::{
     Answer, Asked, BATCH, Call, Deed, Found, Gaps, NO_ROOM, Program, Refused, Replied, Rests,
@@ -88,6 +88,18 @@ impl Shards {
     /// A node's partitions, none of them its own before [`Copies::update`], and no tenant before
     /// [`Memory::configure_tenant`].
     pub fn new(config: ShardsConfig, clock: Arc<dyn Clock>, lease: Arc<Lease>, rng: Box<dyn Rng>) -> Shards {
+        Shards::after(None, config, clock, lease, rng)
+    }
+
+    /// The same for an incarnation that inherits the tenants of the `previous` one, and what that has
+    /// [retained](Copies::retain_all).
+    pub fn after(
+        previous: Option<&Shards>,
+        config: ShardsConfig,
+        clock: Arc<dyn Clock>,
+        lease: Arc<Lease>,
+        rng: Box<dyn Rng>,
+    ) -> Shards {
         let ShardsConfig {
             identity,
             partitions,
@@ -101,11 +113,28 @@ impl Shards {
             device,
         } = config;
         let circumstances = Circumstances { identity, clock, time, lease, probe, device };
-        let partitions = Arc::new(Partitions::new(partitions, KeyHasher::new(hash_key), circumstances, rng));
+        let partitions = Arc::new(Partitions::new(
+            partitions,
+            KeyHasher::new(hash_key),
+            circumstances,
+            rng,
+            previous.map(|previous| &*previous.partitions),
+        ));
         let streams = Arc::new(Streams::new(partitions.clone(), stream, sink));
-        let memory = Arc::new(Memory::new(partitions.clone(), streams.clone(), memory_bytes));
+        let memory = Arc::new(Memory::new(
+            partitions.clone(),
+            streams.clone(),
+            memory_bytes,
+            previous.map(|previous| &*previous.memory),
+        ));
         Shards {
-            copies: Copies::new(partitions.clone(), streams.clone(), memory.clone(), hand_over),
+            copies: Copies::new(
+                partitions.clone(),
+                streams.clone(),
+                memory.clone(),
+                hand_over,
+                previous.map(|previous| &previous.copies),
+            ),
             serving: Serving::new(partitions.clone(), streams.clone(), memory.clone(), hand_over.hold_us),
             tiers: Tiers::new(memory.clone()),
             backup: Backup::new(partitions.clone(), &streams),

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{config::Profile, links};
 use predis_meta::ClusterState;
+use predis_proto::node::Wait;
 use predis_raft::MetaRaft;
 use predis_replica::{Answer, Grantor, LeaseConfig, Refusal, Renewal};
 use predis_types::{Clock, Incarnation, NodeId, PartitionId, Replica, lock};
@@ -89,6 +90,7 @@ struct Inner {
     clocks: Clocks,
     said: BTreeMap<NodeId, Said>,
     moves: BTreeMap<NodeId, Vec<Move>>,
+    waits: Vec<Wait>,
 }
 
 impl Desk {
@@ -220,6 +222,7 @@ impl Desk {
         inner.grantor = term.map(|term| Grantor::new(term, now, self.config));
         inner.said.clear();
         inner.moves.clear();
+        inner.waits.clear();
     }
 
     /// Another member leads: if this one is not heard once more, it gives way once more.
@@ -303,6 +306,15 @@ impl Desk {
             member.up && !member.judged && now <= heard_us
         });
         lately.map(|(node, member)| Replica { node, incarnation: member.incarnation }).collect()
+    }
+
+    /// Why partitions have no primary: nothing unless this member leads.
+    pub fn waits(&self) -> Vec<Wait> {
+        self.lock().waits.clone()
+    }
+
+    pub(super) fn set_waits(&self, waits: Vec<Wait>) {
+        self.lock().waits = waits;
     }
 
     /// Replaces what each node should give away.

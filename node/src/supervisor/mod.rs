@@ -20,13 +20,17 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod unheard;
+mod vacancies;
+mod vacancy;
 
 pub use clocks::Sent;
 pub use damping::{Damping, has_ended, left_out};
 pub use desk::{Desk, Move, RenewAnswer, Said};
 pub use plan::{Intentions, Plan, Settling, is_settled, plan, settling};
+pub use resume::{Candidate, Replies, rank_of};
 pub use steer::steer;
 pub use survey::{Answered, Has, ask_all, most};
+pub use vacancy::{LOST_AFTER, Resumption, resumption};
 
 use crate::{
     config::Profile,
@@ -65,6 +69,7 @@ pub struct Supervisor {
     // The term in which it decides.
     term: u64,
     intentions: Intentions,
+    vacancies: vacancies::Vacancies,
     // The index of the state that was last planned from, and found in order, and until when that holds.
     settled: Option<(u64, u64)>,
     // How many partitions were last said to wait for somebody to decide.
@@ -95,6 +100,7 @@ impl Supervisor {
             members,
             term: 0,
             intentions: Intentions::default(),
+            vacancies: vacancies::Vacancies::default(),
             settled: None,
             spared: 0,
             worker: io.worker.clone(),
@@ -116,6 +122,7 @@ impl Supervisor {
                 self.term = leadership.term;
                 self.members.forget();
                 self.intentions = Intentions::default();
+                self.vacancies = vacancies::Vacancies::default();
                 self.settled = None;
                 self.spared = 0;
                 self.planning = None;
@@ -210,9 +217,11 @@ impl Supervisor {
     }
 
     async fn begin_plan(&mut self, published: &Published) -> Planning {
+        let (now_us, limit) = (self.clock.mono_us(), SURVEY + 4 * self.profile.round_trip);
         self.intentions.found =
-            survey::survey(&self.meta, published, self.clock.wall_ms(), SURVEY + 4 * self.profile.round_trip)
-                .await;
+            survey::survey(&self.meta, published, &mut self.vacancies, now_us, limit).await;
+        self.desk.set_waits(self.vacancies.report(&self.intentions.found.saved));
+        self.intentions.alive = Some(self.desk.alive());
         self.warn_of_spared();
         self.leave_out(published);
         let (mut intentions, state, index) =
@@ -252,7 +261,10 @@ impl Supervisor {
             };
             let changes = chunk.iter().filter(holds).cloned().collect();
             match self.propose(Action::Place { changes }).await {
-                Ok(lost) if lost > 0 => tracing::warn!(lost, "partitions were lost and start anew, empty"),
+                Ok(lost) if lost > 0 => tracing::warn!(
+                    lost,
+                    "partitions were lost, and restart empty or from an out-of-date replica"
+                ),
                 Ok(_) => {}
                 Err(error) => {
                     tracing::info!(%error, "placement is computed again");

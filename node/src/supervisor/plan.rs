@@ -4,7 +4,7 @@
 //! seats [primary, old..]  ->  [primary, wanted.., old that are in sync]  ->  wanted are in sync  ->  the primary moves
 //!                                                                                            ->  [wanted..]
 //! ```
-//! A partition without a primary gets one at once: an in-sync survivor, or else a fresh start. Seats follow
+//! A partition without a primary gets an in-sync survivor as one; if there is none, see [`super::vacancy`]. Seats follow
 //! [`predis_router::place`], but nobody gives up a copy before those that are to take its place are in sync, and the
 //! primary moves by its own doing, to one that is. Where data has a home, all of that is about the members of that
 //! region; those of each other one are placed by themselves, behind, and never take over: what they hold may lack what
@@ -13,10 +13,10 @@
 use super::{
     Move,
     damping::{Damping, left_out},
-    resume::Resumption,
     survey::Survey,
+    vacancy::Resumption,
 };
-use crate::regions;
+use crate::{regions, saving};
 use predis_meta::{
     ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_SEATS,
 };
@@ -39,20 +39,66 @@ pub struct Plan {
 pub struct Intentions {
     /// Where partitions are to be, that are not there yet: so that a plan half carried out is not made anew.
     goals: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// Where partitions were before one of their nodes went down. That node retains its replicas, so it gets the same back.
+    displaced: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// The replicas that have renewed their leases lately; `None`: all count as alive.
+    pub alive: Option<BTreeSet<Replica>>,
     /// Who has what of partitions without a primary.
     pub found: Survey,
     /// Who is given nothing for now, and until when: see [`super::left_out`].
     pub left_out: BTreeMap<NodeId, u64>,
 }
 
+impl Intentions {
+    fn is_eligible(&self, state: &ClusterState, member: &Member) -> bool {
+        // A stopping node that may not save has to hand its partitions over.
+        let is_emptied = member.stopping && saving::ensure_allowed(state).is_err();
+        member.is_up()
+            && member.mode == Mode::Active
+            && !is_emptied
+            && !self.left_out.contains_key(&member.id)
+    }
+
+    /// Remembers the assignments of nodes that are down, and makes them the goal again once those nodes are back.
+    fn follow_absences(&mut self, state: &ClusterState, copies: u8) {
+        for (id, partition) in (0..).map(PartitionId).zip(state.partitions()) {
+            let assigned = self.goals.get(&id).unwrap_or(&partition.replicas);
+            let is_down = |node: &NodeId| state.node(*node).is_some_and(|member| !member.is_up());
+            if assigned.len() >= copies.into() && assigned.iter().any(is_down) {
+                self.displaced.entry(id).or_insert_with(|| assigned.clone());
+            }
+        }
+        for (id, assigned) in std::mem::take(&mut self.displaced) {
+            let members: Option<Vec<&Member>> = assigned.iter().map(|node| state.node(*node)).collect();
+            match members {
+                Some(members) if members.iter().any(|member| !member.is_up()) => {
+                    _ = self.displaced.insert(id, assigned)
+                }
+                Some(members) if members.iter().all(|member| self.is_eligible(state, member)) => {
+                    _ = self.goals.insert(id, assigned)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A replica that is about to end must not become the primary, or it would be the partition's only last holder.
+    fn may_promote(&self, state: &ClusterState, replica: &Replica) -> bool {
+        let saves = state.node(replica.node).is_some_and(|member| member.stopping)
+            && saving::ensure_allowed(state).is_ok();
+        !saves && self.alive.as_ref().is_none_or(|alive| alive.contains(replica))
+    }
+}
+
 /// Plans from a state; an empty plan means that all is in order, or about to be by what others do.
 pub fn plan(state: &ClusterState, intentions: &mut Intentions) -> Plan {
     let Some(cluster) = state.cluster() else { return Plan::default() };
     let mut plan = Plan::default();
+    intentions.follow_absences(state, cluster.copies);
     let wanted = wanted(state, cluster.copies, intentions);
     for ((id, partition), wanted) in (0..).map(PartitionId).zip(state.partitions()).zip(wanted) {
         let (epoch, version) = (partition.epoch, partition.version);
-        if let Some((kind, replicas)) = change(state, partition, &wanted, (id, &intentions.found)) {
+        if let Some((kind, replicas)) = change(state, partition, &wanted, id, intentions) {
             plan.changes.push(PlacementChange { partition: id, epoch, version, replicas, kind });
         }
         if let (Some(primary), Some(&to)) = (partition.primary, wanted.home.first())
@@ -88,9 +134,7 @@ impl Wanted {
 
 /// Where every partition is to be: as things are and are meant to become, changed as little as possible.
 fn wanted(state: &ClusterState, copies: u8, intentions: &Intentions) -> Vec<Wanted> {
-    let is_eligible = |member: &Member| {
-        member.is_up() && member.mode == Mode::Active && !intentions.left_out.contains_key(&member.id)
-    };
+    let is_eligible = |member: &Member| intentions.is_eligible(state, member);
     let placed = |belongs: &dyn Fn(&Member) -> bool, copies: u8, count: usize| {
         let members = || state.nodes().values().filter(|member| belongs(member));
         let node = |member: &Member| PlacementNode {
@@ -206,25 +250,31 @@ fn change(
     state: &ClusterState,
     partition: &PartitionState,
     wanted: &Wanted,
-    (id, found): (PartitionId, &Survey),
+    id: PartitionId,
+    intentions: &Intentions,
 ) -> Option<(PlacementKind, Vec<NodeId>)> {
     if let Some(primary) = partition.primary {
         let replicas = seats(partition, primary.node, wanted);
         return (replicas != partition.replicas).then_some((PlacementKind::Seats, replicas));
     }
-    let holder = |node: NodeId| partition.in_sync.iter().find(|replica| replica.node == node);
+    let found = &intentions.found;
+    let survivors = || partition.in_sync.iter().filter(|replica| intentions.may_promote(state, replica));
+    let holder = |node: NodeId| survivors().find(|replica| replica.node == node);
     let preferred = found
         .advanced
         .get(&id)
         .copied()
         .and_then(holder)
         .or_else(|| wanted.home.iter().find_map(|node| holder(*node)));
-    if let Some(&to) = preferred.or_else(|| partition.in_sync.first()) {
+    if let Some(&to) = preferred.or_else(|| survivors().next()) {
         return Some((PlacementKind::Promote { to }, seats(partition, to.node, wanted)));
+    }
+    if !partition.is_vacant() {
+        return None;
     }
     let spared = found.spared.contains(&id);
     match found.saved.get(&id) {
-        Some(Resumption::Wait) => return None,
+        Some(Resumption::Wait(_) | Resumption::Load(_)) => return None,
         Some(&Resumption::At(node, kind)) if !spared || matches!(kind, PlacementKind::Resume { .. }) => {
             return Some((kind, seats(partition, node, wanted)));
         }

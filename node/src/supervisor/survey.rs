@@ -4,7 +4,7 @@
 //! for a quorum, may be on one of them only. Where none of them is left, copies that nobody waited for may be. Whoever
 //! answers listens to the last primary no more.
 
-use super::resume::{Resumption, resumptions};
+use super::{vacancies::Vacancies, vacancy::Resumption};
 use crate::regions::spare_holders;
 use predis_meta::PartitionState;
 use predis_proto::replica::{Life, SurveyReply, SurveyRequest, Survivor, replica_client::ReplicaClient};
@@ -24,14 +24,20 @@ pub struct Survey {
     pub advanced: BTreeMap<PartitionId, NodeId>,
     /// Partitions that nobody in sync has any more, and that somebody may have whom nobody waited for.
     pub spared: BTreeSet<PartitionId>,
-    /// Of such partitions, those of which a copy is saved, or may be.
+    /// The vacant partitions that do not restart empty now.
     pub saved: BTreeMap<PartitionId, Resumption>,
-    /// Whether some wait only because somebody did not answer: to be asked again.
+    /// Whether a partition has no primary, so that the members are asked again soon.
     pub unanswered: bool,
 }
 
 /// Asks about all partitions that have no primary. Who does not answer within `limit` is not waited for.
-pub(super) async fn survey(meta: &MetaRaft, published: &Published, now_ms: u64, limit: Duration) -> Survey {
+pub(super) async fn survey(
+    meta: &MetaRaft,
+    published: &Published,
+    vacancies: &mut Vacancies,
+    now_us: u64,
+    limit: Duration,
+) -> Survey {
     let state = &published.state;
     let contested = |partition: &PartitionState| partition.primary.is_none() && partition.in_sync.len() > 1;
     let mut asked: BTreeMap<Replica, Vec<PartitionId>> = BTreeMap::new();
@@ -44,12 +50,12 @@ pub(super) async fn survey(meta: &MetaRaft, published: &Published, now_ms: u64, 
     let is_vacant = |id: PartitionId| state.partition(id).is_some_and(PartitionState::is_vacant);
     let (answers, saved) = futures_util::future::join(
         ask_all(meta, published, asked, limit),
-        resumptions(meta, state, now_ms, limit),
+        vacancies.decide(meta, published, now_us, limit),
     )
     .await;
     let found = found(answers, is_vacant);
     Survey {
-        unanswered: found.unanswered || saved.values().any(|saved| *saved == Resumption::Wait),
+        unanswered: state.partitions().iter().any(|partition| partition.primary.is_none()),
         saved,
         ..found
     }

@@ -1,6 +1,7 @@
 //! Plans carried out on an agreed state, as the rest of a cluster would: seats first, then copies, then moves.
 
 mod left_out;
+mod vacancy;
 
 use super::{
     damping::{Damping, left_out},

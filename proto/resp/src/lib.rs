@@ -45,4 +45,8 @@ pub use reply_decoder::ReplyDecoder;
 pub use request::{LONG_BYTES, Read, RequestDecoder};
 pub use spec::{CommandSpec, Deprecation, KeyRange, KeySpec};
 pub use table::{command_count, command_named, commands};
-pub use traits::{Categories, Category, Flag, Flags, Group, KeyFlag, Retry, Role, UNACKNOWLEDGED};
+pub use timeout::FOR_EVER;
+pub use traits::{
+    Categories, Category, Flag, Flags, Group, KeyFlag, Retry, Role, SHARED_CONNECTION, UNACKNOWLEDGED,
+    WOULD_BLOCK,
+};

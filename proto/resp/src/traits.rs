@@ -174,6 +174,13 @@ pub enum Role {
 pub const UNACKNOWLEDGED: &str =
     "AMBIGUOUS The outcome is unknown: the command may or may not have been carried out";
 
+/// The library name with which the proxy endpoint marks a connection that many of its clients share. A node does not let a
+/// long command hold up such a connection, and replies [`WOULD_BLOCK`] instead.
+pub const SHARED_CONNECTION: &str = "predis-proxy";
+
+/// The error for a command that was not executed because it would block a shared connection.
+pub const WOULD_BLOCK: &str = "WOULDBLOCK The command has to wait, so it needs a connection of its own";
+
 impl Role {
     /// The word by which it is listed.
     pub const fn name(self) -> &'static str {

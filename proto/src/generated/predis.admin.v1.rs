@@ -56,6 +56,45 @@ pub struct StatusReply {
     /// How many copies are not in sync yet of those that should be.
     #[prost(uint32, tag = "19")]
     pub copies_due: u32,
+    /// Why partitions have no primary, according to the leader. Empty with `stale`.
+    #[prost(message, repeated, tag = "20")]
+    pub waits: ::prost::alloc::vec::Vec<Wait>,
+}
+/// Partitions that have no replica in sync and wait for the same reason.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Wait {
+    #[prost(uint32, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+    /// holder: for nodes that may still have the data. loading: for nodes to load saved keys. operator: for a decision,
+    /// because the nodes have only out-of-date replicas with keys of quorum tenants.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, repeated, tag = "3")]
+    pub nodes: ::prost::alloc::vec::Vec<u64>,
+    /// When the partitions restart without those nodes; absent: the wait has no time limit.
+    #[prost(uint64, optional, tag = "4")]
+    pub remaining_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptLossRequest {
+    /// Only report what would happen.
+    #[prost(bool, tag = "1")]
+    pub dry_run: bool,
+    /// Must be true unless `dry_run` is.
+    #[prost(bool, tag = "2")]
+    pub confirm: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptLossReply {
+    /// How many partitions resume from a replica that has every committed write.
+    #[prost(uint32, tag = "1")]
+    pub complete: u32,
+    /// How many resume from an out-of-date replica.
+    #[prost(uint32, tag = "2")]
+    pub outdated: u32,
+    /// How many restart empty.
+    #[prost(uint32, tag = "3")]
+    pub empty: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Node {
@@ -145,6 +184,9 @@ pub struct Copying {
     /// How much of it is there, from 0 to 1.
     #[prost(double, tag = "2")]
     pub share: f64,
+    /// The full sync cannot start, because the partition does not fit into that node's memory.
+    #[prost(bool, tag = "3")]
+    pub no_room: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tenant {
@@ -1352,6 +1394,32 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Cluster", "Recover"));
             self.inner.unary(req, path, codec).await
         }
+        /// Ends the wait of every partition that has no replica in sync. Each resumes from the most advanced replica that a
+        /// running node has, or restarts empty. Writes that this replica lacks are lost. Role: admin.
+        pub async fn accept_loss(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptLossRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcceptLossReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Cluster/AcceptLoss",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Cluster", "AcceptLoss"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Has the members that answer go on as the cluster, without a majority of the voters that is lost for good. Those that
         /// are given up must never run again as they are. Decided without a majority, by what the node that is asked last knew of
         /// the caller. Role: admin.
@@ -1501,6 +1569,12 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status>;
+        /// Ends the wait of every partition that has no replica in sync. Each resumes from the most advanced replica that a
+        /// running node has, or restarts empty. Writes that this replica lacks are lost. Role: admin.
+        async fn accept_loss(
+            &self,
+            request: tonic::Request<super::AcceptLossRequest>,
+        ) -> std::result::Result<tonic::Response<super::AcceptLossReply>, tonic::Status>;
         /// Has the members that answer go on as the cluster, without a majority of the voters that is lost for good. Those that
         /// are given up must never run again as they are. Decided without a majority, by what the node that is asked last knew of
         /// the caller. Role: admin.
@@ -1849,6 +1923,51 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RecoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Cluster/AcceptLoss" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcceptLossSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::AcceptLossRequest>
+                    for AcceptLossSvc<T> {
+                        type Response = super::AcceptLossReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcceptLossRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::accept_loss(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcceptLossSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -59,6 +59,27 @@ pub struct Part {
     /// Whether the sender could answer for the partition when it made this.
     #[prost(bool, tag = "10")]
     pub vouched: bool,
+    /// Only while the sender does not know what the receiver has: where each epoch ends in its log.
+    #[prost(message, repeated, tag = "11")]
+    pub history: ::prost::alloc::vec::Vec<EpochEnd>,
+    /// The same, and only for a receiver that is not in sync: the memory that a full sync takes.
+    #[prost(message, repeated, tag = "12")]
+    pub sizes: ::prost::alloc::vec::Vec<TenantSize>,
+}
+/// The sender's entries up to `last` are those that the primary of `epoch` had.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EpochEnd {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub last: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantSize {
+    #[prost(uint32, tag = "1")]
+    pub tenant: u32,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Run {
@@ -138,6 +159,9 @@ pub struct Ack {
     /// The latest session that the receiver has heard of.
     #[prost(uint64, tag = "6")]
     pub session: u64,
+    /// The sizes in the part do not fit into the receiver's memory. The part changed nothing.
+    #[prost(bool, tag = "7")]
+    pub no_room: bool,
 }
 /// What one step did to a tenant's keys in one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -276,6 +300,9 @@ pub struct Copying {
     /// How much of it is there, from 0 to 1.
     #[prost(double, tag = "3")]
     pub share: f64,
+    /// The full sync cannot start, because the partition does not fit into that node's memory.
+    #[prost(bool, tag = "4")]
+    pub no_room: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RelayRequest {
@@ -315,6 +342,12 @@ pub struct NoteAnswer {
 pub struct SavedRequest {
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
+    /// The node replies once it has applied the metadata up to this index.
+    #[prost(uint64, tag = "2")]
+    pub metadata_index: u64,
+    /// The partitions that it should load from its disk.
+    #[prost(uint32, repeated, tag = "3")]
+    pub load: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SavedReply {
@@ -329,10 +362,14 @@ pub struct SavedReply {
     /// Whether the whole cluster seems to be starting, so that members that are down are worth waiting for.
     #[prost(bool, tag = "4")]
     pub expects_others: bool,
+    /// The replicas in memory, ordered by partition.
     #[prost(message, repeated, tag = "5")]
     pub copies: ::prost::alloc::vec::Vec<SavedCopy>,
+    /// The replicas on disk, ordered by partition.
+    #[prost(message, repeated, tag = "6")]
+    pub on_disk: ::prost::alloc::vec::Vec<SavedCopy>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedCopy {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
@@ -347,9 +384,18 @@ pub struct SavedCopy {
     /// Whether there was no other copy that could have gone on.
     #[prost(bool, tag = "5")]
     pub was_alone: bool,
-    /// Whether it was written while the partition was served.
+    /// Whether the node may have had later writes: it has run since the replica was saved, or the replica was not in sync.
     #[prost(bool, tag = "6")]
     pub is_snapshot: bool,
+    /// The epoch of its last change; absent if an older release saved it.
+    #[prost(uint64, optional, tag = "7")]
+    pub last_epoch: ::core::option::Option<u64>,
+    /// The incarnations that had exactly this replica when they ended.
+    #[prost(uint64, repeated, tag = "8")]
+    pub incarnations: ::prost::alloc::vec::Vec<u64>,
+    /// Whether it has keys of quorum tenants that an operator could choose to resume from.
+    #[prost(bool, tag = "9")]
+    pub has_quorum_keys: bool,
 }
 /// What a note's arguments are, and what it is answered with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -636,7 +682,7 @@ pub mod replica_client {
                 .insert(GrpcMethod::new("predis.replica.v1.Replica", "Relay"));
             self.inner.unary(req, path, codec).await
         }
-        /// What a node has read from its disk.
+        /// The replicas that a node has retained from earlier incarnations, or has on its disk.
         pub async fn saved(
             &mut self,
             request: impl tonic::IntoRequest<super::SavedRequest>,
@@ -706,7 +752,7 @@ pub mod replica_server {
             &self,
             request: tonic::Request<super::RelayRequest>,
         ) -> std::result::Result<tonic::Response<super::RelayReply>, tonic::Status>;
-        /// What a node has read from its disk.
+        /// The replicas that a node has retained from earlier incarnations, or has on its disk.
         async fn saved(
             &self,
             request: tonic::Request<super::SavedRequest>,

@@ -70,11 +70,25 @@ pub enum Bug {
     SecondRollout,
     /// A new leader leaves a rollout where it is.
     RolloutAbandoned,
+    /// A node does not renew its lease while a long command runs.
+    LeaseWaitsForData,
+    /// A node discards its replicas when its incarnation ends.
+    ReplicasDiscarded,
+    /// A partition restarts without waiting for its last holder.
+    HolderNotAwaited,
+    /// A node that stops does not save the partitions that only it has.
+    StopWithoutSave,
+    /// Saved keys are erased when a node starts.
+    SaveErasedAtStart,
+    /// A budget is divided between primaries and replicas by the number of partitions.
+    BudgetByCount,
+    /// A script's write is rejected for lack of memory after the script has already written.
+    ScriptRejectedMidway,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 32] = [
+    pub const ALL: [Bug; 39] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -107,6 +121,13 @@ impl Bug {
         Bug::StaleSlot,
         Bug::SecondRollout,
         Bug::RolloutAbandoned,
+        Bug::LeaseWaitsForData,
+        Bug::ReplicasDiscarded,
+        Bug::HolderNotAwaited,
+        Bug::StopWithoutSave,
+        Bug::SaveErasedAtStart,
+        Bug::BudgetByCount,
+        Bug::ScriptRejectedMidway,
     ];
 }
 

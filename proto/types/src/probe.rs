@@ -40,6 +40,13 @@ pub enum Event {
         /// The epoch it is served under.
         epoch: Epoch,
     },
+    /// A partition restarted on this node from an out-of-date replica, without the keys of quorum tenants.
+    Restored {
+        /// The partition.
+        partition: PartitionId,
+        /// The epoch it is served under.
+        epoch: Epoch,
+    },
     /// A write was acknowledged, or a read of what was written: the reply is let go.
     Acknowledged {
         /// The partition.

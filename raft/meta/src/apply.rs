@@ -61,6 +61,7 @@ impl ClusterState {
                 members::boot(self, at_ms, boot, addrs, (zone, region))
             }
             Action::NodeDown { node, incarnation } => members::down(self, at_ms, *node, *incarnation),
+            Action::Stopping { node, incarnation } => members::announce_stop(self, *node, *incarnation),
             Action::SetMode { node, mode } => members::set_mode(self, at_ms, *node, *mode),
             Action::RemoveNode { node } => members::remove(self, *node),
             Action::SetWeight { node, weight } => members::set_weight(self, at_ms, *node, *weight),

@@ -47,7 +47,7 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
         Action::RemoveNode { node } => format!("node {node}"),
         Action::SetWeight { node, weight } => format!("node {node} {weight}"),
         Action::Place { changes } => placed(changes),
-        Action::ChangeInSync { .. } => return None,
+        Action::ChangeInSync { .. } | Action::Stopping { .. } => return None,
         Action::CreateTenant { tenant } => format!("tenant {} {}", tenant.id, tenant.name),
         Action::RemoveTenant { tenant, with_users: true } => format!("tenant {tenant} and its users"),
         Action::UpdateTenant { tenant, .. } | Action::RemoveTenant { tenant, .. } => {

@@ -67,7 +67,14 @@ impl ClusterState {
     }
 
     fn check_partition(&self, partition: &PartitionState) -> Checked {
-        let PartitionState { epoch, primary, replicas, in_sync, version, lost, lost_at_ms } = partition;
+        let PartitionState { epoch, primary, replicas, in_sync, version, lost, lost_at_ms, .. } = partition;
+        rule(primary.is_none() || partition.last_holders.is_empty(), || {
+            "last holders beside a primary".into()
+        })?;
+        for node in partition.last_holders.iter().map(|holder| &holder.node).chain(&partition.former_replicas)
+        {
+            rule(self.nodes.contains_key(node), || format!("node {node} held it, but is no member"))?;
+        }
         let seats: BTreeSet<_> = replicas.iter().collect();
         rule(seats.len() == replicas.len(), || format!("seats {replicas:?} are not distinct"))?;
         rule(seats.len() <= MAX_SEATS, || format!("{} seats", seats.len()))?;

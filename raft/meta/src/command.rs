@@ -77,6 +77,13 @@ pub enum Action {
         /// The boot that is judged; refused when the node has booted since.
         incarnation: Incarnation,
     },
+    /// Announces a clean stop. The node keeps its roles until it is down; partitions then wait longer for it.
+    Stopping {
+        /// The node.
+        node: NodeId,
+        /// The incarnation that stops; rejected when the node has booted since.
+        incarnation: Incarnation,
+    },
     /// Drains a member (`Draining`), has it leave (`Leaving`), or calls either off (`Active`).
     SetMode {
         /// The member.
@@ -333,6 +340,7 @@ impl Action {
             Action::IssueNode { .. } => "issue_node",
             Action::Boot { .. } => "boot",
             Action::NodeDown { .. } => "node_down",
+            Action::Stopping { .. } => "stopping",
             Action::SetMode { .. } => "set_mode",
             Action::RemoveNode { .. } => "remove_node",
             Action::SetWeight { .. } => "set_weight",

@@ -42,4 +42,4 @@ pub use role::RoleLease;
 pub use state::ClusterState;
 pub use tenant::{Ack, NewTenant, Tenant, TenantPlacement, TenantSettings};
 pub use user::{NewToken, NewUser, Token, User, UserRole};
-pub use version::{OLDEST_WRITTEN, VERSION};
+pub use version::{HOLDERS_VERSION, OLDEST_WRITTEN, VERSION};

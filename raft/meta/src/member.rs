@@ -90,6 +90,9 @@ pub struct Member {
     pub joined_at_ms: u64,
     /// When mode, status or weight last changed, or it last booted, in milliseconds since the Unix epoch.
     pub changed_at_ms: u64,
+    /// Whether its latest incarnation has announced a clean stop. It stays set while the node is down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopping: bool,
 }
 
 impl Member {
@@ -135,6 +138,7 @@ impl NewMember {
             metadata_version: self.metadata_version,
             joined_at_ms: at_ms,
             changed_at_ms: at_ms,
+            stopping: false,
         }
     }
 }

@@ -31,6 +31,14 @@ pub struct PartitionState {
     pub lost: u64,
     /// When that last happened, in milliseconds since the Unix epoch.
     pub lost_at_ms: Option<u64>,
+    /// While there is no primary: the last primary, and every replica that has left the in-sync set since. Nothing is committed
+    /// without a primary, so each of them had every committed write when its incarnation ended.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub last_holders: BTreeSet<Replica>,
+    /// While fewer replicas are in sync than the replication factor: the nodes that dropped out of the in-sync set and are not
+    /// back in it. Each may still have a replica, which may be out of date.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub former_replicas: BTreeSet<NodeId>,
 }
 
 impl PartitionState {
@@ -39,8 +47,32 @@ impl PartitionState {
         self.replicas.contains(&node)
     }
 
-    /// Whether nobody is left who holds the data: only a restart, empty, can bring it back.
+    /// Whether no replica is in sync. The partition then resumes from a replica that a node has retained, or restarts.
     pub fn is_vacant(&self) -> bool {
         self.primary.is_none() && self.in_sync.is_empty()
     }
+
+    /// Replaces the in-sync set and records who has left it. The primary must be up to date already.
+    pub(crate) fn set_in_sync(&mut self, in_sync: BTreeSet<Replica>, history: History) {
+        let before = std::mem::replace(&mut self.in_sync, in_sync);
+        let History::Kept { copies } = history else { return };
+        let left = || before.difference(&self.in_sync);
+        if self.primary.is_some() {
+            self.last_holders.clear();
+        } else {
+            self.last_holders.extend(left());
+        }
+        self.former_replicas.extend(left().map(|replica| replica.node));
+        let is_back = |node: &NodeId| self.in_sync.iter().any(|replica| replica.node == *node);
+        self.former_replicas.retain(|node| self.in_sync.len() < copies && !is_back(node));
+    }
+}
+
+/// Whether partitions record who has left their in-sync sets.
+#[derive(Clone, Copy)]
+pub(crate) enum History {
+    /// Some member's version of the metadata has no fields for it.
+    NotKept,
+    /// They do; `copies` is the replication factor.
+    Kept { copies: usize },
 }

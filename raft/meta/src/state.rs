@@ -3,8 +3,8 @@
 //! Changed by [`ClusterState::apply`] alone. Knows nothing of the log it is replicated by.
 
 use crate::{
-    AuditEntry, ClusterInfo, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN, PartitionState,
-    RoleLease, Tenant, User,
+    AuditEntry, ClusterInfo, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus, OLDEST_WRITTEN,
+    PartitionState, RoleLease, Tenant, User, partition::History,
 };
 use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
@@ -186,6 +186,15 @@ impl ClusterState {
     pub fn level(&self) -> u32 {
         let booted = self.nodes.values().filter(|member| member.incarnation > Incarnation(0));
         booted.map(|member| member.metadata_version).min().unwrap_or(OLDEST_WRITTEN)
+    }
+
+    pub(crate) fn history(&self) -> History {
+        match &self.cluster {
+            Some(cluster) if self.level() >= HOLDERS_VERSION => {
+                History::Kept { copies: cluster.copies.into() }
+            }
+            _ => History::NotKept,
+        }
     }
 
     /// The log index up to which this state is the result.

@@ -41,7 +41,7 @@ fn every_command_is_written_as_in_its_file() {
         assert_eq!(decode_command(&bytes).unwrap(), sample);
         // The second placement is there to make the sequence acceptable; the first one is the sample.
         if written.insert(name) {
-            compare(&format!("v6/commands/{name}.json"), &bytes);
+            compare(&format!("v7/commands/{name}.json"), &bytes);
         }
     }
 }
@@ -55,18 +55,18 @@ fn a_state_is_written_as_in_its_file_and_read_back_equal() {
         assert_eq!((again.digest(), again.applied_index()), (state.digest(), state.applied_index()));
     }
     // Before things are given back and removed, so that there is something of everything.
-    compare("v6/state.json", &encode_state(&state_after(FULL)));
+    compare("v7/state.json", &encode_state(&state_after(FULL)));
 }
 
 #[test]
 fn a_newer_version_is_refused_by_name() {
     let body = String::from_utf8(encode_state(&ClusterState::new())).unwrap();
-    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":7");
+    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":8");
     assert_ne!(body, newer);
     let error = decode_state(newer.as_bytes()).unwrap_err();
-    assert!(matches!(error, DecodeError::TooNew { found: 7, newest: VERSION }));
+    assert!(matches!(error, DecodeError::TooNew { found: 8, newest: VERSION }));
     let words =
-        "it was written in version 7 of the metadata, and this program reads versions up to 6: upgrade it";
+        "it was written in version 8 of the metadata, and this program reads versions up to 7: upgrade it";
     assert_eq!(error.to_string(), words);
     let error = decode_command(br#"{"version":9,"body":{}}"#).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 9, newest: VERSION }));
@@ -166,8 +166,9 @@ fn as_many_in_sync_changes_as_allowed_fit_into_an_entry() {
 
 #[test]
 fn nothing_is_written_for_those_who_read_no_release() {
-    // Before there are models, of which the oldest version has no words.
-    let (state, founding) = (state_after(15), command(create(4)));
+    // Before there are models and former replicas, which the oldest version cannot express.
+    let (state, founding) = (state_after(5), command(create(4)));
+    assert_eq!(state_after(15).encode_at(6).unwrap_err().what, "which nodes last held a partition");
     for level in [OLDEST_WRITTEN, VERSION + 1] {
         assert!(decode_state(&state.encode_at(level).unwrap()).is_ok());
         assert_eq!(decode_command(&founding.encode_at(level).unwrap()).unwrap(), founding);

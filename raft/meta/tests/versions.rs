@@ -59,7 +59,7 @@ fn the_log_of_version_4_is_written_the_same_again_but_for_its_first_command() {
 /// What releases wrote of every kind is read, and written the same for members that read no newer version.
 #[test]
 fn everything_of_earlier_versions_is_read_and_written_again() {
-    for level in [4, 5] {
+    for level in [4, 5, 6] {
         for file in fs::read_dir(files::path(&format!("v{level}/commands"))).unwrap() {
             let text = fs::read_to_string(file.unwrap().path()).unwrap();
             let command = decode_command(text.as_bytes()).unwrap();
@@ -69,8 +69,11 @@ fn everything_of_earlier_versions_is_read_and_written_again() {
         let state = decode_state(text.as_bytes()).unwrap();
         assert_eq!(state.models().is_empty(), level == 4);
         assert_eq!(String::from_utf8(state.encode_at(level).unwrap()).unwrap() + "\n", text);
-        let newer = decode_command(&read("v6/commands/change_libraries.json")).unwrap();
-        assert_eq!(newer.encode_at(level).unwrap_err().what, "which functions there are");
+        let libraries = decode_command(&read("v6/commands/change_libraries.json")).unwrap();
+        let unsayable = libraries.encode_at(level).err().map(|not_yet| not_yet.what);
+        assert_eq!(unsayable, (level < 6).then_some("which functions there are"));
+        let stopping = decode_command(&read("v7/commands/stopping.json")).unwrap();
+        assert_eq!(stopping.encode_at(level).unwrap_err().what, "that a node is stopping");
     }
 }
 

@@ -11,7 +11,7 @@ mod whereabouts;
 
 pub(crate) use leader::Step;
 pub(crate) use majority::Order;
-pub use majority::{Decision, RollCall, Standing};
+pub use majority::{Decision, GENERATION, RollCall, Standing};
 pub(crate) use whereabouts::Whereabouts;
 
 use crate::{
@@ -92,7 +92,7 @@ impl MetaRaft {
         let fence = Arc::new(Fence::new(Generation::noted(options.disk.as_ref())?));
         let published = machine.watch();
         let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
-        let channels = Arc::new(channels.fenced(fence.clone()));
+        let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
         let whereabouts = Arc::<Whereabouts>::default();
         let network = Network {
             me: options.node,

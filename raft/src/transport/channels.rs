@@ -13,7 +13,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use tokio::time::{Instant, error::Elapsed};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, error::Elapsed},
+};
 use tonic::transport::{Endpoint, Uri};
 
 /// How long opening a connection may take, unless something else is said.
@@ -67,6 +70,8 @@ pub struct Channels {
     fence: Option<Arc<Fence>>,
     open: Mutex<BTreeMap<String, Line>>,
     round_trips: Arc<RoundTrips>,
+    /// Where connections run; `None`: on the runtime of their first caller.
+    runtime: Option<Handle>,
 }
 
 /// Drops a channel whose first call is given up: its handshake would stay half made, and fail the next call.
@@ -85,7 +90,22 @@ impl Channels {
     pub fn new(connector: Arc<dyn Connector>) -> Channels {
         let (courier, open) = (connector.courier(), Mutex::new(BTreeMap::new()));
         let round_trips = Arc::default();
-        Channels { connector, courier, connect_timeout: CONNECT_TIMEOUT, fence: None, open, round_trips }
+        Channels {
+            connector,
+            courier,
+            connect_timeout: CONNECT_TIMEOUT,
+            fence: None,
+            open,
+            round_trips,
+            runtime: None,
+        }
+    }
+
+    /// Runs every connection on the current runtime. Callers on other runtimes share the connections, and must not be able
+    /// to delay Raft's messages on them.
+    #[must_use]
+    pub(crate) fn on_current_runtime(self) -> Channels {
+        Channels { runtime: Some(Handle::current()), ..self }
     }
 
     /// Has every call say of which generation of the cluster this member is.
@@ -221,6 +241,7 @@ impl Channels {
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true);
         let (connector, target) = (self.connector.clone(), addr.to_owned());
+        let _entered = self.runtime.as_ref().map(Handle::enter);
         let channel = endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let connecting = connector.connect(&target);
             async move { connecting.await.map(TokioIo::new) }

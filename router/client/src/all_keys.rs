@@ -3,13 +3,7 @@
 //!
 //! Each partition answers for a moment of its own. Knows nothing of nodes.
 
-use crate::{
-    core::{Call, Core},
-    error::CallError,
-    pieces::sum,
-    plan::partition_place,
-    view::View,
-};
+use crate::{call::Call, core::Core, error::CallError, pieces::sum, plan::partition_place, view::View};
 use futures_util::future::join_all;
 use predis_resp::{CommandId, CommandSpec, Reply, find, parse_integer};
 use predis_types::{PartitionId, ScanCursor};

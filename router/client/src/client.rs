@@ -4,8 +4,9 @@
 
 use crate::{
     all_keys::AllKeys,
+    call::{Call, Place},
     command::Command,
-    core::{Call, Core, Place},
+    core::Core,
     credentials::Credentials,
     error::CallError,
     follow::Follower,
@@ -77,6 +78,14 @@ pub struct Parts {
     pub rng: Box<dyn Rng>,
 }
 
+/// What a client is made for.
+enum Origin {
+    Application,
+    Proxy,
+    /// For another database of an existing client.
+    Selected(Client, Database),
+}
+
 impl Client {
     /// Connects to a cluster through any of its nodes, and follows its topology from then on.
     ///
@@ -111,12 +120,18 @@ impl Client {
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(follower.run(stream, sender));
-        Ok(Client::assemble(parts, outdated, tasks, None))
+        Ok(Client::assemble(parts, outdated, tasks, Origin::Application))
     }
 
     /// Puts a client together. To be called on a tokio runtime; opens nothing yet.
     pub fn with_parts(parts: Parts) -> Client {
-        Client::assemble(parts, Arc::default(), JoinSet::new(), None)
+        Client::assemble(parts, Arc::default(), JoinSet::new(), Origin::Application)
+    }
+
+    /// The same for a node's proxy endpoint, whose callers did not choose the deadline. A command that runs long, or waits
+    /// behind one that does, moves to a connection of its own and has no deadline while its node is the primary.
+    pub fn for_proxy(parts: Parts) -> Client {
+        Client::assemble(parts, Arc::default(), JoinSet::new(), Origin::Proxy)
     }
 
     /// A client of a numbered database, with connections of its own. To be called on a tokio runtime.
@@ -130,16 +145,15 @@ impl Client {
             settings: Settings { deadline: self.limit, ..reach.settings.clone() },
             rng: Box::new(SplitMix64::new(reach.with_rng(|rng| rng.next_u64()))),
         };
-        Client::assemble(parts, outdated.clone(), JoinSet::new(), Some((self.clone(), database)))
+        Client::assemble(parts, outdated.clone(), JoinSet::new(), Origin::Selected(self.clone(), database))
     }
 
-    fn assemble(
-        parts: Parts,
-        outdated: Arc<Notify>,
-        mut tasks: JoinSet<()>,
-        selected: Option<(Client, Database)>,
-    ) -> Client {
-        let (first, database) = selected.unzip();
+    fn assemble(parts: Parts, outdated: Arc<Notify>, mut tasks: JoinSet<()>, origin: Origin) -> Client {
+        let (is_proxy, database, first) = match origin {
+            Origin::Application => (false, Database::FIRST, None),
+            Origin::Proxy => (true, Database::FIRST, None),
+            Origin::Selected(first, database) => (first.inner.core.reach.is_proxy, database, Some(first)),
+        };
         let limit = parts.settings.deadline;
         let near = parts.settings.near.map(|settings| Arc::new(Near::new(settings)));
         let reach = Reach {
@@ -147,7 +161,8 @@ impl Client {
             tls: parts.tls,
             credentials: parts.credentials,
             settings: parts.settings,
-            database: database.unwrap_or_default(),
+            database,
+            is_proxy,
             rng: Mutex::new(parts.rng),
             near,
             news: Notify::new(),

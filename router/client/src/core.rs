@@ -10,6 +10,7 @@
 //! What was never sent may always be tried again. Knows nothing of what commands mean beyond their row in the table.
 
 use crate::{
+    call::{Call, Deadline, Place, Trail},
     connection::{Broken, Connection, End},
     error::{CallError, Setback},
     near::Near,
@@ -20,9 +21,9 @@ use crate::{
     view::View,
 };
 use arc_swap::ArcSwap;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply};
-use predis_types::PartitionId;
+use predis_resp::{CommandId, CommandSpec, FOR_EVER, Reply};
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -39,51 +40,6 @@ const REDIRECTIONS: u32 = 5;
 
 /// How long a partition that nobody serves, or a node that is left alone, is waited for before looking again.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-
-/// A command on its way.
-pub(crate) struct Call<'a> {
-    pub(crate) spec: &'static CommandSpec,
-    pub(crate) args: &'a [&'a [u8]],
-    /// The same, if they have memory of their own; otherwise empty. Of these a long one is not copied.
-    pub(crate) owned: &'a [bytes::Bytes],
-}
-
-impl Call<'_> {
-    fn reads(&self) -> bool {
-        self.spec.flags.contains(Flag::Readonly) && !self.spec.runs_script() && self.patience().is_none()
-    }
-
-    /// For how long it may wait at the node for something to take.
-    fn patience(&self) -> Option<Duration> {
-        self.spec.timeout_of(self.args).ok().flatten()
-    }
-
-    /// Whether it is about keys, rather than about all there are, which may take its time.
-    fn is_quick(&self) -> bool {
-        self.spec.keys.first != 0 && self.patience().is_none()
-    }
-}
-
-/// Where a call goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
-    /// To whoever serves this partition; calls with the same lane are carried out in order.
-    Partition { partition: PartitionId, lane: usize },
-    /// To any node.
-    Any,
-}
-
-/// What one call has come to.
-#[derive(Default)]
-struct Trail {
-    /// It was sent, and its answer has not come.
-    sent: bool,
-    attempts: u32,
-    redirections: u32,
-    /// A node did not know the connection any more.
-    unknown: bool,
-    last: Option<Setback>,
-}
 
 /// What all calls share.
 pub(crate) struct Core {
@@ -147,26 +103,38 @@ impl Core {
     ) -> Result<Reply, CallError> {
         self.budget.deposit();
         let mut trail = Trail::default();
-        let deadline = Instant::now() + limit + call.patience().unwrap_or_default();
-        match timeout_at(deadline, self.attempts(place, call, deadline, &mut trail)).await {
-            Ok(result) => result,
-            Err(_) if trail.sent && !self.routing.load().view.may_repeat(call.spec, call.args) => {
-                Err(CallError::Ambiguous { cause: Setback::Unanswered(limit) })
+        let deadline = Deadline::after(limit + call.timeout().unwrap_or_default());
+        {
+            let mut attempts = pin!(self.attempts(place, call, &deadline, &mut trail));
+            let mut until = deadline.earliest();
+            loop {
+                if let Ok(result) = timeout_at(until, &mut attempts).await {
+                    return result;
+                }
+                if std::mem::replace(&mut until, deadline.earliest()) >= until {
+                    break;
+                }
             }
-            Err(_) => Err(CallError::Deadline { limit, last: trail.last }),
         }
+        if trail.sent && !trail.may_repeat(call, &self.routing.load().view) {
+            return Err(CallError::Ambiguous { cause: Setback::Unanswered(limit) });
+        }
+        Err(CallError::Deadline { limit, last: trail.last })
     }
 
     async fn attempts(
         &self,
         place: Place,
         call: &Call<'_>,
-        deadline: Instant,
+        deadline: &Deadline,
         trail: &mut Trail,
     ) -> Result<Reply, CallError> {
         let turn = if place == Place::Any { self.turn.fetch_add(1, Relaxed) } else { 0 };
         let mut redirected = None;
         loop {
+            if trail.has_timed_out() {
+                return Ok(Reply::Null);
+            }
             // Asked for before looking, so that no news is missed.
             let news = self.reach.news.notified();
             let routing = self.routing.load_full();
@@ -187,7 +155,7 @@ impl Core {
                     }
                     Told::Later { line, may_have_run } => {
                         let refused = Setback::Refused { addr: upstream.addr.clone(), line };
-                        if may_have_run && !routing.view.may_repeat(call.spec, call.args) {
+                        if may_have_run && !trail.may_repeat(call, &routing.view) {
                             return Err(CallError::Ambiguous { cause: refused });
                         }
                         self.pay(refused, trail)?;
@@ -197,6 +165,8 @@ impl Core {
                             () = news => {}
                         }
                     }
+                    Told::WouldBlock if !std::mem::replace(&mut trail.runs_long, true) => {}
+                    Told::WouldBlock => return Ok(Reply::error(predis_resp::WOULD_BLOCK)),
                     // The next connection presents the token as it is by then.
                     Told::NoAuth(_) if !std::mem::replace(&mut trail.unknown, true) => {}
                     Told::NoAuth(line) => return Err(CallError::Auth(line)),
@@ -211,16 +181,23 @@ impl Core {
                     wait(news, until.min(Instant::now() + LOOK_AGAIN)).await;
                 }
                 Err(Failed::Sent(setback, end)) => {
-                    // A write that a node may yet read from a connection given up must not be sent again: it could be
-                    // carried out after later ones.
-                    let twice = end == End::GaveUp && !call.reads();
-                    if twice || !routing.view.may_repeat(call.spec, call.args) {
+                    if !self.may_resend(call, end) || !trail.may_repeat(call, &routing.view) {
                         return Err(CallError::Ambiguous { cause: setback });
                     }
                     self.pay_and_pause(setback, trail).await?;
                 }
                 Err(Failed::Auth(line)) => return Err(CallError::Auth(line)),
             }
+        }
+    }
+
+    /// Whether the way in which a connection ended allows sending its call again.
+    fn may_resend(&self, call: &Call<'_>, end: End) -> bool {
+        match end {
+            End::Gone => !(self.reach.is_proxy && call.spec.runs_script()),
+            // The node may yet read a write from the connection, and execute it after later ones. It may also be silent
+            // because of this very read.
+            End::GaveUp => call.reads() && (!self.reach.is_proxy || call.is_fast()),
         }
     }
 
@@ -231,28 +208,39 @@ impl Core {
         mode: Mode,
         place: Place,
         call: &Call<'_>,
-        deadline: Instant,
+        deadline: &Deadline,
         trail: &mut Trail,
     ) -> Result<Reply, Failed> {
         let soon = Instant::now() + self.reach.settings.silence_limit;
         let (lane, due) = match place {
+            _ if trail.runs_long => (0, soon + FOR_EVER),
             Place::Partition { lane, .. } if call.is_quick() => (lane, soon),
-            Place::Partition { lane, .. } => (lane, soon.max(deadline)),
-            Place::Any => (0, soon.max(deadline)),
+            Place::Partition { lane, .. } => (lane, soon.max(deadline.earliest())),
+            Place::Any => (0, soon.max(deadline.earliest())),
         };
-        let blocks = call.patience().is_some();
+        let blocks = call.timeout().is_some() || trail.runs_long;
         let mode = if call.spec.runs_script() { Mode::Script } else { mode };
         let connection =
             if blocks { upstream.lend().await? } else { upstream.connection(mode, lane).await? };
         let lost = || Setback::Lost { addr: upstream.addr.clone() };
-        let answer =
-            connection.send((call.args, call.owned), due).await.map_err(|_| Failed::Unsent(lost()))?;
-        trail.sent = true;
-        let answer = tokio::select! {
-            biased;
-            answer = answer => answer.ok(),
-            () = self.deposed(upstream, place), if blocks => None,
+        let sent = match trail.remaining_timeout(call) {
+            None => connection.send((call.args, call.owned), due).await,
+            Some((index, timeout)) => {
+                let mut args = call.args.to_vec();
+                args[index] = timeout.as_bytes();
+                connection.send((&args, &[]), due).await
+            }
         };
+        let answer = sent.map_err(|_| Failed::Unsent(lost()))?;
+        trail.sent = true;
+        let answer = async {
+            tokio::select! {
+                biased;
+                answer = answer => answer.ok(),
+                () = self.deposed(upstream, place), if blocks => None,
+            }
+        };
+        let answer = if trail.runs_long { deadline.suspend(answer).await } else { answer.await };
         let answer = answer.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
         trail.sent = false;
         match answer {

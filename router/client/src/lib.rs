@@ -15,6 +15,7 @@
 mod admin;
 mod all_keys;
 mod breaker;
+mod call;
 mod client;
 mod collections;
 mod command;

@@ -2,12 +2,7 @@
 //!
 //! Not atomic: others may see, and failures may leave, some pieces done and others not. Knows nothing of nodes.
 
-use crate::{
-    core::{Call, Core},
-    error::CallError,
-    plan::place_of,
-    view::View,
-};
+use crate::{call::Call, core::Core, error::CallError, plan::place_of, view::View};
 use futures_util::future::join_all;
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{Slot, key_slot};

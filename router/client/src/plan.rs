@@ -2,7 +2,7 @@
 //!
 //! Knows the command table and the tenant, and nothing of nodes.
 
-use crate::{core::Place, error::CallError, view::View};
+use crate::{call::Place, error::CallError, view::View};
 use predis_resp::{CommandId, CommandSpec, Reply, lookup};
 use predis_router::CrossSlot;
 use predis_types::{PartitionId, Slot, key_slot};

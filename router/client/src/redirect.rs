@@ -27,6 +27,8 @@ pub(crate) enum Told {
     },
     /// The connection is nobody's.
     NoAuth(String),
+    /// The command was not executed, and has to be sent on a connection of its own.
+    WouldBlock,
 }
 
 /// Takes a reply apart.
@@ -40,6 +42,7 @@ pub(crate) fn told(reply: Reply) -> Told {
             };
         }
         "NOAUTH" => return Told::NoAuth(line.into_owned()),
+        "WOULDBLOCK" if line == predis_resp::WOULD_BLOCK => return Told::WouldBlock,
         "AMBIGUOUS" => true,
         "CLUSTERDOWN" => line == UNACKNOWLEDGED_BEFORE,
         "TRYAGAIN" | "LOADING" | "MASTERDOWN" | "NOREPLICAS" => false,

@@ -35,6 +35,8 @@ pub(crate) struct Reach {
     pub(crate) credentials: Credentials,
     pub(crate) settings: Settings,
     pub(crate) database: Database,
+    /// See [`crate::Client::for_proxy`].
+    pub(crate) is_proxy: bool,
     pub(crate) rng: Mutex<Box<dyn Rng>>,
     /// Copies of values, if any are kept.
     pub(crate) near: Option<Arc<Near>>,
@@ -65,6 +67,8 @@ pub(crate) enum Mode {
     Tracked,
     /// The primary, for scripts: other calls do not wait behind one that runs long.
     Script,
+    /// The primary, for one call at a time.
+    Exclusive,
 }
 
 /// Why there is no connection.
@@ -159,7 +163,7 @@ impl Upstream {
     pub(crate) async fn lend(self: &Arc<Self>) -> Result<Arc<Connection>, NoConnection> {
         self.breaker.admit(Instant::now()).map_err(NoConnection::LeftAlone)?;
         let spare = std::iter::from_fn(|| lock(&self.spare).pop()).find(|spare| spare.is_open());
-        if let Some(spare) = spare { Ok(spare) } else { Box::pin(self.open(Mode::Primary)).await }
+        if let Some(spare) = spare { Ok(spare) } else { Box::pin(self.open(Mode::Exclusive)).await }
     }
 
     /// Takes such a connection back, once its call is answered.
@@ -183,7 +187,7 @@ impl Upstream {
 
     fn lane(&self, mode: Mode, number: usize) -> &Lane {
         let lanes = match mode {
-            Mode::Primary => &self.lanes,
+            Mode::Primary | Mode::Exclusive => &self.lanes,
             Mode::Replica => &self.replica_lanes,
             Mode::Tracked => &self.tracked_lanes,
             Mode::Script => &self.script_lanes,
@@ -265,7 +269,8 @@ impl Upstream {
             let shaken = tls.resp(&self.addr, stream).await;
             stream = shaken.map_err(|error| unreachable(format!("TLS: {error}")))?;
         }
-        let greeting = Greeting { login, mode, database: self.reach.database };
+        let is_shared = self.reach.is_proxy && mode != Mode::Exclusive;
+        let greeting = Greeting { login, mode, database: self.reach.database, is_shared };
         shake_hands(stream, &greeting).await.map_err(|error| match error {
             HandshakeError::Auth(line) => NoConnection::Auth(line),
             HandshakeError::Refused(line) => {

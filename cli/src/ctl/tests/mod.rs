@@ -29,6 +29,7 @@ const ROWS: &[Row] = &[
     Row("cluster activate 1", &["Cluster/Status", "Cluster/SetMode"]),
     Row("cluster weight one 50", &["Cluster/Status", "Cluster/SetWeight"]),
     Row("cluster forget one", &["Cluster/Status", "Cluster/Forget"]),
+    Row("cluster accept-loss --yes", &["Cluster/AcceptLoss"]),
     Row("cluster recover eu --lost one --yes", &["Cluster/Status", "Cluster/Recover"]),
     Row("cluster recover-majority --lost one --yes", &["Cluster/Status", "Cluster/RecoverMajority"]),
     Row("nodes one", &["Cluster/Status"]),

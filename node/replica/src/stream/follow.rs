@@ -54,6 +54,11 @@ impl<R: Row> Follow<R> {
         Follow::with(epoch, Tail { log: Log::new(Sequence(0), Epoch(0)), applied: Sequence(0) }, config)
     }
 
+    /// A replica that was loaded from disk. It has applied every entry up to `last`, which is of `last_epoch`.
+    pub fn restored(last: Sequence, last_epoch: Epoch, config: StreamConfig) -> Follow<R> {
+        Follow::with(last_epoch, Tail { log: Log::new(last, last_epoch), applied: last }, config)
+    }
+
     pub(super) fn with(epoch: Epoch, tail: Tail<R>, config: StreamConfig) -> Follow<R> {
         let (matched, known) = (tail.applied, (epoch, tail.log.last()));
         Follow { epoch, session: 0, config, tail, matched, known, receiving: None, spoiled: false }

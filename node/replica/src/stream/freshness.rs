@@ -26,6 +26,28 @@ pub struct Freshness {
 }
 
 impl Freshness {
+    /// That of a replica of unknown age, whose entries are committed up to `committed`.
+    pub fn committed_up_to(committed: Sequence) -> Freshness {
+        Freshness { committed, ..Freshness::default() }
+    }
+
+    /// The last entry that is known to be committed.
+    pub fn committed(&self) -> Sequence {
+        self.committed
+    }
+
+    /// Whether a replica that an earlier incarnation left behind can catch up from the primary that sent `probe`. The
+    /// partition must not have restarted in between.
+    ///
+    /// Every later primary has the committed entries. A former primary may also have applied entries that never were
+    /// committed, so those have to appear in the new primary's history.
+    pub fn may_follow<R: Row>(&self, follow: &Follow<R>, probe: &Part<R>) -> bool {
+        let is_shared = |end: &super::EpochEnd| end.epoch == follow.last_epoch() && follow.last() <= end.last;
+        follow.is_whole()
+            && follow.applied() <= probe.last
+            && (self.is_clean(follow) || probe.history.iter().any(is_shared))
+    }
+
     /// The copy goes on in another epoch: all that it has applied is committed.
     #[must_use]
     pub fn again(self, applied: Sequence) -> Freshness {
@@ -88,6 +110,7 @@ mod tests {
             committed: Sequence(committed),
             last: Sequence(last),
             page: None,
+            history: Vec::new(),
         }
     }
 

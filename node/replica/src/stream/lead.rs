@@ -2,6 +2,7 @@
 //! should be in sync.
 
 mod aside;
+mod backlog;
 mod progress;
 mod sets;
 
@@ -35,6 +36,8 @@ pub struct Lead<R> {
     asked: Option<Asked>,
     copies: u64,
     sessions: u64,
+    /// How many bytes of entries are kept for a replica that is absent; 0: none.
+    backlog_bytes: usize,
 }
 
 impl<R: Row> Lead<R> {
@@ -78,6 +81,7 @@ impl<R: Row> Lead<R> {
             asked: None,
             copies: 0,
             sessions: 0,
+            backlog_bytes: 0,
         };
         lead.observed(members, now);
         lead
@@ -86,11 +90,12 @@ impl<R: Row> Lead<R> {
     /// The same primary in a later epoch, which it was given without a break.
     #[must_use]
     pub fn again(self, epoch: Epoch, members: Members, now: u64) -> Lead<R> {
-        Lead::with(self.me, epoch, (self.log, self.committed), members, now, self.config)
+        let lead = Lead::with(self.me, epoch, (self.log, self.committed), members, now, self.config);
+        Lead { backlog_bytes: self.backlog_bytes, ..lead }
     }
 
-    /// What becomes of it once another one leads: only to be asked for when everybody in sync had everything, and
-    /// nothing was added since.
+    /// Turns it into a replica that has applied every entry. Unless all of them were committed, it may follow another
+    /// primary only if [`Freshness::may_follow`](super::Freshness::may_follow) allows it.
     pub fn retire(self, epoch: Epoch) -> super::Follow<R> {
         let tail = Tail { applied: self.log.last(), log: self.log };
         super::Follow::with(epoch, tail, self.config)
@@ -133,7 +138,7 @@ impl<R: Row> Lead<R> {
 
     /// Adds a change. What it says `write` adds to what others say, if somebody is to be told.
     pub fn append(&mut self, now: u64, write: impl FnOnce(&mut R)) -> Sequence {
-        if self.peers.is_empty() {
+        if !self.records_changes() {
             self.log.skip(self.epoch);
         } else {
             self.log.push(self.epoch, write);
@@ -191,10 +196,11 @@ impl<R: Row> Lead<R> {
         let may_copy = !self.counts(to);
         let peer = self.peers.get_mut(&to)?;
         let (session, first) = (peer.session, Sequence(0));
-        let ask = Part { epoch, session, first, entries: Entries::default(), committed, last, page: None };
+        let entries = Entries::default();
+        let ask = Part { epoch, session, first, entries, committed, last, page: None, history: Vec::new() };
         match &mut peer.stage {
             Stage::Unfit => None,
-            Stage::Unknown => Some(ask),
+            Stage::Unknown => Some(Part { history: self.history(), ..ask }),
             Stage::Copying(Copying { under_way: Some(_), .. }) => Some(ask),
             Stage::Streaming | Stage::Copying(_) if peer.sent < self.log.base() => {
                 // What it would need next is kept no more.
@@ -242,6 +248,7 @@ impl<R: Row> Lead<R> {
             committed: self.committed,
             last: self.log.last(),
             page: None,
+            history: Vec::new(),
         })
     }
 
@@ -335,7 +342,7 @@ impl<R: Row> Lead<R> {
         };
         let needed = self.peers.iter().filter(waits).map(|(_, peer)| peer.matched);
         let spared = needed.min().unwrap_or(self.log.last()).min(self.committed);
-        self.log.trim(spared, self.config.keep_bytes);
+        self.log.trim(spared, self.config.keep_bytes.max(self.backlog_bytes));
         // Where clients wait for what is not committed, that is bounded by what they have under way, and without it the
         // replicas that they wait for could not go on.
         let most_bytes = self.config.most_bytes.saturating_add(self.log.largest_bytes());

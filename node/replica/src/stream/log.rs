@@ -2,7 +2,7 @@
 //!
 //! Does not know what an entry says, nor which entries are committed.
 
-use super::{Entries, Row};
+use super::{Entries, EpochEnd, Row};
 use predis_types::{Epoch, Sequence};
 
 /// Entries `base + 1 ..= last`, in order.
@@ -33,6 +33,15 @@ impl<R: Row> Log<R> {
     /// The epoch of the last entry, or, of one that came as a copy, that in which it came.
     pub(super) fn last_epoch(&self) -> Epoch {
         self.entries.last_epoch().unwrap_or(self.base_epoch)
+    }
+
+    /// Where the base's epoch and each later one end, in order.
+    pub(super) fn epoch_ends(&self) -> impl Iterator<Item = EpochEnd> {
+        let ends = self.entries.runs().iter().scan(self.base, |last, run| {
+            *last += run.count;
+            Some(EpochEnd { epoch: run.epoch, last: Sequence(*last) })
+        });
+        std::iter::once(EpochEnd { epoch: self.base_epoch, last: self.base() }).chain(ends)
     }
 
     /// The memory of all entries, in bytes.

@@ -49,8 +49,23 @@ pub struct StreamConfig {
     pub patience_us: u64,
     /// How long after a change of the in-sync set whose outcome is unknown it is proposed again, in microseconds.
     pub retry_us: u64,
-    /// About how many bytes a page of a copy has; more if a single key has more.
+    /// About how many bytes the first pages of a full sync have; more if a single key has more.
     pub page_bytes: u64,
+}
+
+/// After so many pages of a full sync, its pages double in size.
+const PAGES_PER_DOUBLING: u64 = 32;
+
+/// Pages stop growing here, because their partition is locked while they are read.
+const MAX_GROWN_PAGE_BYTES: u64 = 256 << 10;
+
+impl StreamConfig {
+    /// About how many bytes the page with this index has. Each page of a partition costs a round trip, so the pages of a long
+    /// sync grow.
+    pub fn bytes_of_page(&self, index: u64) -> u64 {
+        let grown = self.page_bytes.saturating_mul(1 << (index / PAGES_PER_DOUBLING).min(32));
+        grown.min(MAX_GROWN_PAGE_BYTES).max(self.page_bytes)
+    }
 }
 
 impl Default for StreamConfig {
@@ -114,6 +129,17 @@ pub struct Part<R> {
     pub last: Sequence,
     /// The page that follows the entries, to be filled in by the caller before anything else changes.
     pub page: Option<PageHead>,
+    /// Where each epoch ends in the primary's log. Sent only while the primary does not know what the replica has.
+    pub history: Vec<EpochEnd>,
+}
+
+/// States that the primary's entries up to `last` are those that the primary of `epoch` had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct EpochEnd {
+    /// The epoch.
+    pub epoch: Epoch,
+    /// The last entry that both primaries share.
+    pub last: Sequence,
 }
 
 /// Which page of a copy this is.

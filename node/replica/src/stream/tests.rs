@@ -206,6 +206,7 @@ fn a_copy_never_begins_again_before_a_later_one() {
             committed: last,
             last,
             page: Some(head),
+            history: Vec::new(),
         }
     };
     take(&mut b, &page(2, 9), at(4));
@@ -222,7 +223,16 @@ fn heard(follow: &mut Follow<Vec<u64>>, first: u64, entries: &[(u64, u64)], comm
     let last = Sequence(first.0 + entries.len() as u64 - 1);
     let row = entries.iter().map(|(_, payload)| *payload).collect();
     let entries = Entries::new(entries.iter().map(run), row).unwrap();
-    follow.receive(&Part { epoch, session: 1, first, entries, committed, last, page: None });
+    follow.receive(&Part {
+        epoch,
+        session: 1,
+        first,
+        entries,
+        committed,
+        last,
+        page: None,
+        history: Vec::new(),
+    });
 }
 
 #[test]
@@ -251,7 +261,16 @@ fn what_the_last_primary_had_and_is_gone_is_counted_once() {
     let part = |epoch, last| {
         let (epoch, first) = (Epoch(epoch), Sequence(0));
         let (committed, last) = (Sequence(0), Sequence(last));
-        Part { epoch, session: 1, first, entries: Entries::default(), committed, last, page: None }
+        Part {
+            epoch,
+            session: 1,
+            first,
+            entries: Entries::default(),
+            committed,
+            last,
+            page: None,
+            history: Vec::new(),
+        }
     };
     b.receive(&part(1, 9));
     let lost = |b: &Follow<Vec<u64>>| b.clone().promote(B, Epoch(9), Members::default(), 0).2;

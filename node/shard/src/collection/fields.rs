@@ -38,7 +38,7 @@ impl<'a> Fields<'a> {
     }
 
     /// What they take, in bytes.
-    pub(super) fn cost(self) -> u64 {
+    pub(crate) fn cost(self) -> u64 {
         match self {
             Fields::Leaf(leaf) => leaf.0.len() as u64,
             Fields::Table(table) => table.cost(),

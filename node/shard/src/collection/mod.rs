@@ -20,6 +20,7 @@ use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::entry::Apart;
 use crate::hashing::KeyHasher;
+use crate::types::Kind;
 use draft::Draft;
 
 pub(crate) use fields::Fields;
@@ -31,7 +32,19 @@ pub(crate) use table::Table;
 
 /// The most fields of a collection, and what they may cost. COPY and a restore set it in one step.
 pub(crate) const MAX_FIELDS: usize = 1 << 21;
-const MAX_BYTES: usize = 512 << 20;
+pub(crate) const MAX_BYTES: usize = 512 << 20;
+
+/// The most fields, and their highest cost, that a collection of this kind may have.
+///
+/// A stream stores its consumer groups as fields too, two for each pending entry. They get headroom beyond the limit that
+/// XADD enforces, so that a group can still read a stream that is full.
+pub(crate) fn limits(kind: Kind) -> (usize, u64) {
+    if kind == Kind::STREAM {
+        (4 * MAX_FIELDS, 3 * MAX_BYTES as u64 / 2)
+    } else {
+        (MAX_FIELDS, MAX_BYTES as u64)
+    }
+}
 
 /// Going over so many bytes takes about as long as going over one field.
 const BYTES_PER_FIELD: usize = 512;

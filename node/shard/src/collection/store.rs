@@ -2,7 +2,7 @@
 
 use predis_types::packed::{Field, Unpack, pack};
 
-use super::{Fields, MAX_BYTES, MAX_FIELDS};
+use super::{Fields, MAX_BYTES, limits};
 use crate::arena::Place;
 use crate::cost;
 use crate::effect::{Effect, Journal};
@@ -116,9 +116,10 @@ impl Store<'_> {
 
 /// Refuses edits after which a collection would be too large.
 pub(crate) fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
+    let (max_fields, max_cost) = limits(kind);
     // A field takes two bytes of an edit at least, and then costs less than a hundred.
-    if edits.len() < MAX_FIELDS - before.len().min(MAX_FIELDS)
-        && before.cost() + 50 * edits.len() as u64 <= MAX_BYTES as u64
+    if edits.len() < max_fields.saturating_sub(before.len())
+        && before.cost() + 50 * edits.len() as u64 <= max_cost
     {
         return Ok(());
     }
@@ -130,7 +131,7 @@ pub(crate) fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Resul
             count += usize::from(old.is_none());
             cost += cost::of_field(kind.order(), name.len(), value.len()).saturating_sub(old.unwrap_or(0));
         }
-        (count, cost) == held || count <= MAX_FIELDS && cost <= MAX_BYTES as u64
+        (count, cost) == held || count <= max_fields && cost <= max_cost
     };
     // What is replaced is looked up only near the limits.
     let fits = fits(&|_| None) || fits(&|name| before.get(name).map(<[u8]>::len));

@@ -102,10 +102,20 @@ fn steps(mut args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
     Ok(steps)
 }
 
+fn last_written(steps: &[Step]) -> Option<usize> {
+    steps.iter().filter(|step| step.action != Action::Get).map(|step| step.bytes().end).max()
+}
+
+/// The least length of the string after a BITFIELD with these arguments; 0 if it writes nothing or is invalid.
+pub(crate) fn written_len(args: &[&[u8]]) -> usize {
+    let end = args.get(2..).and_then(|args| last_written(&steps(args).ok()?));
+    end.filter(|end| *end <= MAX_BULK_BYTES).unwrap_or(0)
+}
+
 /// `BITFIELD key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL] ...`
 pub(crate) fn bitfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (key, steps) = (request.key(), steps(&request.args[2..])?);
-    let end = steps.iter().filter(|step| step.action != Action::Get).map(|step| step.bytes().end).max();
+    let end = last_written(&steps);
     ensure(
         end.is_none() || request.command.id == CommandId::Bitfield,
         "ERR BITFIELD_RO only supports the GET subcommand",

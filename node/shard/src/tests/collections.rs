@@ -118,6 +118,30 @@ fn one_field_of_the_largest_hash_travels_alone_and_no_other_fits() {
 }
 
 #[test]
+fn a_full_stream_can_be_read_acknowledged_and_trimmed() {
+    let mut rig = Rig::new();
+    rig.script(&[("XGROUP CREATE q workers 0 MKSTREAM", "OK")]);
+    let xadd = predis_resp::find(b"xadd").unwrap();
+    for id in 1..=MAX_FIELDS {
+        rig.shard.execute(&cx!(rig), xadd, &["XADD", "q", &id.to_string(), "f", "v"], &mut rig.effects);
+        rig.effects.clear();
+    }
+    let full = "-ERR a collection may have 2097152 elements and take 512 MiB at most";
+    rig.script(&[
+        ("XADD q * f v", full),
+        ("XADD q MAXLEN 3000000 * f v", full),
+        ("XADD q MINID 1 * f v", full),
+    ]);
+    rig.script(&[("XGROUP CREATE q audit 0", "OK"), ("XGROUP CREATECONSUMER q workers w2", ":1")]);
+    assert!(!rig.call("XREADGROUP GROUP workers w1 COUNT 1000 STREAMS q >").is_error());
+    assert!(!rig.call("XAUTOCLAIM q workers w2 0 0 COUNT 10").is_error());
+    rig.script(&[("XACK q workers 1-0 2-0 1000-0 1001-0", ":3")]);
+    assert!(!rig.call(&format!("XADD q MAXLEN {MAX_FIELDS} * f v")).is_error());
+    assert!(!rig.call("XADD q MINID 4 * f v").is_error());
+    rig.script(&[("XLEN q", &format!(":{}", MAX_FIELDS - 1)), ("XTRIM q MINID 14", ":10")]);
+}
+
+#[test]
 fn a_scan_meets_every_field_once_while_others_come() {
     let (mut rig, mut met, mut cursor) = (Rig::new(), BTreeSet::new(), "0".to_owned());
     (0..2_000).for_each(|name| drop(rig.call(&format!("HSET h old{name} v"))));

@@ -70,6 +70,11 @@ impl Rig {
     }
 
     /// Runs a line of words; `""` is the empty word.
+    pub(crate) fn runs_long(&self, line: &str) -> bool {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        self.shard.runs_long(self.tenant, &self.shard.request(lookup(&args).unwrap(), &args))
+    }
+
     pub(super) fn call(&mut self, line: &str) -> Reply {
         let words = line.split(' ').map(|word| if word == "\"\"" { "" } else { word });
         let args: Vec<Bytes> = words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();

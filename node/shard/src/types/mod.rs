@@ -61,7 +61,7 @@ impl Kind {
     const SET: Kind = Kind(2);
     const LIST: Kind = Kind(3);
     const SORTED_SET: Kind = Kind(4);
-    const STREAM: Kind = Kind(5);
+    pub(crate) const STREAM: Kind = Kind(5);
     pub(crate) const EXPIRING_HASH: Kind = Kind(6);
 
     /// The version of the metadata from which on members know all types, and numbered databases.

@@ -91,6 +91,8 @@ pub(super) fn valid_label(given: &Bytes, what: &'static str) -> Result<Bytes, Er
 fn set_info(session: &Session, option: &Bytes, value: &Bytes) -> Result<Reply, Error> {
     if is(option, "LIB-NAME") {
         session.labels().lib_name = valid_label(value, "lib-name")?;
+        let is_shared = session.door == crate::front::Door::Resp && value == predis_resp::SHARED_CONNECTION;
+        session.is_shared.store(is_shared, std::sync::atomic::Ordering::Relaxed);
     } else if is(option, "LIB-VER") {
         session.labels().lib_ver = valid_label(value, "lib-ver")?;
     } else {

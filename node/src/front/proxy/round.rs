@@ -248,6 +248,7 @@ async fn here(
             Err(Refused::NoRoom) => Came::Refused(Error::NoRoom),
             // It was carried out, and may last: only what may be repeated is sent elsewhere.
             Err(Refused::Withheld) if !upstream.may_repeat(call) => Came::Refused(Error::Withheld),
+            Err(Refused::Interrupted) => Came::Refused(Error::Withheld),
             Err(_) => Came::There(upstream.call(&call.args).await),
         });
     }

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use predis_client::{CallError, Client, Credentials, Parts, Settings, View};
 use predis_meta::Ack;
 use predis_raft::Published;
-use predis_resp::Reply;
+use predis_resp::{CommandId, FOR_EVER, Reply};
 use predis_types::{Database, SplitMix64};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 /// How long a proxied command may take.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ impl Upstream {
         let (sender, view_of) = watch::channel(Arc::new(first));
         // Ends with the client, which holds the other end.
         tokio::spawn(follow(published, gate, sender));
-        let client = Client::with_parts(Parts {
+        let client = Client::for_proxy(Parts {
             view: view_of,
             connector: Arc::new(ToMembers(serving.connector.clone(), serving.meta.clone())),
             // Where there is TLS, the connector speaks it.
@@ -63,15 +63,71 @@ impl Upstream {
         said(self.0.call_raw(args, LIMIT + Duration::from_micros(SCRIPT_LIMIT_US)).await)
     }
 
-    /// The same for one that blocks. Where a failover may lose writes anyway, it waits on at the next primary.
-    pub(in crate::front) async fn block(&self, args: &[Bytes]) -> Reply {
+    /// The same for one that blocks until `deadline`. After a failover it waits on at the next primary, unless it may have
+    /// taken an element of a quorum tenant.
+    pub(in crate::front) async fn block(&self, call: &Call, deadline: Instant) -> Reply {
+        let mut args = call.args.clone();
+        if call.spec.id == CommandId::Xread
+            && let Err(error) = self.pin_stream_ids(call, &mut args).await
+        {
+            return said(Err(error));
+        }
+        let is_endless = call.spec.timeout_of(&args) == Ok(Some(FOR_EVER));
         loop {
-            match self.0.call_raw(args, LIMIT).await {
-                Err(CallError::Ambiguous { .. }) if !self.0.view().quorum => {}
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if let Some((at, timeout)) = call.spec.timeout_argument(&args, remaining).filter(|_| !is_endless)
+            {
+                args[at] = timeout.into();
+            }
+            match self.0.call_raw(&args, LIMIT).await {
+                Err(CallError::Ambiguous { .. }) if !(self.0.view().quorum && call.spec.may_write()) => {}
                 Ok(Reply::Null) => return Reply::NullArray,
                 done => return said(done),
             }
+            if Instant::now() >= deadline {
+                return Reply::NullArray;
+            }
         }
+    }
+
+    /// Replaces the ids of an XREAD that mean "from now on". Resolved again by the next primary, they would skip the entries
+    /// that were added in between.
+    async fn pin_stream_ids(&self, call: &Call, args: &mut [Bytes]) -> Result<(), CallError> {
+        let keys = call.spec.keys_of(&call.args);
+        let count = keys.len();
+        for key in keys {
+            let Some(id) = args.get(key + count).filter(|id| matches!(&id[..], b"$" | b"+")) else {
+                continue;
+            };
+            let info = self.0.call_raw(&["XINFO".into(), "STREAM".into(), args[key].clone()], LIMIT).await?;
+            let field = |name: &str| match &info {
+                Reply::Map(fields) => fields
+                    .iter()
+                    .find(|(field, _)| text_of(field) == Some(name.as_bytes()))
+                    .map(|(_, value)| value),
+                _ => None,
+            };
+            // `+` on a stream with entries does not block. Other errors are for XREAD itself to report.
+            let pinned = match &info {
+                Reply::Error(line) if line.starts_with("ERR no such key") => Some(&b"0-0"[..]),
+                _ if id == "$" || field("length") == Some(&Reply::Integer(0)) => {
+                    field("last-generated-id").and_then(text_of)
+                }
+                _ => None,
+            };
+            if let Some(pinned) = pinned {
+                args[key + count] = Bytes::copy_from_slice(pinned);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn text_of(reply: &Reply) -> Option<&[u8]> {
+    match reply {
+        Reply::Bulk(text) => Some(text),
+        Reply::Simple(text) => Some(text.as_bytes()),
+        _ => None,
     }
 }
 

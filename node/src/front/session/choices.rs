@@ -24,6 +24,7 @@ impl Session {
             only_looks: self.no_touch.load(Relaxed) | self.is_paused.load(Relaxed),
             tracker: self.tracking_id(),
             reader: self.tracked(),
+            may_block: !self.is_shared.load(Relaxed),
         }
     }
 

@@ -135,7 +135,7 @@ impl Rig {
             rings: predis_device::Rings::new(0),
             tracking,
             channels,
-            saves: crate::saving::Saves::new(Arc::new(MemoryDisk::new()), 0),
+            saves: Arc::new(crate::saving::Saves::new(Arc::new(MemoryDisk::new()), 0)),
             connector: Arc::new(Refuses),
             access: Arc::new(Access::new(clock.clone(), false)),
             meta,

@@ -146,7 +146,7 @@ impl Connection {
                 )
                 .await;
             let writes = calls.iter().any(|call| call.spec.may_write());
-            if writes && matches!(done, Ok(_) | Err(Refused::Withheld)) {
+            if writes && matches!(done, Ok(_) | Err(Refused::Withheld | Refused::Interrupted)) {
                 self.session.note_writes(std::iter::once(place.partition));
             }
             // What only reads may be sent again, and clients do so by themselves.

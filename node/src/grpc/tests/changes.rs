@@ -248,7 +248,8 @@ async fn settings_are_named_explained_and_checked() {
         unknown,
         is(
             Code::NotFound,
-            "name: must be one of copy-rate drift-thresholds home-region max-staleness-ms min-in-sync model-signers proxy-disconnect region-copies \
+            "name: must be one of busy-timeout copy-rate drift-thresholds evict-for-moves home-region lost-after max-staleness-ms \
+         min-in-sync model-signers proxy-disconnect region-copies \
          require-auth round-trip-ms save, got \"colour\""
         )
     );

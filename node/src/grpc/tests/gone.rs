@@ -34,7 +34,8 @@ impl Listener for One {
 async fn it_is_let_go_when_it_does_not_answer() {
     let rig = Rig::new().await;
     let (mut caller, node) = duplex(1 << 16);
-    let serving = tokio::spawn(serve(rig.shared.clone(), Box::new(One(Some(node))), rig.stop.subscribe()));
+    let serving =
+        tokio::spawn(serve(rig.shared.clone(), Box::new(One(Some(node))), None, rig.stop.subscribe()));
     let begun = Instant::now();
     // HTTP/2's first words and empty settings, and nothing after.
     caller.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();

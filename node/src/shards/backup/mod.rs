@@ -136,6 +136,8 @@ impl Backup {
             Decision::Serve { epoch } => epoch,
             Decision::Moved(node) => return Err(ReadError::Moved(node)),
             Decision::ClusterDown => return Err(ReadError::Unserved),
+            // Pages are read once the script or the long command has finished.
+            Decision::Wait if guarded.hand_over.is_none() => guarded.owner.epoch,
             Decision::Wait | Decision::TryAgain => return Err(ReadError::Moving),
         };
         let leading = guarded.leading_in(epoch).ok_or(ReadError::Moving)?;
@@ -161,14 +163,12 @@ impl Backup {
         let (mut served, mut counts) = (Vec::new(), Vec::new());
         for partition in self.partitions.all() {
             let guarded = partition.lock();
-            let Some(copy) = &guarded.copy else { continue };
-            if !matches!(self.partitions.decide(&guarded), Decision::Serve { .. }) {
+            if guarded.busy.is_none() && !matches!(self.partitions.decide(&guarded), Decision::Serve { .. }) {
                 continue;
             }
             served.push(partition.id);
-            let of =
-                |tenant| KeyCount { partition: partition.id, tenant, keys: copy.shard.len(tenant) as u64 };
-            counts.extend(copy.shard.tenants().map(of).filter(|count| count.keys > 0));
+            let of = |tenant| KeyCount { partition: partition.id, tenant, keys: guarded.stats(tenant).keys };
+            counts.extend(guarded.tenants().into_iter().map(of).filter(|count| count.keys > 0));
         }
         (served, counts)
     }
@@ -180,7 +180,7 @@ impl Reading {
         loop {
             match std::mem::replace(&mut self.stage, Stage::Over) {
                 Stage::Pages(from) => match self.page(from) {
-                    Ok(page) if page.is_empty() => tokio::task::yield_now().await,
+                    Ok(page) if page.is_empty() => self.until_unoccupied().await,
                     read => return Some(read.map(|page| Piece::Page(self.by_the_wall_clock(page)))),
                 },
                 Stage::Cutting(changes, cut) => {
@@ -204,6 +204,17 @@ impl Reading {
                 }
                 Stage::Over => return None,
             }
+        }
+    }
+
+    /// Yields, and waits for a script or a long command to finish if one occupies the partition.
+    async fn until_unoccupied(&self) {
+        tokio::task::yield_now().await;
+        let Some(partition) = self.partitions.get(self.id) else { return };
+        let mut released = std::pin::pin!(partition.released.notified());
+        released.as_mut().enable();
+        if partition.lock().is_occupied() {
+            released.await;
         }
     }
 
@@ -236,7 +247,7 @@ impl Reading {
     fn page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
         let partition = self.partitions.get(self.id).ok_or(ReadError::Changed)?;
         let mut guarded = partition.lock();
-        if guarded.script.is_some() {
+        if guarded.is_occupied() {
             self.stage = Stage::Pages(from);
             return Ok(Bytes::new());
         }

@@ -72,6 +72,31 @@ impl Copies {
         actions
     }
 
+    /// Fails a partition over to an in-sync replica while a long command or a script occupies it. Its effects are discarded
+    /// with the copy here. Nothing is returned, and nothing changed, if no replica has every earlier write.
+    pub fn abandon(&self, partition: PartitionId) -> Vec<HandOverAction> {
+        self.drive(partition, |guarded, now_us| {
+            let is_possible = guarded.is_occupied() && guarded.hand_over.is_none() && guarded.is_drained();
+            let Some(leading) = guarded.leading().filter(|_| is_possible && self.partitions.lease.is_valid())
+            else {
+                return Vec::new();
+            };
+            let Some(heir) = leading.heirs().find(|heir| !leading.lead.members().apart.contains(heir)) else {
+                return Vec::new();
+            };
+            let (epoch, node) = (leading.lead.epoch(), self.partitions.identity.node);
+            let (hand_over, steps) =
+                HandOver::step_aside(partition, epoch, node, heir.node, now_us, self.hand_over);
+            guarded.hand_over = Some(hand_over);
+            steps
+        })
+    }
+
+    /// Whether a long command occupies a partition.
+    pub fn is_busy(&self, partition: PartitionId) -> bool {
+        self.partitions.get(partition).is_some_and(|partition| partition.lock().busy.is_some())
+    }
+
     /// The partitions that this node serves and that others could go on with, each with whom it could give it to; in
     /// order. Those that are being handed over are not among them.
     pub fn inheritable(&self) -> Vec<(PartitionId, Vec<NodeId>)> {

@@ -7,11 +7,12 @@
 
 mod hand_over;
 mod receive;
+mod retained;
 mod saved;
 mod survey;
 mod update;
 
 pub use hand_over::HandOverAction;
-pub use saved::Saved;
+pub use retained::Saved;
 pub use survey::Extent;
 pub use update::Copies;

@@ -6,16 +6,16 @@ use super::update::Copies;
 use crate::{
     shards::{
         memory::Memory,
-        partitions::{Following, Moment, ShardCopy},
+        partitions::{Admission, Following, Moment, ShardCopy, Stream},
         streams::{Heard, Outgoing},
     },
     steady::Told,
 };
-use predis_changes::{ChangeError, Laid, read};
-use predis_replica::{Cursor, Row, may_tell};
+use predis_changes::{ChangeError, Changes, Laid, read};
+use predis_replica::{Cursor, Part, Row, may_tell};
 use predis_shard::{Discarded, Effect, Value};
 use predis_types::{
-    Epoch, Replica,
+    Epoch, PartitionId, Replica, TenantId,
     planted::{self, Bug},
 };
 use std::sync::atomic::Ordering::Relaxed;
@@ -30,11 +30,13 @@ impl Copies {
         made_after: Option<u64>,
     ) -> Vec<Heard> {
         let now = self.partitions.now();
-        told.into_iter().map(|told| self.receive_part(from, told, made_after, now)).collect()
+        let heard = told.into_iter().map(|told| self.receive_part(from, told, made_after, now)).collect();
+        self.memory.rebalance();
+        heard
     }
 
     fn receive_part(&self, from: Replica, told: Outgoing, made_after: Option<u64>, now: Moment) -> Heard {
-        let Outgoing { partition: id, part, page, vouched, .. } = told;
+        let Outgoing { partition: id, part, page, vouched, sizes, .. } = told;
         let Some(partition) = self.partitions.get(id) else { return Heard::OtherEpoch(Epoch(0)) };
         let mut guarded = partition.lock();
         let (owner, rng) = (guarded.owner, guarded.random());
@@ -42,9 +44,12 @@ impl Copies {
         let Some(copy) = guarded.copy.as_mut().filter(|_| speaks) else {
             return Heard::OtherEpoch(owner.epoch);
         };
+        if !self.admit(id, copy, &part, &sizes) {
+            return Heard::NoRoom;
+        }
         let Some(following) = copy.following_mut() else { return Heard::OtherEpoch(owner.epoch) };
         let received = following.follow.receive(&part);
-        let garbage = if received.begin_empty { self.begin_copy(copy) } else { Vec::new() };
+        let mut garbage = if received.begin_empty { self.begin_copy(copy) } else { Vec::new() };
         let cursor = copy.following_mut().and_then(|following| following.cursor);
         self.streams.counts.applied.fetch_add(received.apply.len() as u64, Relaxed);
         let mut unread = None;
@@ -71,9 +76,53 @@ impl Copies {
         }
         fresh.heard(&part, follow, made_after.filter(|_| vouched));
         let ack = follow.ack();
+        garbage.extend(self.track_first_sync(id, copy, &part));
         drop(guarded);
         drop(garbage);
         Heard::Ack(ack)
+    }
+
+    /// Decides how a new replica gets its data: it adopts a retained one, or reserves memory for a full sync. Returns false if
+    /// that does not fit.
+    fn admit(
+        &self,
+        id: PartitionId,
+        copy: &mut ShardCopy,
+        probe: &Part<Changes>,
+        sizes: &[(TenantId, u64)],
+    ) -> bool {
+        let Some(following) = copy.following_mut().filter(|following| following.is_pending()) else {
+            return true;
+        };
+        if let Some(retained) = self.adopt(id, following.lost, probe) {
+            self.memory.retire(&mut std::mem::replace(copy, retained));
+        } else if self.memory.reserve(id, sizes, |tenant| self.retained_bytes(id, tenant)) {
+            following.admission = Admission::Reserved;
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Keeps the reservation of a first sync up to date. The retained replica is freed once that sync supersedes it.
+    fn track_first_sync(
+        &self,
+        id: PartitionId,
+        copy: &mut ShardCopy,
+        part: &Part<Changes>,
+    ) -> Vec<Discarded> {
+        let Stream::Follow(following) = &mut copy.stream else { return Vec::new() };
+        if following.admission != Admission::Reserved {
+            return Vec::new();
+        }
+        let is_done = following.follow.is_whole() && following.follow.last() >= part.last;
+        if is_done {
+            following.admission = Admission::Done;
+            self.memory.release(id);
+        } else {
+            self.memory.note_arrived(id, &copy.shard);
+        }
+        if is_done || !following.is_blank() { self.discard_retained(id) } else { Vec::new() }
     }
 
     /// Empties a replica's copy, to make it anew.

@@ -1,150 +1,88 @@
-//! Copies on their way to a disk and from it. They lie beside their partitions, and nobody reads or changes them.
-//!
-//! Does not know files, nor whether a partition may go on from one.
+//! Retained replicas on their way to a disk and from it, one page at a time. Does not know files.
 
-use super::update::Copies;
+use super::{
+    retained::{Retained, Saved},
+    update::Copies,
+};
 use crate::shards::{
     memory::Memory,
-    partitions::{Following, Guarded, ShardCopy, Stream},
+    partitions::{Following, ShardCopy, Stream},
 };
 use bytes::Bytes;
 use predis_changes::{ChangeError, later, of_page, page, read};
-use predis_replica::{Cursor, Follow, Freshness, Members, Ownership};
+use predis_replica::{Cursor, Follow, Freshness};
 use predis_shard::{DeviceFailed, Unread};
-use predis_types::{Epoch, PartitionId, Sequence, lock};
-use serde::{Deserialize, Serialize};
-
-/// What is known of a saved copy; see `SavedCopy` in `replica.proto`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Saved {
-    pub(crate) epoch: Epoch,
-    pub(crate) last: Sequence,
-    pub(crate) lost: u64,
-    pub(crate) was_alone: bool,
-    pub(crate) is_snapshot: bool,
-}
-
-/// Whether a partition's copy is more than the empty one that a seat begins with.
-fn goes_on(guarded: &Guarded) -> bool {
-    guarded.copy.as_ref().is_some_and(|copy| match &copy.stream {
-        Stream::Follow(following) => following.cursor.is_some() || following.follow.last().0 > 0,
-        Stream::Lead(_) => true,
-    })
-}
+use predis_types::{PartitionId, lock};
 
 impl Copies {
-    /// Takes whole copies out of their partitions, once nothing is served any more: the primaries', and the wanted ones of others.
-    pub(crate) fn set_aside(&self, is_wanted: impl Fn(PartitionId) -> bool) {
-        for partition in self.partitions.all() {
-            let mut guarded = partition.lock();
-            let (Some(held), Some(copy)) = (guarded.held(), &guarded.copy) else { continue };
-            let (last, was_alone) = match &copy.stream {
-                Stream::Lead(leading) => (leading.lead.last(), !leading.lead.has_followers()),
-                Stream::Follow(Following { follow, .. })
-                    if held.whole && follow.last().0 > 0 && is_wanted(partition.id) =>
-                {
-                    // As a primary it applies what it has received and not heard to be committed.
-                    let (last, alone) = (
-                        follow.last(),
-                        Members { in_sync: [self.partitions.identity].into(), ..Members::default() },
-                    );
-                    self.lead_on(partition.id, &mut guarded, Epoch(held.epoch.0 + 1), alone);
-                    (last, false)
-                }
-                Stream::Follow(_) => continue,
-            };
-            let saved = Saved { epoch: held.epoch, last, lost: held.lost, was_alone, is_snapshot: false };
-            lock(&self.saved).extend(guarded.copy.take().map(|copy| (partition.id, (saved, copy))));
-        }
+    /// Prepares a retained replica for [`Copies::saved_page`], and describes what those pages will hold.
+    pub(crate) fn begin_saving(&self, id: PartitionId) -> Option<Saved> {
+        let mut all = lock(&self.retained);
+        let Retained { mut saved, copy, is_loaded } = all.remove(&id)?;
+        let copy = self.apply_unconfirmed(id, copy);
+        saved.tenants = Some(copy.shard.tenants().filter(|tenant| !copy.shard.is_empty(*tenant)).collect());
+        all.insert(id, Retained { saved: saved.clone(), copy, is_loaded });
+        Some(saved)
     }
 
-    /// The copies that lie aside.
-    pub(crate) fn saved(&self) -> Vec<(PartitionId, Saved)> {
-        lock(&self.saved).iter().map(|(id, (saved, _))| (*id, *saved)).collect()
-    }
-
-    /// A page of one, as a change whose times are the wall clock's, and where the next begins.
+    /// A page of a retained replica, as a change whose times are the wall clock's, and where the next begins.
     pub(crate) fn saved_page(
         &self,
         id: PartitionId,
         from: Cursor,
         unread: &mut Vec<Unread>,
     ) -> Result<(Bytes, Option<Cursor>), DeviceFailed> {
-        let saved = lock(&self.saved);
-        let Some((_, copy)) = saved.get(&id) else { return Ok((Bytes::new(), None)) };
+        let all = lock(&self.retained);
+        let Some(Retained { copy, .. }) = all.get(&id) else { return Ok((Bytes::new(), None)) };
         let (tenant, effects, next) = page(&copy.shard, from, unread, self.streams.config.page_bytes)?;
         Ok((later(of_page(tenant, 0, &effects), self.partitions.now().told.wall_ahead_ms), next))
     }
 
-    /// Lays an empty copy aside, to be loaded.
-    pub(crate) fn begin_loading(&self, id: PartitionId, saved: Saved) {
-        let follow = Follow::new(saved.epoch, self.streams.config);
-        let stream =
-            Stream::Follow(Following { follow, fresh: Freshness::default(), cursor: None, lost: saved.lost });
-        lock(&self.saved).insert(id, (saved, ShardCopy::new(self.partitions.empty_shard(id), stream)));
+    /// Retains an empty replica that [`Copies::load`] then fills. Does nothing if a replica that is as advanced is retained
+    /// already, or if this incarnation has heard from a primary of the partition.
+    pub(crate) fn begin_loading(&self, id: PartitionId, saved: &Saved) {
+        let Some(partition) = self.partitions.get(id) else { return };
+        let guarded = partition.lock();
+        let mut all = lock(&self.retained);
+        let is_new = |copy: &ShardCopy| copy.following().is_some_and(Following::is_pending);
+        let is_replicated = guarded.owner.primary.is_some() && !guarded.copy.as_ref().is_none_or(is_new);
+        if is_replicated || all.get(&id).is_some_and(|known| known.saved.rank() >= saved.rank()) {
+            return;
+        }
+        let follow = Follow::restored(saved.last, saved.rank().1, self.streams.config);
+        let following = Following::complete(follow, Freshness::committed_up_to(saved.committed), saved.lost);
+        let copy = ShardCopy::new(self.partitions.empty_shard(id), Stream::Follow(following));
+        if let Some(mut replaced) = all.insert(id, Retained { saved: saved.clone(), copy, is_loaded: false })
+        {
+            self.memory.retire(&mut replaced.copy);
+        }
     }
 
-    /// Applies such a change to one, unless that was dropped. A snapshot has nothing for tenants whose reads are linearizable.
+    /// The partitions whose retained replica is being loaded, in order.
+    pub(crate) fn loading(&self) -> Vec<PartitionId> {
+        lock(&self.retained).iter().filter(|(_, retained)| !retained.is_loaded).map(|(id, _)| *id).collect()
+    }
+
+    /// Applies a saved change to a replica that is being loaded. Does nothing if there is none any more.
     pub(crate) fn load(&self, id: PartitionId, change: Bytes) -> Result<(), ChangeError> {
-        let (mut all, now, table) = (lock(&self.saved), self.partitions.now(), self.memory.tenants.load());
-        let Some((saved, copy)) = all.get_mut(&id) else { return Ok(()) };
+        let (mut all, now, table) = (lock(&self.retained), self.partitions.now(), self.memory.tenants.load());
+        let Some(Retained { copy, is_loaded: false, .. }) = all.get_mut(&id) else { return Ok(()) };
         let change = later(change, -now.told.wall_ahead_ms);
         let change = read(&change, now.told.steady_ms)?;
-        if !(saved.is_snapshot && table.is_quorum(change.tenant))
-            && let Some(pool) = Memory::pool_of(copy, &table, change.tenant)
-        {
+        if let Some(pool) = Memory::pool_of(copy, &table, change.tenant) {
             let (shard, cx) = copy.on(change.tenant, pool, now, 0);
             change.effects.iter().for_each(|effect| shard.apply(&cx, effect, None));
         }
         Ok(())
     }
 
-    /// Drops those that are not to be kept, and those whose partition is seen to go on.
-    pub(crate) fn keep_saved(&self, keeps: impl Fn(PartitionId, Saved) -> bool) {
-        for (id, saved) in self.saved() {
-            if !keeps(id, saved) || self.partitions.get(id).is_none_or(|partition| goes_on(&partition.lock()))
-            {
-                let dropped = lock(&self.saved).remove(&id);
-                drop(dropped.map(|(_, mut copy)| self.memory.retire(&mut copy)));
-            }
+    /// Ends the loading of a replica, which is freed unless it `is_complete`.
+    pub(crate) fn end_loading(&self, id: PartitionId, is_complete: bool) {
+        let mut all = lock(&self.retained);
+        let Some(retained) = all.get_mut(&id).filter(|retained| !retained.is_loaded) else { return };
+        retained.is_loaded = true;
+        if !is_complete && let Some(mut incomplete) = all.remove(&id) {
+            self.memory.retire(&mut incomplete.copy);
         }
-    }
-
-    /// Whether a partition goes on here from what was saved at a stop. That is dropped once the node is in sync with another primary.
-    pub(super) fn resumes(
-        &self,
-        id: PartitionId,
-        guarded: &Guarded,
-        owner: &Ownership,
-        members: &Members,
-    ) -> bool {
-        let (mut all, me) = (lock(&self.saved), self.partitions.identity);
-        if owner.primary != Some(me)
-            && members.in_sync.contains(&me)
-            && let Some((_, mut copy)) = all.remove(&id)
-        {
-            drop(self.memory.retire(&mut copy));
-        }
-        owner.primary == Some(me)
-            && members.in_sync.len() == 1
-            && !goes_on(guarded)
-            && all.get(&id).is_some_and(|(saved, _)| !saved.is_snapshot && saved.lost == members.lost)
-    }
-
-    /// The copy that a partition begins from here, and its last change. One that was lost begins from a snapshot alone.
-    pub(super) fn take_saved(&self, id: PartitionId, members: &Members) -> Option<(Sequence, ShardCopy)> {
-        let mut all = lock(&self.saved);
-        all.get(&id).filter(|(saved, _)| saved.is_snapshot || saved.lost == members.lost)?;
-        all.remove(&id).map(|(saved, copy)| (saved.last, copy))
-    }
-
-    /// Whether this node is the primary of a partition that has keys, and no replica in sync that stays.
-    pub(crate) fn has_last_copies(&self) -> bool {
-        self.partitions.all().iter().any(|partition| {
-            partition.lock().copy.as_ref().is_some_and(|copy| {
-                copy.leading().is_some_and(|leading| leading.heirs().next().is_none())
-                    && copy.shard.tenants().any(|tenant| !copy.shard.is_empty(tenant))
-            })
-        })
     }
 }

@@ -2,16 +2,21 @@
 //!
 //! `predis_replica` decides what a copy becomes.
 
+use super::retained::Retained;
 use crate::shards::{
     memory::Memory,
-    partitions::{Following, Guarded, Leading, Partition, Partitions, ShardCopy, Stream},
+    partitions::{Admission, Following, Guarded, Leading, Partition, Partitions, ShardCopy, Stream},
     streams::Streams,
 };
 use predis_changes::Changes;
 use predis_replica::{CopyStep, Follow, Freshness, HandOverConfig, Lead, Members, Ownership, copy_step};
-use predis_types::{Epoch, PartitionId, lock, probe::Event};
+use predis_types::{
+    Epoch, PartitionId, lock, mix64,
+    planted::{self, Bug},
+    probe::Event,
+};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex,
         atomic::{
@@ -35,17 +40,18 @@ pub struct Copies {
     pub(super) metadata_index: watch::Sender<u64>,
     /// One applied state at a time.
     pub(super) updating: Mutex<()>,
-    /// What lies aside. Locked after a partition, never before.
-    pub(super) saved: Mutex<std::collections::BTreeMap<PartitionId, (super::Saved, ShardCopy)>>,
+    /// Shared by all incarnations. Locked after a partition, never before.
+    pub(super) retained: Arc<Mutex<BTreeMap<PartitionId, Retained>>>,
 }
 
 impl Copies {
-    /// None yet.
+    /// None yet, besides those that the `previous` incarnation has retained.
     pub(in crate::shards) fn new(
         partitions: Arc<Partitions>,
         streams: Arc<Streams>,
         memory: Arc<Memory>,
         hand_over: HandOverConfig,
+        previous: Option<&Copies>,
     ) -> Copies {
         Copies {
             partitions,
@@ -55,7 +61,7 @@ impl Copies {
             begun_index: AtomicU64::new(0),
             metadata_index: watch::Sender::default(),
             updating: Mutex::new(()),
-            saved: Mutex::default(),
+            retained: previous.map(|previous| previous.retained.clone()).unwrap_or_default(),
         }
     }
 
@@ -107,7 +113,8 @@ impl Copies {
 
     fn update_one(&self, partition: &Partition, owner: Ownership, members: Members) {
         let mut guarded = partition.lock();
-        let held = guarded.held().filter(|_| !self.resumes(partition.id, &guarded, &owner, &members));
+        let held =
+            guarded.held().filter(|_| !self.prefers_retained(partition.id, &guarded, &owner, &members));
         let step = copy_step(self.partitions.identity, held.as_ref(), &owner, &members);
         let steps = guarded.hand_over.as_mut().map_or_else(Vec::new, |moving| moving.observed(owner.epoch));
         if std::mem::replace(&mut guarded.owner, owner) != owner {
@@ -127,14 +134,21 @@ impl Copies {
         {
             sink.gone(partition.id);
         }
-        if ends && guarded.script.take().is_some() {
+        if ends && guarded.is_occupied() {
+            (guarded.script, guarded.busy) = (None, None);
             partition.released.notify_waiters();
         }
         let mut garbage = Vec::new();
-        if empty && let Some(mut copy) = guarded.copy.take() {
+        if step == (CopyStep::Lead { empty: true }) && guarded.leading().is_none() {
+            // An out-of-date replica is better to restart from than nothing.
+            garbage = self.retain(partition.id, &mut guarded);
+        } else if empty && let Some(mut copy) = guarded.copy.take() {
             drop(guarded);
             garbage = self.memory.retire(&mut copy);
             guarded = partition.lock();
+        }
+        if step != CopyStep::Keep {
+            self.memory.release(partition.id);
         }
         match step {
             CopyStep::None | CopyStep::Discard => {}
@@ -143,7 +157,13 @@ impl Copies {
             CopyStep::Follow { empty: true } => {
                 let follow = Follow::new(owner.epoch, self.streams.config);
                 let fresh = Freshness::default();
-                let following = Following { follow, fresh, cursor: None, lost: members.lost };
+                let following = Following {
+                    follow,
+                    fresh,
+                    cursor: None,
+                    lost: members.lost,
+                    admission: Admission::Pending,
+                };
                 let shard = self.partitions.empty_shard(partition.id);
                 guarded.copy = Some(ShardCopy::new(shard, Stream::Follow(following)));
             }
@@ -163,27 +183,20 @@ impl Copies {
         if let Some(leading) = guarded.copy.as_mut().and_then(ShardCopy::leading_mut)
             && *leading.lead.members() != members
         {
+            let has_shrunk = !leading.lead.members().in_sync.is_subset(&members.in_sync);
             leading.lead.observed(members, self.partitions.clock.mono_us());
+            if has_shrunk {
+                self.streams.start_backlog(leading);
+            }
             self.streams.tell_all(id, leading);
         }
     }
 
-    /// The partition begins here: from a saved copy, or empty.
+    /// The partition begins here: from a retained replica, or empty.
     fn start(&self, id: PartitionId, guarded: &mut Guarded, epoch: Epoch, members: Members) {
         let Partitions { identity, clock, probe, .. } = &*self.partitions;
-        if let Some((last, mut copy)) = self.take_saved(id, &members) {
-            let mut leading = Leading::new(Lead::resume(
-                *identity,
-                epoch,
-                last,
-                members,
-                clock.mono_us(),
-                self.streams.config,
-            ));
-            self.streams.tell_all(id, &mut leading);
-            copy.stream = Stream::Lead(leading);
-            self.memory.take_up_pools(&mut copy, guarded.random());
-            guarded.copy = Some(copy);
+        let is_forgotten = members.recovered && planted::active(Bug::RecoveryForgotten);
+        if !is_forgotten && self.lead_from_retained(id, guarded, epoch, &members) {
             return;
         }
         let lead = Lead::new(*identity, epoch, members, clock.mono_us(), self.streams.config);
@@ -214,27 +227,36 @@ impl Copies {
             }
         };
         let mut leading = Leading::new(lead);
+        self.streams.start_backlog(&mut leading);
         self.streams.tell_all(id, &mut leading);
         let mut copy = ShardCopy { shard, pools, stream: Stream::Lead(leading) };
-        for change in behind.iter() {
-            let now = (self.partitions.now(), guarded.random());
-            if let Err(error) = self.apply(&mut copy, &change, None, now) {
+        self.memory.take_up_pools(&mut copy, guarded.random());
+        self.apply_all(id, &mut copy, &behind, guarded.random());
+        guarded.copy = Some(copy);
+    }
+
+    /// Applies changes that a complete replica has received.
+    pub(super) fn apply_all(&self, id: PartitionId, copy: &mut ShardCopy, changes: &Changes, mut rng: u64) {
+        for change in changes.iter() {
+            rng = mix64(rng);
+            if let Err(error) = self.apply(copy, &change, None, (self.partitions.now(), rng)) {
                 tracing::error!(partition = id.0, %error, "a change that was received cannot be applied");
             }
         }
-        self.memory.take_up_pools(&mut copy, guarded.random());
-        guarded.copy = Some(copy);
     }
 
     /// The copy becomes a replica's in this epoch, or goes on as such.
     fn follow_on(&self, guarded: &mut Guarded, epoch: Epoch, members: &Members) {
         let Some(ShardCopy { shard, pools, stream }) = guarded.copy.take() else { return };
-        let (follow, fresh) = match stream {
-            Stream::Lead(leading) => (leading.lead.retire(epoch), Freshness::default()),
-            Stream::Follow(Following { follow, fresh, .. }) => (follow.again(epoch), fresh),
+        let (follow, fresh, admission) = match stream {
+            Stream::Lead(leading) => (leading.lead.retire(epoch), Freshness::default(), Admission::Done),
+            Stream::Follow(following) if following.is_blank() => {
+                (following.follow.again(epoch), following.fresh, Admission::Pending)
+            }
+            Stream::Follow(Following { follow, fresh, .. }) => (follow.again(epoch), fresh, Admission::Done),
         };
         let fresh = fresh.again(follow.applied());
-        let following = Following { follow, fresh, cursor: None, lost: members.lost };
+        let following = Following { follow, fresh, cursor: None, lost: members.lost, admission };
         let mut copy = ShardCopy { shard, pools, stream: Stream::Follow(following) };
         self.memory.take_up_pools(&mut copy, guarded.random());
         guarded.copy = Some(copy);

@@ -1,10 +1,10 @@
 //! Room for copies on nodes with less memory: they say how full their part for copies is, and the primaries whose copies
 //! they hold use less of their own.
 //!
-//! Every primary cuts back by as much as the fullest of its replicas is too full, and goes up again little by little, up to
-//! its whole part. All who send copies to one node do so alike, without speaking to each other.
+//! A primary stops growing as soon as one of its replicas is too full, and then cuts back by as much. The cap is lifted as soon as
+//! all of them have room again, so that nothing is evicted needlessly. Primaries do this without speaking to each other.
 
-use super::{tenancy::Memory, tenants::WHOLE};
+use super::{table::WHOLE, tenancy::Memory};
 use crate::shards::partitions::Queue;
 use predis_types::TenantId;
 use std::collections::BTreeMap;
@@ -31,8 +31,7 @@ fn next(room: u32, fullest: u32) -> u32 {
         // Not by more than half at once: a node that is about to get fewer copies is full for a moment.
         fullest if fullest > HIGH => (room * AIM / fullest).max(room / 2),
         fullest if fullest >= LOW => room,
-        // A quarter of the way, since what it leads to shows late.
-        fullest => room + room * (AIM - fullest) / WHOLE / 4 + 1,
+        _ => WHOLE,
     };
     next.clamp(LEAST, WHOLE)
 }
@@ -48,22 +47,37 @@ impl Memory {
     /// would hear when it is less full.
     pub fn told_full(&self, queue: &Queue, full: BTreeMap<TenantId, u32>) {
         let mut known = self.full.lock();
-        if !queue.is_closed() {
-            known.insert(queue.to, full);
+        if queue.is_closed() {
+            return;
+        }
+        let is_too_full =
+            |full: &BTreeMap<TenantId, u32>, id: &TenantId| full.get(id).is_some_and(|full| *full > HIGH);
+        let was_too_full = |id: &TenantId| known.get(&queue.to).is_some_and(|before| is_too_full(before, id));
+        let overflowing: Vec<TenantId> =
+            full.keys().copied().filter(|id| is_too_full(&full, id) && !was_too_full(id)).collect();
+        known.insert(queue.to, full);
+        drop(known);
+        // The primaries stop growing at once. Until the next cut they could overfill a small node many times.
+        if !overflowing.is_empty() {
+            let _changing = self.tenants.change();
+            self.tenants.set_rooms(
+                |id, room, used| if overflowing.contains(&id) { room.min(used.max(LEAST)) } else { room },
+            );
         }
     }
 
     /// Has every tenant use as much as its replicas have room for. To be called every half second or so: what replicas say
     /// must show the last change.
     pub fn leave_room(&self) {
+        // In this order, so that a cap that `told_full` has just set is not lifted on older news.
+        let changing = self.tenants.change();
         let fullest = fullest(self.full.lock().values());
-        let shrunk = {
-            let _changing = self.tenants.change();
-            self.tenants.set_rooms(|id, room| next(room, fullest.get(&id).copied().unwrap_or(UNTOLD)))
-        };
-        if shrunk {
-            self.trim();
-        }
+        self.tenants.set_rooms(|id, room, used| match fullest.get(&id).copied().unwrap_or(UNTOLD) {
+            fullest if fullest > HIGH => next(room.min(used), fullest),
+            fullest => next(room, fullest),
+        });
+        drop(changing);
+        self.rebalance();
     }
 }
 
@@ -81,19 +95,25 @@ fn fullest<'a>(replicas: impl Iterator<Item = &'a BTreeMap<TenantId, u32>>) -> B
 mod tests {
     use super::*;
 
-    /// Primaries that fill what they may, each with so many bytes for its part and a copy of all of it on a node that has
-    /// `copies` bytes for these. How full that is at each look, and what share the primaries use in the end.
+    /// Primaries that grow as far as they may, each with a budget of so many bytes, and replicas on one node that has `copies`
+    /// bytes for them. Returns how full that node is at each look, and the primaries' caps in the end. If reports are `late`, a
+    /// cut shows only a look later.
     fn looks(parts: &[u64], copies: u64, late: bool) -> (Vec<u32>, Vec<u32>) {
-        let mut rooms = vec![WHOLE; parts.len()];
+        let (mut rooms, mut used) = (vec![WHOLE; parts.len()], vec![0; parts.len()]);
+        let full = |used: &[u32]| {
+            let bytes: u64 = parts.iter().zip(used).map(|(part, used)| part * u64::from(*used) / 1_000).sum();
+            u32::try_from(bytes * 1_000 / copies).unwrap()
+        };
         let (mut said, mut seen) = (0, Vec::new());
         for _ in 0..200 {
-            let used: u64 =
-                parts.iter().zip(&rooms).map(|(part, room)| part * u64::from(*room) / 1_000).sum();
-            let full = u32::try_from(used * 1_000 / copies).unwrap();
-            let heard = if late { said } else { full };
-            said = full;
-            seen.push(full);
-            rooms.iter_mut().for_each(|room| *room = next(*room, heard));
+            used = used.iter().zip(&rooms).map(|(used, room)| *used.min(room)).collect();
+            while used != rooms && full(&used) <= HIGH {
+                used = used.iter().zip(&rooms).map(|(used, room)| (used + 1).min(*room)).collect();
+            }
+            let heard = if late { said.max(full(&used)) } else { full(&used) };
+            said = full(&used);
+            seen.push(said);
+            rooms = used.iter().map(|used| next(*used, heard)).collect();
         }
         (seen, rooms)
     }
@@ -116,13 +136,7 @@ mod tests {
     fn where_there_is_room_all_is_used() {
         let (seen, rooms) = looks(&[100_000, 100_000], 240_000, false);
         assert_eq!((rooms, seen.iter().max()), (vec![WHOLE; 2], Some(&833)));
-        // One that was cut back comes up again once there is.
-        let mut room = 100;
-        let steps = (0..).take_while(|_| {
-            room = next(room, UNTOLD);
-            room < WHOLE
-        });
-        assert!((10..60).contains(&steps.count()));
+        assert_eq!(next(100, LOW - 1), WHOLE, "a cap is lifted as soon as there is room");
     }
 
     #[test]

@@ -54,7 +54,13 @@ pub(in crate::shards) struct Owed {
 impl Memory {
     /// Evicts until the tenant keeps its budget; what is left of that, if it takes long. The work is bounded by a constant and
     /// by what was written, which suffices for a tenant that kept its budget before.
-    pub(in crate::shards) fn begin_room(&self, tenant: TenantId, written_bytes: usize) -> Option<Owed> {
+    pub(in crate::shards) fn begin_room(
+        &self,
+        tenant: TenantId,
+        written_bytes: usize,
+        now_us: u64,
+    ) -> Option<Owed> {
+        self.tenants.load().note_eviction(tenant, now_us);
         let steps = steps_for(written_bytes) - AT_ONCE;
         self.evict_some(tenant, AT_ONCE).then_some(Owed { tenant, steps })
     }
@@ -92,6 +98,16 @@ impl Memory {
         self.trim_some(STEPS);
     }
 
+    /// Divides the budgets by what is in use now, and begins to evict where one is exceeded. Call it after replicas have grown
+    /// or shrunk, with no partition locked.
+    pub(in crate::shards) fn rebalance(&self) {
+        self.tenants.rebalance();
+        let table = self.tenants.load();
+        if table.ids().filter_map(|tenant| table.pool(tenant)).any(|pool| pool.over() && pool.has_victims()) {
+            self.trim_some(AT_ONCE);
+        }
+    }
+
     /// Whether more room can be made at once.
     fn trim_some(&self, steps: usize) -> bool {
         let (mut beyond, mut goes_on) = (false, false);
@@ -109,8 +125,8 @@ impl Memory {
         self.beyond.load(Relaxed) && self.trim_some(TRIM_STEPS)
     }
 
-    /// Lets a partition judge its next candidate; false when it cannot now. A tail that is not backed by a keyspace on
-    /// this pool any more is taken out of the pool's table.
+    /// Lets a partition evaluate its next candidate. Returns false if it stays locked. A partition that has to stay as it is,
+    /// or has no keyspace on this pool any more, is taken out of the pool's table, so that others are asked.
     fn judge(
         &self,
         (tenant, is_quorum): (TenantId, bool),
@@ -118,15 +134,17 @@ impl Memory {
         (index, class): (usize, usize),
     ) -> bool {
         let Some(partition) = self.partitions.all().get(index) else { return false };
-        let mut guarded = partition.lock();
+        let Some(mut guarded) = partition.lock_unless_busy() else { return false };
         let (now, rng) = (self.partitions.now(), guarded.random());
         let backed = |known: &Arc<Pool>| Arc::ptr_eq(known, pool);
-        let stopped = guarded.is_stopped();
+        if guarded.is_stopped() {
+            guarded.is_withdrawn = true;
+            self.beyond.store(true, Relaxed);
+            pool.withdraw(index);
+            return true;
+        }
         match &mut guarded.copy {
             Some(copy) if copy.leading().is_some() && copy.pools.get(tenant).is_some_and(backed) => {
-                if stopped {
-                    return false;
-                }
                 let mut ledger = self.streams.ledger(copy);
                 let (shard, cx) = copy.on(tenant, pool, now, rng);
                 let evicted = shard.evict(&cx, class, &mut ledger);

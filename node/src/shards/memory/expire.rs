@@ -46,7 +46,8 @@ impl Memory {
     }
 
     fn expire_in(&self, partition: &Partition, limit: usize, step: &mut Expiry) {
-        let mut guarded = partition.lock();
+        let Some(mut guarded) = partition.lock_unless_busy() else { return };
+        self.republish(&mut guarded);
         let Some(first_ms) = guarded.own().and_then(|copy| copy.shard.first_expiry_ms()) else { return };
         if first_ms >= self.partitions.now().told.steady_ms {
             step.note(first_ms);

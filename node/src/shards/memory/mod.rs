@@ -9,18 +9,22 @@ mod evict;
 mod expire;
 mod full;
 mod models;
+mod moves;
 mod shadows;
+mod share;
 mod stats;
+mod table;
 mod tenancy;
 mod tenants;
 mod tiers;
 
 pub use expire::Expiry;
 pub use models::{Known, Models, Tried};
+pub use moves::MoveEviction;
 pub use shadows::{InForce, Judged};
-pub use tenants::Budget;
+pub use table::Budget;
 pub use tiers::Tiers;
 
 pub(super) use evict::{Owed, is_over};
+pub(super) use table::Table;
 pub use tenancy::Memory;
-pub(super) use tenants::Table;

@@ -5,7 +5,7 @@
 //! ```
 //! Does not know how they judge.
 
-use super::{models::Models, tenancy::Memory, tenants::Table};
+use super::{models::Models, table::Table, tenancy::Memory};
 use predis_model::{
     drift::{Scores, Thresholds},
     shadows::{Score, Shadows},

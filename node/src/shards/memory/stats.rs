@@ -13,10 +13,8 @@ impl Memory {
         let mut sum = Stats::default();
         let mut expire_at_ms = 0u128;
         for partition in self.partitions.all() {
-            let guarded = partition.lock();
-            let Some(copy) = guarded.copy.as_ref().filter(|copy| copy.leading().is_some()) else { continue };
-            let stats = copy.shard.stats(tenant);
-            drop(guarded);
+            let guarded = partition.lock_unless_busy().filter(|guarded| guarded.leading().is_some());
+            let Some(stats) = guarded.map(|guarded| guarded.stats(tenant)) else { continue };
             sum.keys += stats.keys;
             sum.expiring += stats.expiring;
             sum.cost += stats.cost;
@@ -34,11 +32,9 @@ impl Memory {
     pub fn database_sizes(&self, tenant: TenantId) -> [usize; Database::COUNT] {
         let mut sizes = [0; Database::COUNT];
         for partition in self.partitions.all() {
-            if let Some(copy) = partition.lock().copy.as_ref().filter(|copy| copy.leading().is_some()) {
-                (0..)
-                    .map_while(Database::new)
-                    .zip(&mut sizes)
-                    .for_each(|(database, size)| *size += copy.shard.len_of(tenant, database));
+            if let Some(guarded) = partition.lock_unless_busy().filter(|guarded| guarded.leading().is_some())
+            {
+                sizes.iter_mut().zip(guarded.database_sizes(tenant)).for_each(|(sum, size)| *sum += size);
             }
         }
         sizes
@@ -47,9 +43,9 @@ impl Memory {
     /// The events of all tenants in each partition of which there is a copy here.
     pub fn counters(&self) -> impl Iterator<Item = (PartitionId, Counters)> + '_ {
         self.partitions.all().iter().filter_map(|partition| {
-            let (guarded, mut sum) = (partition.lock(), Counters::default());
-            let shard = &guarded.copy.as_ref()?.shard;
-            shard.tenants().for_each(|tenant| sum += shard.stats(tenant).counters);
+            let guarded = partition.lock_unless_busy().filter(|guarded| guarded.copy.is_some())?;
+            let mut sum = Counters::default();
+            guarded.tenants().into_iter().for_each(|tenant| sum += guarded.stats(tenant).counters);
             Some((partition.id, sum))
         })
     }

@@ -4,15 +4,17 @@
 
 use super::{
     full::Full,
+    moves::Moves,
     shadows::Watched,
-    tenants::{Budget, Put, Table, Tenants},
+    table::{Budget, Table},
+    tenants::{Put, Tenants},
 };
 use crate::shards::{
-    partitions::{Partitions, ShardCopy, Stream},
+    partitions::{Checkout, Guarded, Partitions, Pools, ShardCopy, Stream},
     streams::Streams,
 };
 use predis_policy::{PolicyKind, Pool};
-use predis_shard::{Counters, Discarded};
+use predis_shard::{Counters, Discarded, Shard};
 use predis_types::{Replica, TenantId, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +38,8 @@ const LEAST_ROOM_BYTES: u64 = 16;
 pub struct Memory {
     pub(super) partitions: Arc<Partitions>,
     pub(super) streams: Arc<Streams>,
-    pub(in crate::shards) tenants: Tenants,
+    pub(in crate::shards) tenants: Arc<Tenants>,
+    pub(super) moves: Mutex<Moves>,
     pub(super) full: Full,
     /// Whether the last [`Memory::trim`] left something beyond a budget.
     pub(super) beyond: AtomicBool,
@@ -53,14 +56,18 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// No tenant yet; `memory_bytes` of `None`: no bound.
+    /// `memory_bytes` of `None`: no bound. It begins with the tenants of the `previous` incarnation, whose pools account for
+    /// the retained replicas.
     pub(in crate::shards) fn new(
         partitions: Arc<Partitions>,
         streams: Arc<Streams>,
         memory_bytes: Option<u64>,
+        previous: Option<&Memory>,
     ) -> Memory {
+        let fresh = || Arc::new(Tenants::new(partitions.all().len(), memory_bytes));
         Memory {
-            tenants: Tenants::new(partitions.all().len(), memory_bytes),
+            tenants: previous.map_or_else(fresh, |previous| previous.tenants.clone()),
+            moves: Mutex::default(),
             partitions,
             streams,
             full: Full::default(),
@@ -103,7 +110,10 @@ impl Memory {
         }
         for partition in self.partitions.all() {
             let mut guarded = partition.lock();
-            let garbage = guarded.copy.as_mut().and_then(|copy| self.retire_keyspace(copy, tenant));
+            let garbage = guarded
+                .copy
+                .as_mut()
+                .and_then(|copy| self.retire_keyspace(&mut copy.shard, &mut copy.pools, tenant));
             drop(guarded);
             drop(garbage);
         }
@@ -150,6 +160,7 @@ impl Memory {
             let _changing = self.tenants.change();
             self.tenants.set_copies(led, held)
         };
+        self.tenants.rebalance();
         if changed {
             self.trim();
         }
@@ -169,11 +180,51 @@ impl Memory {
 
     /// Puts what every tenant has in a copy under the pool that is for what the copy is now used for; how many keys moved.
     pub(in crate::shards) fn take_up_pools(&self, copy: &mut ShardCopy, rng: u64) -> usize {
-        let (now, table) = (self.partitions.now(), self.tenants.load());
-        let moved = copy.pools.tenants().into_iter().filter_map(|tenant| {
-            Memory::pool_of(copy, &table, tenant).map(|pool| copy.take_up(tenant, pool, now, rng))
-        });
-        moved.sum()
+        let now = self.partitions.now();
+        let table = self.tenants.load();
+        let is_replica_pool = |(tenant, pool): &(TenantId, &Arc<Pool>)| {
+            table.replicas(*tenant).is_some_and(|own| Arc::ptr_eq(own, pool))
+        };
+        let promoted = copy.pools.iter().filter(|_| copy.leading().is_some()).filter(is_replica_pool);
+        let promoted: Vec<_> = promoted.map(|(tenant, _)| (tenant, copy.shard.stats(tenant).cost)).collect();
+        self.tenants.transfer(&promoted, |table| {
+            let moved = copy.pools.tenants().into_iter().filter_map(|tenant| {
+                Memory::pool_of(copy, table, tenant).map(|pool| copy.take_up(tenant, pool, now, rng))
+            });
+            moved.sum()
+        })
+    }
+
+    /// Applies the changes of tenants that a copy has missed while it was outside its partition. Returns the keys of removed
+    /// tenants, to be dropped after the partition is unlocked.
+    pub(in crate::shards) fn reconcile(&self, copy: &mut ShardCopy, rng: u64) -> Vec<Discarded> {
+        self.take_up_pools(copy, rng);
+        self.retire_tenants(copy, |table, tenant| table.pool(tenant).is_none())
+    }
+
+    /// Puts a shard back after a long command. Returns false, and frees the shard, if the partition has moved on.
+    pub(in crate::shards) fn check_in(&self, guarded: &mut Guarded, checkout: Box<Checkout>) -> bool {
+        if let Err(mut orphan) = guarded.check_in(checkout) {
+            for tenant in orphan.pools.tenants() {
+                self.retire_keyspace(&mut orphan.shard, &mut orphan.pools, tenant);
+            }
+            return false;
+        }
+        let rng = guarded.random();
+        guarded.copy.as_mut().map(|copy| self.reconcile(copy, rng)).is_some()
+    }
+
+    /// Offers a partition's keys for eviction again, if it was skipped and may be changed by now.
+    pub(in crate::shards) fn republish(&self, guarded: &mut Guarded) {
+        if !guarded.is_withdrawn || guarded.is_stopped() {
+            return;
+        }
+        guarded.is_withdrawn = false;
+        if let Some(ShardCopy { shard, pools, .. }) = guarded.own() {
+            let now = self.partitions.now();
+            pools.iter().for_each(|(tenant, pool)| shard.republish(&now.context(tenant, 0, pool)));
+            self.beyond.store(true, Release);
+        }
     }
 
     /// Puts some copies under the current pools, if one of them is new; whether there may be more.
@@ -187,7 +238,10 @@ impl Memory {
                 self.behind.store(true, Release);
                 return true;
             }
-            let mut guarded = partition.lock();
+            let Some(mut guarded) = partition.lock_unless_busy() else {
+                self.behind.store(true, Release);
+                continue;
+            };
             let rng = guarded.random();
             if let Some(copy) = &mut guarded.copy {
                 moved += self.take_up_pools(copy, rng);
@@ -199,18 +253,29 @@ impl Memory {
 
     /// Takes a shard's entries out of it and off the pools, and keeps what it counted.
     pub(in crate::shards) fn retire(&self, copy: &mut ShardCopy) -> Vec<Discarded> {
-        copy.pools.tenants().into_iter().filter_map(|tenant| self.retire_keyspace(copy, tenant)).collect()
+        self.retire_tenants(copy, |_, _| true)
+    }
+
+    /// The same for some tenants only.
+    pub(in crate::shards) fn retire_tenants(
+        &self,
+        copy: &mut ShardCopy,
+        goes: impl Fn(&Table, TenantId) -> bool,
+    ) -> Vec<Discarded> {
+        let table = self.tenants.load();
+        let going = copy.pools.tenants().into_iter().filter(|tenant| goes(&table, *tenant));
+        going.filter_map(|tenant| self.retire_keyspace(&mut copy.shard, &mut copy.pools, tenant)).collect()
     }
 
     /// Takes a tenant out of a shard.
-    fn retire_keyspace(&self, copy: &mut ShardCopy, tenant: TenantId) -> Option<Discarded> {
-        let pool = copy.pools.remove(tenant)?;
+    fn retire_keyspace(&self, shard: &mut Shard, pools: &mut Pools, tenant: TenantId) -> Option<Discarded> {
+        let pool = pools.remove(tenant)?;
         let now = self.partitions.now();
         let cx = now.context(tenant, 0, &pool);
-        let counters = copy.shard.stats(tenant).counters;
+        let counters = shard.stats(tenant).counters;
         let mut retired = lock(&self.retired);
         *retired.entry(tenant).or_default() += counters;
         drop(retired);
-        Some(copy.shard.drop_tenant(&cx))
+        Some(shard.drop_tenant(&cx))
     }
 }

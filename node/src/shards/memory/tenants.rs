@@ -2,154 +2,21 @@
 //!
 //! Read without a lock; changed by one caller at a time. Does not know partitions or keys.
 
-use super::models::Models;
+use super::{
+    models::Models,
+    share::Share,
+    table::{Table, Tenant, WHOLE},
+};
 use arc_swap::{ArcSwap, Guard};
 use predis_policy::{PolicyKind, Pool};
 use predis_types::{TenantId, lock};
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{
-            AtomicU64,
-            Ordering::{Acquire, Release},
-        },
+use std::sync::{
+    Arc, Mutex, MutexGuard,
+    atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Release},
     },
 };
-
-/// All of a part, in thousandths.
-pub(super) const WHOLE: u32 = 1_000;
-
-/// No budget, as a pool writes it.
-const UNBOUNDED: u64 = u64::MAX;
-
-#[derive(Clone)]
-struct Tenant {
-    /// How victims are to be chosen, and who does it in place of that, if somebody does.
-    policy: PolicyKind,
-    stand_in: Option<PolicyKind>,
-    /// By which models, if that learns.
-    models: Arc<Models>,
-    /// What it has where this node is the primary.
-    pool: Arc<Pool>,
-    /// What it has in copies for other primaries: only those evict from them.
-    replicas: Arc<Pool>,
-    /// Whether its replies wait until what they saw is committed.
-    quorum: bool,
-    /// How much of the part for primaries it may use, in thousandths: as much as there is room for copies elsewhere.
-    room: u32,
-    /// What copies for other primaries may take here.
-    copies_bytes: u64,
-    /// What it was promised; `None`: it shares what the node has left.
-    memory_bytes: Option<u64>,
-}
-
-/// The tenants at one moment.
-#[derive(Clone, Default)]
-pub(in crate::shards) struct Table {
-    node_bytes: Option<u64>,
-    /// How many partitions this node is the primary of, and how many it has a copy of.
-    led: u32,
-    held: u32,
-    tenants: BTreeMap<TenantId, Tenant>,
-}
-
-impl Table {
-    /// The tenant's pool; `None`: there is no such tenant here.
-    pub(in crate::shards) fn pool(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
-        self.tenants.get(&tenant).map(|tenant| &tenant.pool)
-    }
-
-    /// The models that decide for a tenant, if it learns.
-    pub(super) fn models(&self, tenant: TenantId) -> Option<&Arc<Models>> {
-        self.tenants.get(&tenant).map(|tenant| &tenant.models)
-    }
-
-    /// The policy that the tenant has, and who stands in for it.
-    pub(super) fn terms(&self, tenant: TenantId) -> Option<(PolicyKind, Option<PolicyKind>)> {
-        self.tenants.get(&tenant).map(|tenant| (tenant.policy, tenant.stand_in))
-    }
-
-    /// The tenant's pool for copies of what other nodes are the primaries of.
-    pub(in crate::shards) fn replicas(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
-        self.tenants.get(&tenant).map(|tenant| &tenant.replicas)
-    }
-
-    /// Whether the tenant's replies wait until what they saw is committed.
-    pub(in crate::shards) fn is_quorum(&self, tenant: TenantId) -> bool {
-        self.tenants.get(&tenant).is_some_and(|tenant| tenant.quorum)
-    }
-
-    /// How full the tenant's part for copies is, in thousandths, a hundred times too full at most.
-    pub(in crate::shards) fn copies_full(&self, tenant: TenantId) -> u32 {
-        let Some(tenant) = self.tenants.get(&tenant).filter(|tenant| tenant.copies_bytes != UNBOUNDED) else {
-            return 0;
-        };
-        let full = u128::from(tenant.replicas.used()) * 1_000 / u128::from(tenant.copies_bytes.max(1));
-        u32::try_from(full).unwrap_or(u32::MAX).min(100_000)
-    }
-
-    /// The tenant's budget and what it uses of it; `None`: there is no such tenant here.
-    pub(in crate::shards) fn budget(&self, tenant: TenantId) -> Option<Budget> {
-        let Tenant { policy, pool, replicas, copies_bytes, .. } = self.tenants.get(&tenant)?;
-        let bound = |bytes: u64| Some(bytes).filter(|bytes| *bytes != UNBOUNDED);
-        Some(Budget {
-            policy: *policy,
-            limit_bytes: bound(pool.budget()),
-            used_bytes: pool.used(),
-            replica_bytes: replicas.used(),
-            replica_limit_bytes: bound(*copies_bytes),
-        })
-    }
-
-    /// All tenants, ascending.
-    pub(in crate::shards) fn ids(&self) -> impl Iterator<Item = TenantId> + '_ {
-        self.tenants.keys().copied()
-    }
-
-    /// What the node's shards may take.
-    pub(in crate::shards) fn node_bytes(&self) -> Option<u64> {
-        self.node_bytes
-    }
-
-    /// Gives every tenant its budget. The node's bound holds whatever tenants were promised: promises that exceed it
-    /// together are cut in proportion, and tenants without one of their own have equal parts of what is left. Of a
-    /// budget a primary uses what its partitions are of all copies here: the rest is for the others, whose own
-    /// primaries keep to the same rule, and use less where a node has less for them.
-    fn share_out(&mut self) {
-        let promised: u128 = self.tenants.values().filter_map(|t| t.memory_bytes).map(u128::from).sum();
-        let sharing = self.tenants.values().filter(|tenant| tenant.memory_bytes.is_none()).count() as u64;
-        let (led, held) = (self.led, self.held);
-        for tenant in self.tenants.values_mut() {
-            let budget = match (self.node_bytes, tenant.memory_bytes) {
-                (None, own) => own.unwrap_or(UNBOUNDED),
-                (Some(node_bytes), None) => {
-                    let left = u128::from(node_bytes).saturating_sub(promised);
-                    u64::try_from(left).unwrap_or(node_bytes).checked_div(sharing).unwrap_or(0)
-                }
-                (Some(node_bytes), Some(bytes)) if promised <= u128::from(node_bytes) => bytes,
-                (Some(node_bytes), Some(bytes)) => {
-                    let cut = u128::from(bytes) * u128::from(node_bytes) / promised;
-                    u64::try_from(cut).unwrap_or(bytes)
-                }
-            };
-            if budget == UNBOUNDED {
-                tenant.copies_bytes = UNBOUNDED;
-                tenant.pool.set_budget(UNBOUNDED);
-                continue;
-            }
-            let part = if led == held { budget } else { part_of(budget, led, held) };
-            tenant.copies_bytes = budget - part;
-            tenant.pool.set_budget(part_of(part, tenant.room, WHOLE));
-        }
-    }
-}
-
-/// So much of a budget as `some` are of `all`.
-fn part_of(budget: u64, some: u32, all: u32) -> u64 {
-    let part = u128::from(budget) * u128::from(some) / u128::from(all.max(1));
-    u64::try_from(part).unwrap_or(budget).min(budget)
-}
 
 /// What setting a tenant changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,6 +35,8 @@ pub(in crate::shards) struct Tenants {
     /// How often the table was changed.
     version: AtomicU64,
     changing: Mutex<()>,
+    /// Held while limits are computed, and while keys move between pools, when the pools' sums are not to be trusted.
+    balancing: Mutex<()>,
 }
 
 impl Tenants {
@@ -179,6 +48,7 @@ impl Tenants {
             table: ArcSwap::from_pointee(table),
             version: AtomicU64::new(0),
             changing: Mutex::new(()),
+            balancing: Mutex::new(()),
         }
     }
 
@@ -202,8 +72,29 @@ impl Tenants {
     }
 
     fn store(&self, table: Table) {
+        let _balancing = lock(&self.balancing);
+        table.tenants.values().for_each(Tenant::rebalance);
         self.table.store(Arc::new(table));
         self.version.fetch_add(1, Release);
+    }
+
+    /// Sets the primaries' limits by what is in use now, unless another thread is about to.
+    pub(super) fn rebalance(&self) {
+        if let Ok(_balancing) = self.balancing.try_lock() {
+            self.load().tenants.values().for_each(Tenant::rebalance);
+        }
+    }
+
+    /// Runs `transfer`, which moves a partition's keys between pools. `promoted` are the bytes by tenant that primaries gain.
+    /// Their limits rise first, so that a concurrent write does not evict for keys that were here all along.
+    pub(super) fn transfer<T>(&self, promoted: &[(TenantId, u64)], transfer: impl FnOnce(&Table) -> T) -> T {
+        let (_balancing, table) = (lock(&self.balancing), self.load());
+        for (pool, bytes) in
+            promoted.iter().filter_map(|(tenant, bytes)| Some((table.pool(*tenant)?, *bytes)))
+        {
+            pool.set_budget(pool.budget().saturating_add(bytes));
+        }
+        transfer(&table)
     }
 
     /// To be held by whoever changes them, until the change has reached the partitions.
@@ -242,7 +133,9 @@ impl Tenants {
             replicas,
             quorum,
             room,
-            copies_bytes: 0,
+            total_bytes: 0,
+            fair_bytes: 0,
+            evicted_us: before.map(|tenant| tenant.evicted_us.clone()).unwrap_or_default(),
             memory_bytes,
         };
         if put == Put::Pool {
@@ -254,11 +147,14 @@ impl Tenants {
         put
     }
 
-    /// Empty pools for a policy. Nothing fits before the budgets are shared out, which is to follow at once.
+    /// Empty pools for a policy. They count the keys of the pools that they replace until those have moved over.
     fn pools(&self, kind: PolicyKind, before: Option<&Tenant>) -> (Arc<Pool>, Arc<Pool>) {
-        let before = before.map(|tenant| Arc::downgrade(&tenant.pool)).unwrap_or_default();
-        let pool = Pool::new(kind, self.partitions, 0).replacing(before);
-        let replicas = pool.for_copies();
+        let (primaries, replicas) = before
+            .map(|tenant| (Arc::downgrade(&tenant.pool), Arc::downgrade(&tenant.replicas)))
+            .unwrap_or_default();
+        let limit = before.map_or(0, |tenant| tenant.pool.budget());
+        let pool = Pool::new(kind, self.partitions, limit).replacing(primaries);
+        let replicas = pool.for_copies().replacing(replicas);
         (Arc::new(pool), Arc::new(replicas))
     }
 
@@ -314,18 +210,20 @@ impl Tenants {
         changed
     }
 
-    /// Changes how much of its part each tenant may use, in thousandths; whether one may use less than before.
-    pub(in crate::shards) fn set_rooms(&self, next: impl Fn(TenantId, u32) -> u32) -> bool {
+    /// Changes the cap on each tenant's primaries. `next` gets the cap and what they use, and all three are in thousandths of
+    /// the tenant's budget. Returns true if a cap was lowered.
+    pub(in crate::shards) fn set_rooms(&self, next: impl Fn(TenantId, u32, u32) -> u32) -> bool {
         let mut table = Table::clone(&self.load());
         let (mut changed, mut shrunk) = (false, false);
         for (id, tenant) in &mut table.tenants {
-            let room = next(*id, tenant.room);
+            let Some(Share { total, primaries, .. }) = tenant.share() else { continue };
+            let used = (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(WHOLE.into());
+            let room = next(*id, tenant.room, used as u32);
             changed |= room != tenant.room;
             shrunk |= room < tenant.room;
             tenant.room = room;
         }
         if changed {
-            table.share_out();
             self.store(table);
         }
         shrunk
@@ -340,24 +238,9 @@ impl Tenants {
     }
 }
 
-/// A tenant's budget and what it uses of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budget {
-    /// The policy that it has, whoever stands in for that.
-    pub policy: PolicyKind,
-    /// The most its keys may take on this node, in bytes; `None`: no bound.
-    pub limit_bytes: Option<u64>,
-    /// What they take now, in bytes.
-    pub used_bytes: u64,
-    /// What copies for other primaries take, in bytes; not within the limit, which is smaller for it.
-    pub replica_bytes: u64,
-    /// What they should take at most; `None`: no bound.
-    pub replica_limit_bytes: Option<u64>,
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::table::UNBOUNDED, *};
 
     fn budgets(tenants: &Tenants) -> Vec<u64> {
         tenants.load().tenants.values().map(|tenant| tenant.pool.budget()).collect()
@@ -378,9 +261,12 @@ mod tests {
         tenants.remove(TenantId(3));
         tenants.set_node_bytes(Some(2_000));
         assert_eq!(budgets(&tenants), [800, 800, 400]);
-        // Of four copies here three are for other primaries.
+        // Three of four partitions here are replicas, which count by their bytes.
         assert!(tenants.set_copies(1, 4) && !tenants.set_copies(1, 4));
-        assert_eq!(budgets(&tenants), [200, 200, 100]);
+        assert_eq!(budgets(&tenants), [800, 800, 400]);
+        tenants.load().replicas(TenantId(1)).unwrap().hold(500);
+        tenants.rebalance();
+        assert_eq!(budgets(&tenants), [800, 300, 400]);
         tenants.set_copies(4, 4);
         tenants.set_node_bytes(None);
         assert_eq!(budgets(&tenants), [UNBOUNDED, UNBOUNDED, 400]);

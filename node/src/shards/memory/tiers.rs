@@ -104,7 +104,8 @@ impl Tiers {
         if !partitions
             .all()
             .iter()
-            .any(|one| one.lock().copy.as_ref().is_some_and(|copy| copy.shard.is_unsettled()))
+            .filter_map(|one| one.lock_unless_busy())
+            .any(|one| one.copy.as_ref().is_some_and(|copy| copy.shard.is_unsettled()))
         {
             return false;
         }
@@ -135,8 +136,9 @@ impl Tiers {
         let (all, mut sample) = (self.memory.partitions.all(), Vec::new());
         for _ in 0..all.len().min(PARTITIONS) {
             let partition = &all[self.hand.fetch_add(1, Relaxed) % all.len()];
-            let held =
-                partition.lock().copy.as_ref().map(|copy| (copy.pools.tenants(), copy.leading().is_some()));
+            let held = partition.lock_unless_busy().and_then(|guarded| {
+                guarded.copy.as_ref().map(|copy| (copy.pools.tenants(), copy.leading().is_some()))
+            });
             let (tenants, is_served) = held.unwrap_or_default();
             for keyspace in tenants.into_iter().map(|tenant| (partition.id, tenant)) {
                 let met = self.on(keyspace, |shard, cx| shard.sweep(cx, KEYS, compacts)).unwrap_or_default();
@@ -185,7 +187,7 @@ impl Tiers {
         (id, tenant): (PartitionId, TenantId),
         work: impl FnOnce(&mut Shard, &Context<'_>) -> R,
     ) -> Option<R> {
-        let mut guarded = self.memory.partitions.get(id)?.lock();
+        let mut guarded = self.memory.partitions.get(id)?.lock_unless_busy()?;
         let copy = guarded.copy.as_mut()?;
         Some(work(&mut copy.shard, &self.memory.partitions.now().context(tenant, 0, copy.pools.get(tenant)?)))
     }

@@ -22,6 +22,8 @@ pub struct Caller {
     pub tracker: Option<u64>,
     /// The same, if it keeps copies of what it reads now.
     pub reader: Option<u64>,
+    /// Whether it may wait for a long command. A connection that a proxy shares between clients may not.
+    pub may_block: bool,
 }
 
 impl Caller {
@@ -36,6 +38,7 @@ impl Caller {
             only_looks: false,
             tracker: None,
             reader: None,
+            may_block: true,
         }
     }
 }

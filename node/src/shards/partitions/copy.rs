@@ -9,7 +9,10 @@ use predis_replica::{Cursor, Follow, Freshness, Lead};
 use predis_shard::{Context, Shard, Unread};
 use predis_types::{PartitionId, Replica, TenantId};
 use smallvec::SmallVec;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// So many keys are put under a new pool by whoever touches them first.
 const MOVED_AT_ONCE: usize = 1_024;
@@ -37,12 +40,24 @@ pub(in crate::shards) struct Leading {
     pub(in crate::shards) look_us: Option<u64>,
     /// What is unread before a page, by replica, copy and index: of the one under way, which may be lost, and of the next.
     pub(in crate::shards) unread: BTreeMap<(Replica, u64, u64), Vec<Unread>>,
+    /// Until when the backlog is kept for a replica that has dropped out, in microseconds.
+    pub(in crate::shards) backlog_until_us: Option<u64>,
+    /// The replicas that last replied that they have no memory for a full sync.
+    pub(in crate::shards) without_room: BTreeSet<Replica>,
 }
 
 impl Leading {
     /// A stream that nobody is told of yet.
     pub(in crate::shards) fn new(lead: Lead<Changes>) -> Leading {
-        Leading { lead, queues: Vec::new(), tap: None, look_us: None, unread: BTreeMap::new() }
+        Leading {
+            lead,
+            queues: Vec::new(),
+            tap: None,
+            look_us: None,
+            unread: BTreeMap::new(),
+            backlog_until_us: None,
+            without_room: BTreeSet::new(),
+        }
     }
 
     /// Has all replicas told what is new, and how much is committed: the next primary can answer under quorum at once only
@@ -56,7 +71,7 @@ impl Leading {
 
     /// Whether anybody has to know what changes.
     pub(in crate::shards) fn is_told(&self) -> bool {
-        self.tap.is_some() || self.lead.has_followers()
+        self.tap.is_some() || self.lead.records_changes()
     }
 
     /// Those to whom the partition could be given: they are in sync, and have not said that they are about to stop.
@@ -76,6 +91,35 @@ pub(in crate::shards) struct Following {
     pub(in crate::shards) cursor: Option<Cursor>,
     /// How often the partition had begun anew when this copy began.
     pub(in crate::shards) lost: u64,
+    pub(in crate::shards) admission: Admission,
+}
+
+/// Whether a replica's data is known to fit into this node's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::shards) enum Admission {
+    /// The replica is empty, and has not accepted anything from a primary yet.
+    Pending,
+    /// Memory is reserved for its first sync.
+    Reserved,
+    /// It has its data.
+    Done,
+}
+
+impl Following {
+    /// A replica that has all its pages.
+    pub(in crate::shards) fn complete(follow: Follow<Changes>, fresh: Freshness, lost: u64) -> Following {
+        Following { follow, fresh, cursor: None, lost, admission: Admission::Done }
+    }
+
+    /// Whether it has not accepted a message from any primary yet.
+    pub(in crate::shards) fn is_pending(&self) -> bool {
+        self.admission == Admission::Pending
+    }
+
+    /// Whether it has received nothing.
+    pub(in crate::shards) fn is_blank(&self) -> bool {
+        self.cursor.is_none() && self.follow.last().0 == 0
+    }
 }
 
 /// The pool that each tenant's keyspace is accounted in, by tenant: the current one, or the one before until the keyspace is
@@ -102,6 +146,10 @@ impl Pools {
     pub(in crate::shards) fn remove(&mut self, tenant: TenantId) -> Option<Arc<Pool>> {
         let at = self.0.iter().position(|(known, _)| *known == tenant)?;
         Some(self.0.remove(at).1)
+    }
+
+    pub(in crate::shards) fn iter(&self) -> impl Iterator<Item = (TenantId, &Arc<Pool>)> {
+        self.0.iter().map(|(tenant, pool)| (*tenant, pool))
     }
 
     /// Ascending.
@@ -177,6 +225,14 @@ impl ShardCopy {
         match &mut self.stream {
             Stream::Lead(leading) => Some(leading),
             Stream::Follow(_) => None,
+        }
+    }
+
+    /// Its stream, if it is a replica's.
+    pub(in crate::shards) fn following(&self) -> Option<&Following> {
+        match &self.stream {
+            Stream::Follow(following) => Some(following),
+            Stream::Lead(_) => None,
         }
     }
 

@@ -47,24 +47,17 @@ impl Partitions {
         hasher: KeyHasher,
         Circumstances { identity, clock, time, lease, probe, device }: Circumstances,
         mut rng: Box<dyn Rng>,
+        previous: Option<&Partitions>,
     ) -> Partitions {
         let seed = rng.next_u64();
         let partition = |id: PartitionId| Partition::new(id, mix64(seed ^ u64::from(id.0)));
         let all: Box<[Partition]> = count.iter().map(partition).collect();
-        let signposts = all.iter().map(|_| Arc::default()).collect();
-        Partitions {
-            count,
-            hasher,
-            all,
-            signposts,
-            tuning: Arc::default(),
-            identity,
-            clock,
-            time,
-            lease,
-            probe,
-            device,
-        }
+        // Retained shards still refer to these.
+        let (signposts, tuning) = match previous {
+            Some(previous) => (previous.signposts.clone(), previous.tuning.clone()),
+            None => (all.iter().map(|_| Arc::default()).collect(), Arc::default()),
+        };
+        Partitions { count, hasher, all, signposts, tuning, identity, clock, time, lease, probe, device }
     }
 
     /// How many partitions the cluster has.
@@ -89,6 +82,12 @@ impl Partitions {
             }
         };
         self.all.iter().filter_map(served).collect()
+    }
+
+    /// The partitions in which a long command or a script runs, each with when it began, in microseconds. Waits for every lock.
+    pub fn busy(&self) -> Vec<(PartitionId, u64)> {
+        let busy = |partition: &Partition| Some((partition.id, partition.lock().occupied_since_us()?));
+        self.all.iter().filter_map(busy).collect()
     }
 
     /// The hash of a key.

@@ -4,6 +4,7 @@
 //! Nobody holds the locks of two partitions. Knows neither tenants nor commands.
 
 mod caller;
+mod checkout;
 mod copy;
 mod here;
 mod moment;
@@ -16,7 +17,8 @@ pub use here::Partitions;
 pub use queue::Queue;
 
 pub use caller::Caller;
-pub(super) use copy::{Following, Leading, ShardCopy, Stream};
+pub(super) use checkout::Checkout;
+pub(super) use copy::{Admission, Following, Leading, Pools, ShardCopy, Stream};
 pub(super) use here::Circumstances;
 pub(super) use moment::Moment;
 pub use partition::LongScript;

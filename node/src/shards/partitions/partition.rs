@@ -5,12 +5,22 @@
 //! ```
 //! Nobody holds the locks of two partitions. Decides nothing: `predis_replica` does.
 
+use super::checkout::Busy;
 use super::copy::{Leading, ShardCopy, Stream};
 use super::waiters::Waiters;
+use crate::planes::block_in_place;
+use parking_lot::{Mutex, MutexGuard};
 use predis_replica::{HandOver, Held, Hold, Local, Ownership, Role};
-use predis_types::{Epoch, PartitionId, Replica, TenantId, lock, mix64};
-use std::sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool};
+use predis_types::{Epoch, PartitionId, Replica, TenantId, mix64};
+use std::sync::{Arc, atomic::AtomicBool};
+use std::time::Duration;
 use tokio::sync::Notify;
+
+/// A task that has waited this long for a lock gives its worker's other tasks to another thread.
+const WORKER_WAIT: Duration = Duration::from_millis(5);
+
+/// Background work skips a partition whose lock it has not got after this long.
+const BACKGROUND_WAIT: Duration = Duration::from_millis(250);
 
 /// A script that has let go of the lock in the middle of its step. What it wrote is in the shard and not yet told to anybody, so
 /// nothing else reads or changes the partition.
@@ -35,6 +45,10 @@ pub(in crate::shards) struct Guarded {
     /// One that is finished is dropped.
     pub(in crate::shards) hand_over: Option<HandOver>,
     pub(in crate::shards) script: Option<Arc<LongScript>>,
+    /// Set while a long command has taken the shard out of the partition.
+    pub(in crate::shards) busy: Option<Arc<Busy>>,
+    /// Whether eviction has skipped the partition, which then has to offer its keys again.
+    pub(in crate::shards) is_withdrawn: bool,
     pub(in crate::shards) waiters: Waiters,
     word: u64,
 }
@@ -43,16 +57,11 @@ impl Guarded {
     /// What `predis_replica` decides requests by.
     #[inline]
     pub(in crate::shards) fn local(&self, identity: Replica, lease_valid: bool, now_us: u64) -> Local {
-        let hold = |hand_over: &HandOver| hand_over.hold(self.owner.epoch, now_us);
-        Local {
-            identity,
-            lease_valid,
-            hold: self
-                .hand_over
-                .as_ref()
-                .map_or(if self.script.is_some() { Hold::Wait } else { Hold::Open }, hold),
-            shard: self.leading().map(|leading| leading.lead.epoch()),
-        }
+        let hold = match self.hand_over.as_ref().map(|hand_over| hand_over.hold(self.owner.epoch, now_us)) {
+            None | Some(Hold::Open) if self.is_occupied() => Hold::Wait,
+            hold => hold.unwrap_or(Hold::Open),
+        };
+        Local { identity, lease_valid, hold, shard: self.leading().map(|leading| leading.lead.epoch()) }
     }
 
     /// What `predis_replica` decides about the copy by.
@@ -97,9 +106,20 @@ impl Guarded {
         self.leading().is_some_and(|leading| leading.lead.lag() == 0)
     }
 
-    /// Whether it has to stay as it is: it is being given away, or a script has it.
+    /// Whether a script or a long command is in the middle of an operation, without holding the lock.
+    #[inline]
+    pub(in crate::shards) fn is_occupied(&self) -> bool {
+        self.script.is_some() || self.busy.is_some()
+    }
+
+    /// When the operation that occupies it began, in microseconds.
+    pub(in crate::shards) fn occupied_since_us(&self) -> Option<u64> {
+        self.script.as_ref().map(|script| script.since_us).or(self.busy.as_ref().map(|busy| busy.since_us))
+    }
+
+    /// Whether it has to stay as it is: it is occupied, or in a switchover.
     pub(in crate::shards) fn is_stopped(&self) -> bool {
-        self.hand_over.is_some() || self.script.is_some()
+        self.hand_over.is_some() || self.is_occupied()
     }
 
     /// The copy, if this node may change it on its own account: the primary's, and not stopped.
@@ -135,6 +155,8 @@ impl Partition {
             copy: None,
             hand_over: None,
             script: None,
+            busy: None,
+            is_withdrawn: false,
             waiters: Waiters::default(),
             word,
         };
@@ -147,7 +169,21 @@ impl Partition {
         }
     }
 
+    #[inline]
     pub(in crate::shards) fn lock(&self) -> MutexGuard<'_, Guarded> {
-        lock(&self.guarded)
+        self.guarded.try_lock().unwrap_or_else(|| self.lock_contended())
+    }
+
+    /// Long commands release the lock, but not all long work can be predicted. However many tasks then wait here, the runtime
+    /// keeps its workers for the other partitions.
+    #[cold]
+    fn lock_contended(&self) -> MutexGuard<'_, Guarded> {
+        self.guarded.try_lock_for(WORKER_WAIT).unwrap_or_else(|| block_in_place(|| self.guarded.lock()))
+    }
+
+    /// Locks it for background work; `None` if it stays locked.
+    pub(in crate::shards) fn lock_unless_busy(&self) -> Option<MutexGuard<'_, Guarded>> {
+        let soon = self.guarded.try_lock_for(WORKER_WAIT);
+        soon.or_else(|| block_in_place(|| self.guarded.try_lock_for(BACKGROUND_WAIT)))
     }
 }

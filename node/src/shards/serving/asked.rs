@@ -101,7 +101,7 @@ pub const NO_ROOM: &str = "OOM command not allowed when used memory > 'maxmemory
 /// Why something was not carried out or, as [`Refused::Withheld`] alone, may not be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A hand-over or a script holds it: to be asked again once [`super::Serving::let_go`] says so.
+    /// A switchover, a script or a long command holds it: to be asked again once [`super::Serving::let_go`] says so.
     Held,
     /// A script has had the partition for long.
     Busy,
@@ -119,9 +119,18 @@ pub enum Refused {
     TryAgain,
     /// It was carried out, but the node may not say what came of it, nor whether that will last.
     Withheld,
+    /// The same for a long command. It must not be sent to another node, because it may be why this one failed.
+    Interrupted,
+    /// It would have to wait for a long command, or be one, and its caller may not block.
+    WouldBlock,
 }
 
 impl Refused {
+    /// Whether the request was executed, although it has no reply.
+    pub fn was_executed(self) -> bool {
+        matches!(self, Refused::Withheld | Refused::Interrupted)
+    }
+
     /// Whether the same would be said wherever and whenever it is asked next.
     pub fn is_final(self) -> bool {
         matches!(self, Refused::NoReplicas | Refused::NoRoom | Refused::Busy)

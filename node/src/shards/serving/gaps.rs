@@ -33,6 +33,15 @@ impl Gaps {
         self.left.len() > self.tickets.len()
     }
 
+    /// Forgets the gaps of a reply that was taken back. It began at byte `start`, after `long_count` long strings.
+    pub(super) fn discard_from(&mut self, start: usize, long_count: usize) {
+        self.left.retain(|(gap, _)| match *gap {
+            Gap::Bytes(at) => at < start,
+            Gap::Long(index) => index < long_count,
+        });
+        self.tickets.truncate(self.left.len());
+    }
+
     /// Asks for what the last reply lacks, which begins at `start`.
     #[inline(never)]
     pub(super) fn fetch(

@@ -17,6 +17,8 @@ use std::{collections::BTreeSet, pin::pin, time::Duration};
 pub struct Rests {
     /// Room that is to be made for what was written, before anything else is.
     pub(super) owed: Option<Owed>,
+    /// Whether a long command is among them.
+    pub ran_long: bool,
     served: bool,
     commits: Vec<Basis>,
 }
@@ -57,7 +59,12 @@ pub enum Withheld {
 impl Rests {
     /// Of answers from these partitions, each named once.
     pub(super) fn on(commits: Vec<Basis>) -> Rests {
-        Rests { owed: None, served: true, commits }
+        Rests { served: true, commits, ..Rests::default() }
+    }
+
+    /// What becomes of a reply that may not be given.
+    pub(super) fn refusal(&self) -> Refused {
+        if self.ran_long { Refused::Interrupted } else { Refused::Withheld }
     }
 
     /// One more answer. One basis for each partition is enough: the last one saw the most.
@@ -172,19 +179,29 @@ impl Serving {
     /// They were held for as long as they may be.
     pub async fn let_go(&self, id: PartitionId, since_us: u64) -> Result<(), Refused> {
         let Some(partition) = self.partitions.get(id) else { return Ok(()) };
+        let mut has_waited = false;
         loop {
             let mut released = pin!(partition.released.notified());
             // Listens before it looks, so that no release falls in between.
             released.as_mut().enable();
-            let (until_us, refused) = match &*partition.lock() {
+            let limit = match &*partition.lock() {
                 guarded if self.partitions.decide(guarded) != Decision::Wait => return Ok(()),
                 Guarded { script: Some(script), .. } => {
-                    (script.since_us + self.busy_ms() * 1000, Refused::Busy)
+                    Some((script.since_us + self.busy_ms() * 1000, Refused::Busy))
                 }
-                _ => (since_us.saturating_add(self.hold_us), Refused::TryAgain),
+                // The caller may not be one that can wait for a long command, so it asks again.
+                Guarded { busy: Some(_), .. } if has_waited => return Ok(()),
+                // As in Redis, a client waits for another's long command however long that takes.
+                Guarded { busy: Some(_), .. } => None,
+                _ => Some((since_us.saturating_add(self.hold_us), Refused::TryAgain)),
+            };
+            let Some((until_us, refused)) = limit else {
+                released.await;
+                return Ok(());
             };
             let left = Duration::from_micros(until_us.saturating_sub(self.partitions.clock.mono_us()));
             tokio::time::timeout(left, released).await.map_err(|_| refused)?;
+            has_waited = true;
         }
     }
 }

@@ -11,7 +11,12 @@ use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup, parse_integer};
 use predis_script::{Flags, Input, Job, Machine, Script};
 use predis_shard::Shard;
-use predis_types::{PartitionId, ScanCursor, Slot, TenantId, key_slot, limits::MAX_BULK_BYTES, lock, mix64};
+use predis_types::{
+    PartitionId, ScanCursor, Slot, TenantId, key_slot,
+    limits::MAX_BULK_BYTES,
+    lock, mix64,
+    planted::{self, Bug},
+};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// For so long a script keeps its thread and its lock at a time, in microseconds.
@@ -22,9 +27,6 @@ pub const SCRIPT_LIMIT_US: u64 = 30_000_000;
 
 /// So many machines are kept for scripts to come.
 const MACHINES: usize = 16;
-
-/// How far beyond the budget, and a quarter of it, a step may get.
-const OVERSHOOT_BYTES: u64 = 1 << 20;
 
 /// What a command gets in a step that has written or read as much as it may.
 pub(super) const TOO_MUCH: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
@@ -38,6 +40,13 @@ pub struct Program {
     pub function: Option<usize>,
     /// What it says of itself.
     pub flags: Option<Flags>,
+}
+
+impl Program {
+    /// Whether it declares that it writes, and so is rejected as a whole while memory is full.
+    pub(super) fn needs_room(&self) -> bool {
+        self.flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
+    }
 }
 
 /// What is done in a transaction.
@@ -85,6 +94,8 @@ pub(super) struct Run<'a> {
     error: Option<String>,
     since_us: u64,
     long: Option<Arc<LongScript>>,
+    /// A call that is expected to run long. The script has paused, so that the call can run without the lock.
+    long_call: Option<predis_script::Step>,
 }
 
 impl Serving {
@@ -143,14 +154,9 @@ impl Serving {
 }
 
 impl Step<'_> {
-    /// Why one more write is refused in a step of many, if it is. Room is made afterwards, and replicas get it in one message.
+    /// The error for one more write, once the operation has written all that replicas can get in one message.
     pub(super) fn excess(&self) -> Option<Reply> {
-        let budget = self.cx.pool.budget();
-        let is_far_over = self.cx.pool.used() > budget.saturating_add(budget / 4 + OVERSHOOT_BYTES);
-        (self.ledger.size_bytes() > MAX_BULK_BYTES)
-            .then_some(TOO_MUCH)
-            .or(is_far_over.then_some(NO_ROOM))
-            .map(Reply::error)
+        (self.ledger.size_bytes() > MAX_BULK_BYTES).then(|| Reply::error(TOO_MUCH))
     }
 
     /// Carries out a command without keys for a script or a transaction.
@@ -216,11 +222,6 @@ impl<'a> Run<'a> {
         program: &Program,
     ) -> Result<Run<'a>, Reply> {
         let Program { script, function, flags } = program.clone();
-        if flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
-            && step.serving.memory.is_full(caller.tenant)
-        {
-            return Err(Reply::error(NO_ROOM));
-        }
         let keys = call.spec.keys_of(&call.args).len();
         Ok(Run {
             machine: step.serving.machine(caller.tenant).map_err(Reply::error)?,
@@ -235,12 +236,18 @@ impl<'a> Run<'a> {
             caller,
             slot: (keys > 0).then(|| key_slot(&call.args[3])),
             may_write: call.spec.may_write() && flags.is_none_or(Flags::writes),
-            needs_room: flags.is_none(),
+            needs_room: flags.is_none() && !step.ledger.has_written(),
             has_written: false,
             error: None,
             since_us: step.serving.partitions.clock.mono_us(),
             long: None,
+            long_call: None,
         })
+    }
+
+    /// Whether it has to go on without the lock.
+    pub(super) fn has_long_call(&self) -> bool {
+        self.long_call.is_some()
     }
 
     /// Goes on until it has its reply, or until a slice has passed since the partition was locked.
@@ -257,8 +264,8 @@ impl<'a> Run<'a> {
         }
         let mut now_us = locked_us;
         while now_us <= locked_us + SLICE_US {
-            let (asked, mut called) =
-                (self.machine.resume(std::mem::replace(&mut self.next, Input::GoOn)), None);
+            let Some(asked) = self.resume(step) else { break };
+            let mut called = None;
             self.next = match asked {
                 predis_script::Step::Done(reply) => {
                     let is_caught =
@@ -308,6 +315,24 @@ impl<'a> Run<'a> {
         Err(long.clone())
     }
 
+    /// What the script asks for next; `None` if that is a call for which it has to pause first.
+    fn resume(&mut self, step: &Step<'_>) -> Option<predis_script::Step> {
+        let input = std::mem::replace(&mut self.next, Input::GoOn);
+        if let Some(call) = self.long_call.take().filter(|_| !matches!(input, Input::Kill(_))) {
+            return Some(call);
+        }
+        let asked = self.machine.resume(input);
+        if let predis_script::Step::Call(args, _) = &asked
+            && let Ok(spec) = lookup(args)
+            && spec.check_arity(args.len()).is_ok()
+            && step.shard.runs_long(step.cx.tenant, &step.shard.request(spec, &borrowed(args)))
+        {
+            self.long_call = Some(asked);
+            return None;
+        }
+        Some(asked)
+    }
+
     pub(super) fn end(self, serving: &Serving) {
         serving.keep(self.caller.tenant, self.machine);
     }
@@ -349,7 +374,12 @@ impl<'a> Run<'a> {
         )?;
         if writes {
             step.excess().filter(|_| self.has_written).map_or(Ok(()), Err)?;
-            ensure(self.has_written || !self.needs_room || step.admits(&request), NO_ROOM)?;
+            let is_admitted = self.has_written || !self.needs_room;
+            ensure(is_admitted || step.admits(&request), NO_ROOM)?;
+            ensure(
+                !(planted::active(Bug::ScriptRejectedMidway) && step.cx.pool.over()) || step.admits(&request),
+                NO_ROOM,
+            )?;
             self.has_written = true;
         }
         Ok(spec.shape(args.len(), step.reply(&self.caller, &request), self.caller.protocol))

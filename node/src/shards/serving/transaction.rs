@@ -1,6 +1,7 @@
 //! Commands and scripts that are carried out as one step: nobody sees some of them done and others not.
 //!
-//! A step that runs a script lets go of its thread and its lock every millisecond, and keeps the partition meanwhile.
+//! A step that runs a script lets go of its thread and its lock every millisecond, and keeps the partition meanwhile. One
+//! that is expected to run long does so without the lock. Memory is checked once, before the first write.
 
 use super::{
     asked::{Call, Refused, Replied, Version},
@@ -9,24 +10,20 @@ use super::{
     script::{Deed, Program, Run, TOO_MUCH, Witness},
     serve::Serving,
     step::{Step, borrowed},
-    turn::Turn,
+    turn::Occupying,
 };
 use crate::shards::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::Reply;
-use predis_shard::{Request, Shard};
+use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
     PartitionId, mix64,
     planted::{self, Bug},
 };
 use std::sync::Arc;
 
-/// How much the replies may come to before the next command is refused: all of them are made at once.
+/// How much the replies may come to before further reads are rejected: all of them are made at once.
 const REPLY_BYTES: usize = 256 << 20;
-
-/// Over how many fields of collections it goes under one lock before the next command is refused.
-const FIELDS: usize = 1 << 22;
-const TOO_LONG: &str = "ERR a transaction may go over at most 4194304 elements of collections";
 
 /// One command of a transaction.
 pub struct Task<'a> {
@@ -57,18 +54,8 @@ struct Progress<'a> {
     /// Where the reply of each task begins that has begun.
     starts: Vec<usize>,
     run: Option<Run<'a>>,
-}
-
-/// A turn whose step is ended when it is dropped, should it have paused.
-struct Pausing<'a>(Turn<'a>, PartitionId);
-
-impl Drop for Pausing<'_> {
-    fn drop(&mut self) {
-        if self.0.paused.is_some() {
-            // It fails only where nothing is left to end.
-            let _ = self.0.serve(self.1, false, |_| Ok(()), || 0);
-        }
-    }
+    /// Whether its commands together are expected to run long.
+    runs_long: bool,
 }
 
 impl Serving {
@@ -106,23 +93,35 @@ impl Serving {
             gaps: Gaps::default(),
             starts: Vec::new(),
             run: None,
+            runs_long: false,
         };
         let since_us = self.partitions.clock.mono_us();
-        let mut turn = Pausing(self.turn(caller, since_us), partition);
+        let mut occupying = Occupying { turn: self.turn(caller, since_us), partition };
+        let turn = &mut occupying.turn;
         let is_done = loop {
-            match turn.0.serve_on(partition, writes, |step| progress.go_on(step), size_bytes) {
-                _ if turn.0.paused.is_some() => tokio::task::yield_now().await,
+            let is_unlocked = progress.runs_long || progress.run.as_ref().is_some_and(Run::has_long_call);
+            let go_on = |step: &mut Step<'_>| progress.go_on(step);
+            let done = if is_unlocked {
+                turn.serve_unlocked(partition, writes, go_on, size_bytes)
+            } else {
+                turn.serve_on(partition, writes, go_on, size_bytes)
+            };
+            match done {
+                _ if turn.paused.is_some() => tokio::task::yield_now().await,
+                Err(Refused::WouldBlock) if caller.may_block => {}
                 Err(Refused::Held) => {
                     self.let_go(partition, since_us).await?;
-                    turn.0 = self.turn(caller, self.partitions.clock.mono_us());
+                    *turn = self.turn(caller, self.partitions.clock.mono_us());
                 }
                 done => break done?,
             }
         };
+        let rests = turn.end();
+        let refusal = rests.refusal();
         let Progress { mut replied, gaps, starts, .. } = progress;
-        let may_tell = self.withheld(turn.0.end()).await.0 == Withheld::Nothing
+        let may_tell = self.withheld(rests).await.0 == Withheld::Nothing
             && self.fill(gaps, (&mut replied.bytes, &mut replied.long)).await;
-        may_tell.then(|| is_done.then_some((replied, starts))).ok_or(Refused::Withheld)
+        may_tell.then(|| is_done.then_some((replied, starts))).ok_or(refusal)
     }
 }
 
@@ -133,7 +132,18 @@ impl Progress<'_> {
         (begun, if begun == Ok(true) { self.carry_on(step).err() } else { None })
     }
 
-    fn begin(&self, step: &mut Step<'_>) -> Result<bool, Refused> {
+    fn begin(&mut self, step: &mut Step<'_>) -> Result<bool, Refused> {
+        let commands = self.transaction.tasks.iter().filter(|task| task.program.is_none());
+        let commands: Vec<_> = commands.map(|task| (task.call.spec, borrowed(&task.call.args))).collect();
+        let requests: Vec<Request<'_>> =
+            commands.iter().map(|(spec, args)| step.shard.request(spec, args)).collect();
+        if !self.runs_long
+            && requests.iter().map(|request| step.shard.estimate(step.cx.tenant, request)).sum::<usize>()
+                >= LONG_WORK
+        {
+            self.runs_long = true;
+            return Err(Refused::WouldBlock);
+        }
         if self.transaction.tasks.iter().any(|task| task.program.is_some()) {
             // A replica may come while it pauses.
             step.ledger.draft.get_or_insert_default();
@@ -145,14 +155,16 @@ impl Progress<'_> {
         if !self.transaction.watched.iter().all(is_unchanged) {
             return Ok(false);
         }
-        let admits = |Task { call, program }: &Task<'_>| {
-            program.is_some() || step.admits(&step.shard.request(call.spec, &borrowed(&call.args)))
-        };
-        self.transaction.tasks.iter().all(admits).then_some(true).ok_or(Refused::NoRoom)
+        let programs = self.transaction.tasks.iter().filter_map(|task| task.program.as_ref()?.as_ref().ok());
+        let is_admitted = requests.iter().all(|request| step.admits(request))
+            && Shard::admits_together(&step.cx, requests.iter().copied())
+            && !(programs.into_iter().any(Program::needs_room)
+                && step.serving.memory.is_full(step.cx.tenant));
+        is_admitted.then_some(true).ok_or(Refused::NoRoom)
     }
 
     fn carry_on(&mut self, step: &mut Step<'_>) -> Result<(), Arc<LongScript>> {
-        let (locked_us, worked) = (step.serving.partitions.clock.mono_us(), step.ledger.work);
+        let locked_us = step.serving.partitions.clock.mono_us();
         loop {
             let Replied { bytes, long } = &mut self.replied;
             if let Some(run) = &mut self.run {
@@ -167,8 +179,7 @@ impl Progress<'_> {
             step.cx.rng = mix64(step.cx.rng);
             let excess = step.excess().filter(|_| call.spec.may_write() && !step.ledger.is_empty());
             let reply = match program {
-                _ if bytes.len() > REPLY_BYTES => Some(Reply::error(TOO_MUCH)),
-                _ if step.ledger.work - worked > FIELDS => Some(Reply::error(TOO_LONG)),
+                _ if bytes.len() > REPLY_BYTES && !call.spec.may_write() => Some(Reply::error(TOO_MUCH)),
                 _ if excess.is_some() => excess,
                 Some(Ok(program)) => {
                     Run::begin(step, self.caller, call, program).map(|run| self.run = Some(run)).err()

@@ -8,6 +8,10 @@
 //! when tenants were changed: what was changed before a partition was locked holds for it. An answer is looked at after it
 //! was made, so one of a node that stood still in between is withheld. Knows no sockets and waits for nothing.
 
+mod unlocked;
+
+pub(super) use unlocked::Occupying;
+
 use super::{
     asked::{Asked, Refused, Version},
     rests::{Basis, Rests},
@@ -17,7 +21,7 @@ use super::{
 };
 use crate::shards::{
     memory::{Memory, Table, is_over},
-    partitions::{Caller, Guarded, LongScript, Moment},
+    partitions::{Caller, Checkout, Guarded, LongScript, Moment},
     streams::{Ledger, Occasion},
 };
 use arc_swap::Guard;
@@ -50,6 +54,8 @@ pub struct Turn<'s> {
     rests: Rests,
     /// The script in the middle of which its step has paused.
     pub(super) paused: Option<Arc<LongScript>>,
+    /// The shard on which its long command runs.
+    checkout: Option<Box<Checkout>>,
 }
 
 impl Serving {
@@ -66,6 +72,7 @@ impl Serving {
             table,
             caller,
             paused: None,
+            checkout: None,
             now: self.partitions.moment(now_us),
             lease_valid: self.partitions.lease.is_valid_at(now_us),
             ledger,
@@ -125,12 +132,18 @@ impl Turn<'_> {
             return read;
         }
         let caller = Caller { reader: asked.reader, ..self.caller };
+        let mut runs_long = false;
         let step = |step: &mut Step<'_>| {
+            runs_long = step.shard.runs_long(caller.tenant, &asked.request);
+            if runs_long {
+                return Err(Refused::WouldBlock);
+            }
             step.admits(&asked.request)
                 .then(|| step.answer(&caller, &asked.request, (bytes, long, gaps)))
                 .ok_or(Refused::NoRoom)
         };
-        self.serve(asked.partition, asked.writes(), step, || asked.size_bytes())
+        let done = self.serve(asked.partition, asked.writes(), step, || asked.size_bytes());
+        if runs_long && caller.may_block { self.long_command(asked, (bytes, long, gaps)) } else { done }
     }
 
     /// Watches keys of a partition, as they are stored; what [`super::Transaction::watched`] takes.
@@ -149,9 +162,21 @@ impl Turn<'_> {
     /// # Errors
     /// See [`Refused`].
     pub fn work(&mut self, partition: PartitionId, work: &Work) -> Result<Answer, Refused> {
-        let database = self.caller.database;
-        let (answer, discarded) =
-            self.serve(partition, work.writes(), |step| work.on(step, database), || work.size_bytes())?;
+        let (Caller { database, may_block, .. }, mut runs_long) = (self.caller, false);
+        let step = |step: &mut Step<'_>| {
+            runs_long = work.runs_long(step);
+            if runs_long { Err(Refused::WouldBlock) } else { work.on(step, database) }
+        };
+        let mut done = self.serve(partition, work.writes(), step, || work.size_bytes());
+        if runs_long && may_block {
+            done = self.serve_unlocked(
+                partition,
+                work.writes(),
+                |step| (work.on(step, database), None),
+                || work.size_bytes(),
+            );
+        }
+        let (answer, discarded) = done?;
         drop(discarded);
         Ok(answer)
     }
@@ -177,7 +202,7 @@ impl Turn<'_> {
         work: impl FnOnce(&mut Step<'_>) -> (Result<R, Refused>, Option<Arc<LongScript>>),
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Refused> {
-        let (serving, tenant, goes_on) = (self.serving, self.caller.tenant, self.paused.is_some());
+        let (serving, tenant, goes_on) = (self.serving, self.caller.tenant, self.is_suspended());
         let partition = serving.partitions.get(id).ok_or(Refused::ClusterDown)?;
         let mut guarded = partition.lock();
         self.look_up_anew();
@@ -213,14 +238,19 @@ impl Turn<'_> {
             let observed = copy.leading().filter(|_| self.quorum).map(|leading| leading.lead.last());
             self.rests.add(observed.map(|observed| Basis { partition: id, epoch, observed, wrote: writes }));
         }
+        // A partition that is failing over discards what this operation wrote.
+        let is_abandoned = goes_on && guarded.hand_over.is_some();
+        if goes_on {
+            serving.memory.republish(&mut guarded);
+        }
         drop(guarded);
         if goes_on {
             partition.released.notify_waiters();
         }
         if is_over {
-            self.rests.owed = serving.memory.begin_room(tenant, size_bytes());
+            self.rests.owed = serving.memory.begin_room(tenant, size_bytes(), self.now.mono_us);
         }
-        done
+        if is_abandoned { Err(Refused::Interrupted) } else { done }
     }
 
     /// Begins a step, if it may be carried out; in which epoch.
@@ -229,7 +259,8 @@ impl Turn<'_> {
         let Serving { partitions, streams, .. } = self.serving;
         let decision = decide(&partitions.look_with(guarded, self.lease_valid), &guarded.owner);
         let (Decision::Serve { epoch }, Some(leading)) = (decision, guarded.leading()) else {
-            return Err(decision.into());
+            let would_block = decision == Decision::Wait && guarded.busy.is_some() && !self.caller.may_block;
+            return Err(if would_block { Refused::WouldBlock } else { decision.into() });
         };
         if writes && self.quorum && !streams.has_enough(&leading.lead) {
             return Err(Refused::NoReplicas);
@@ -241,9 +272,19 @@ impl Turn<'_> {
     /// Goes on with the step that paused, unless its copy was dropped meanwhile.
     #[cold]
     fn go_on(&mut self, guarded: &mut Guarded) -> Result<Epoch, Refused> {
-        let own = self.paused.take();
-        let kept = guarded.script.take_if(|script| own.is_some_and(|own| Arc::ptr_eq(script, &own)));
-        kept.and(guarded.leading()).map(|leading| leading.lead.epoch()).ok_or(Refused::Withheld)
+        let is_own =
+            |own: Arc<LongScript>| guarded.script.take_if(|script| Arc::ptr_eq(script, &own)).is_some();
+        let has_script = self.paused.take().is_none_or(is_own);
+        let has_shard =
+            self.checkout.take().is_none_or(|checkout| self.serving.memory.check_in(guarded, checkout));
+        let leading = guarded.leading().filter(|_| has_script && has_shard);
+        leading.map(|leading| leading.lead.epoch()).ok_or(Refused::Interrupted)
+    }
+
+    /// Whether it is in the middle of an operation, and occupies a partition without holding its lock.
+    #[inline]
+    pub(super) fn is_suspended(&self) -> bool {
+        self.paused.is_some() || self.checkout.is_some()
     }
 
     /// Takes up tenants as they are now, if they were changed.
@@ -285,7 +326,7 @@ impl Turn<'_> {
 
     /// Whether others on this thread should come before its client goes on.
     pub(super) fn took_long(&self) -> bool {
-        self.ledger.work > TURN_FIELDS
+        self.ledger.work > TURN_FIELDS || self.rests.ran_long
     }
 
     /// Ends it: what its answers rest on.

@@ -93,15 +93,17 @@ impl Serving {
                 while done.len() < count && !is_held && !turn.is_over() {
                     match attempt(&mut turn, done.len()) {
                         Err(Refused::Held) => is_held = true,
+                        Err(Refused::Interrupted) => done.push(Err(Refused::Interrupted)),
                         Err(refused) if !refused.is_final() => done.resize_with(count, || Err(refused)),
                         other => done.push(other),
                     }
                 }
                 (is_held, turn.took_long(), turn.end())
             };
+            let refusal = rests.refusal();
             if self.withheld(rests).await.0 != Withheld::Nothing {
                 let answered = done[begun..].iter_mut().filter(|one| one.is_ok());
-                answered.for_each(|one| *one = Err(Refused::Withheld));
+                answered.for_each(|one| *one = Err(refusal));
                 done.resize_with(count, || Err(Refused::TryAgain));
             }
             if took_long {

@@ -6,7 +6,8 @@ use super::{asked::Refused, step::Step};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 use predis_shard::{
-    Context, Discarded, Effect, HashPosition, Journal, PageEntry, ScanOptions, ScanPage, Shard, Stats,
+    Context, Discarded, Effect, HashPosition, Journal, LONG_WORK, PageEntry, ScanOptions, ScanPage, Shard,
+    Stats,
 };
 use predis_types::{Database, ScanCursor, Slot};
 
@@ -116,6 +117,15 @@ impl Work {
     /// Whether it may change keys on behalf of whoever asks.
     pub(super) fn writes(&self) -> bool {
         matches!(self, Work::Flush | Work::FlushDatabase | Work::Put(_))
+    }
+
+    /// Whether it visits every key of a large keyspace.
+    pub(super) fn runs_long(&self, step: &Step<'_>) -> bool {
+        let visits_all = matches!(
+            self,
+            Work::Keys { .. } | Work::CountKeysInSlot(_) | Work::KeysInSlot { .. } | Work::FlushDatabase
+        );
+        visits_all && step.shard.len(step.cx.tenant) >= LONG_WORK
     }
 
     /// How many bytes it brings.

@@ -21,6 +21,8 @@ pub enum Heard {
     Ack(Ack),
     /// It has applied another epoch than the part's: the part changed nothing.
     OtherEpoch(Epoch),
+    /// It has no memory for a full sync: the part changed nothing.
+    NoRoom,
 }
 
 impl Streams {
@@ -52,7 +54,13 @@ impl Streams {
         let leading = guarded.leading_in(epoch)?;
         let lead = &mut leading.lead;
         let committed = match heard {
+            // The next heartbeat asks again.
+            Some(Heard::NoRoom) => {
+                leading.without_room.insert(queue.to);
+                false
+            }
             Some(Heard::Ack(ack)) => {
+                leading.without_room.remove(&queue.to);
                 let committed = lead.answered(queue.to, ack, now_us);
                 if lead.has_more_for(queue.to) {
                     queue.mark(id);

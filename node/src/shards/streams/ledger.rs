@@ -149,6 +149,11 @@ impl Ledger {
         self.is_empty
     }
 
+    /// Whether a command has changed something. Removing expired keys on the way does not count.
+    pub(in crate::shards) fn has_written(&self) -> bool {
+        KINDS.iter().zip(self.counts).any(|(kind, count)| count > 0 && *kind != "expired")
+    }
+
     /// How much replicas are to be told, about.
     pub(in crate::shards) fn size_bytes(&self) -> usize {
         self.draft.as_ref().map_or(0, Draft::size_bytes)

@@ -8,6 +8,7 @@
 //! Drives `predis_replica`'s streams under the partitions' locks. Does not know how anything travels, nor who changes keys.
 
 mod answers;
+mod backlog;
 mod in_sync;
 mod ledger;
 mod looks;

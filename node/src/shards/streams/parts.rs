@@ -7,7 +7,7 @@ use crate::shards::partitions::Queue;
 use bytes::Bytes;
 use predis_changes::{Changes, of_page, page};
 use predis_replica::{Cursor, Decision, Part, Row, decide};
-use predis_types::PartitionId;
+use predis_types::{PartitionId, TenantId};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 /// How long a message with pages may take without a rest after it.
@@ -15,6 +15,9 @@ const SWIFT: Duration = Duration::from_millis(5);
 
 /// How many times as long the rest is as it took beyond that.
 const REST: u64 = 3;
+
+/// A message that took longer than this has met a pause or a timeout, which says nothing about the load.
+const LONGEST_BUSY: Duration = Duration::from_millis(250);
 
 /// What a partition's part of a message takes besides its entries and pages, about.
 const PART_BYTES: usize = 64;
@@ -31,6 +34,8 @@ pub struct Outgoing {
     pub vouched: bool,
     /// Whether it says nothing new.
     pub beat: bool,
+    /// For a replica that may need a full sync: the memory that each tenant's keys take, in bytes.
+    pub sizes: Vec<(TenantId, u64)>,
 }
 
 impl Outgoing {
@@ -89,7 +94,7 @@ impl Streams {
         let to = queue.to;
         let may_page = self.copy_pace.allows(|| self.partitions.clock.mono_us());
         let mut guarded = self.partitions.get(id)?.lock();
-        let may_page = may_page && guarded.script.is_none();
+        let may_page = may_page && !guarded.is_occupied();
         let look = self.partitions.look_with(&guarded, lease_valid);
         let vouched = matches!(decide(&look, &guarded.owner), Decision::Serve { .. });
         let copy = guarded.copy.as_mut()?;
@@ -102,7 +107,9 @@ impl Streams {
             None => (lead.beat(to).filter(|_| beat)?, true),
         };
         let Some(head) = part.page else {
-            return Some(Outgoing { partition: id, part, page: None, vouched, beat });
+            let may_need_sync = !part.history.is_empty() && !lead.members().in_sync.contains(&to);
+            let sizes = if may_need_sync { guarded.sizes() } else { Vec::new() };
+            return Some(Outgoing { partition: id, part, page: None, vouched, beat, sizes });
         };
         let begun_us = self.partitions.clock.mono_us();
         let (known, this) = (&mut copy.leading_mut()?.unread, (to, head.copy, head.index));
@@ -110,7 +117,7 @@ impl Streams {
         let mut unread = known.get(&this).cloned().unwrap_or_default();
         // With a device that has failed the node is about to end.
         let (tenant, effects, next) =
-            page(&copy.shard, head.from, &mut unread, self.config.page_bytes).ok()?;
+            page(&copy.shard, head.from, &mut unread, self.config.bytes_of_page(head.index)).ok()?;
         if !unread.is_empty() {
             copy.leading_mut()?.unread.insert((to, head.copy, head.index + 1), unread);
         }
@@ -124,13 +131,20 @@ impl Streams {
         // Values share their bytes with the shard: they are copied after the lock is let go.
         let change = of_page(tenant, at_ms, &effects);
         self.copy_pace.sent(change.len() as u64, begun_us);
-        Some(Outgoing { partition: id, part, page: Some(Page { change, next }), vouched, beat })
+        Some(Outgoing {
+            partition: id,
+            part,
+            page: Some(Page { change, next }),
+            vouched,
+            beat,
+            sizes: Vec::new(),
+        })
     }
 
     /// A message with pages of copies took so long, beyond the round trip. Where that is long, the nodes are busy: then
     /// copies are not sent for a while, and clients go first.
     pub fn copying_took(&self, took: Duration) {
-        let busy = took.saturating_sub(SWIFT);
+        let busy = took.saturating_sub(SWIFT).min(LONGEST_BUSY);
         self.copy_pace.rest_until(self.partitions.clock.mono_us() + REST * busy.as_micros() as u64);
     }
 }

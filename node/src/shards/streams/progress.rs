@@ -29,6 +29,8 @@ pub struct Copying {
     pub to: Replica,
     /// How much of it is there, from 0 to 1.
     pub share: f64,
+    /// Whether it cannot start, because it does not fit into that node's memory.
+    pub no_room: bool,
 }
 
 impl Streams {
@@ -43,6 +45,14 @@ impl Streams {
                 partition: partition.id,
                 to,
                 share: share(&copy.shard, from),
+                no_room: false,
+            }));
+            let blocked = copy.leading().into_iter().flat_map(|leading| &leading.without_room);
+            copies.extend(blocked.map(|to| Copying {
+                partition: partition.id,
+                to: *to,
+                share: 0.0,
+                no_room: true,
             }));
         }
         copies

@@ -3,6 +3,7 @@
 //! Does not know how a change travels.
 
 use super::{
+    backlog::BacklogLimits,
     ledger::{EffectCounts, Ledger, Occasion, Sink},
     looks::Looks,
     pace::Pace,
@@ -58,6 +59,7 @@ pub struct Streams {
     pub(in crate::shards) drained: Notify,
     /// With fewer copies in sync a write under quorum is refused.
     pub(super) min_in_sync: AtomicUsize,
+    pub(super) backlog: BacklogLimits,
     /// How fast pages of copies go out.
     pub(super) copy_pace: Pace,
 }
@@ -81,6 +83,7 @@ impl Streams {
             looks: Looks::default(),
             drained: Notify::new(),
             min_in_sync: AtomicUsize::new(1),
+            backlog: BacklogLimits::default(),
             copy_pace: Pace::default(),
         }
     }
@@ -165,6 +168,7 @@ impl Streams {
     pub(in crate::shards) fn tell_all(&self, id: PartitionId, leading: &mut Leading) {
         leading.queues = leading.lead.followers().map(|life| self.queue(life)).collect();
         leading.queues.iter().for_each(|queue| queue.mark(id));
+        leading.without_room.retain(|replica| leading.lead.members().seated.contains(replica));
         self.plan_look(id, leading, self.partitions.clock.mono_us());
     }
 

@@ -9,6 +9,8 @@ mod expiry;
 mod hand_over;
 mod in_sync;
 mod learning;
+mod long_commands;
+mod moves;
 mod ownership;
 mod replication;
 mod requests;

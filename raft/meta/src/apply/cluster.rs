@@ -79,7 +79,6 @@ fn first_holders(seats: &[NodeId], primary: Replica) -> PartitionState {
         replicas: seats.to_vec(),
         in_sync: BTreeSet::from([primary]),
         version: 1,
-        lost: 0,
-        lost_at_ms: None,
+        ..PartitionState::default()
     }
 }

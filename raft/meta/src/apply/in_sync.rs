@@ -7,6 +7,7 @@ use super::{members::ensure_live, placement::unmoved};
 use crate::{
     ClusterState, InSyncChange, Outcome, Rejected,
     limits::{MAX_PLACEMENT_CHANGES, ensure},
+    partition::History,
 };
 use std::collections::BTreeSet;
 
@@ -18,9 +19,10 @@ pub(super) fn change(state: &mut ClusterState, changes: &[InSyncChange]) -> Resu
         ensure(named.insert(change.partition), "changes", change.partition, "must name a partition once")?;
     }
     let (mut refused, mut first) = (BTreeSet::new(), None);
+    let history = state.history();
     for change in changes {
         match validate(state, change) {
-            Ok(()) => commit(state, change),
+            Ok(()) => commit(state, change, history),
             Err(reason) => {
                 refused.insert(change.partition);
                 first.get_or_insert(reason);
@@ -51,11 +53,11 @@ fn validate(state: &ClusterState, change: &InSyncChange) -> Result<(), Rejected>
 }
 
 /// Makes a validated change.
-fn commit(state: &mut ClusterState, change: &InSyncChange) {
+fn commit(state: &mut ClusterState, change: &InSyncChange, history: History) {
     if let Some(partition) = state.partitions.get_mut(usize::from(change.partition.0))
         && partition.in_sync != change.in_sync
     {
         partition.version = partition.version.saturating_add(1);
-        partition.in_sync.clone_from(&change.in_sync);
+        partition.set_in_sync(change.in_sync.clone(), history);
     }
 }

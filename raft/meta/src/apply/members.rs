@@ -42,6 +42,7 @@ pub(super) fn boot(
         (member.incarnation, member.status) = (incarnation, Status::Up);
         (member.addrs, member.zone, member.region) = (addrs.clone(), zone.to_owned(), region.to_owned());
         member.metadata_version = metadata_version;
+        member.stopping = false;
     });
     Ok(vacate(state, node))
 }
@@ -55,6 +56,18 @@ pub(super) fn down(
     ensure_live(state, Replica { node, incarnation })?;
     change(state, node, at_ms, |member| member.status = Status::Down);
     Ok(vacate(state, node))
+}
+
+pub(super) fn announce_stop(
+    state: &mut ClusterState,
+    node: NodeId,
+    incarnation: Incarnation,
+) -> Result<Outcome, Rejected> {
+    ensure_live(state, Replica { node, incarnation })?;
+    if let Some(member) = state.nodes.get_mut(&node) {
+        member.stopping = true;
+    }
+    Ok(Outcome::Done)
 }
 
 pub(super) fn set_mode(
@@ -89,6 +102,10 @@ pub(super) fn remove(state: &mut ClusterState, node: NodeId) -> Result<Outcome, 
         return Err(Rejected::NodeHoldsPartition { node, partition });
     }
     state.nodes.remove(&node);
+    for partition in &mut state.partitions {
+        partition.last_holders.retain(|holder| holder.node != node);
+        partition.former_replicas.remove(&node);
+    }
     state.roles.retain(|_, lease| lease.holder.node != node);
     Ok(Outcome::Done)
 }
@@ -96,20 +113,21 @@ pub(super) fn remove(state: &mut ClusterState, node: NodeId) -> Result<Outcome, 
 /// Takes a node out of every in-sync set, and out of every primaryship with a new epoch.
 fn vacate(state: &mut ClusterState, node: NodeId) -> Outcome {
     let (mut without_primary, mut without_survivor) = (Vec::new(), Vec::new());
+    let history = state.history();
     for (id, partition) in (0..=u16::MAX).map(predis_types::PartitionId).zip(&mut state.partitions) {
-        let held = partition.in_sync.len();
-        partition.in_sync.retain(|replica| replica.node != node);
-        if partition.in_sync.len() == held {
+        if partition.in_sync.iter().all(|replica| replica.node != node) {
             continue;
-        }
-        partition.version = partition.version.saturating_add(1);
-        if partition.in_sync.is_empty() {
-            without_survivor.push(id);
         }
         if partition.primary.is_some_and(|primary| primary.node == node) {
             partition.primary = None;
             partition.epoch = Epoch(partition.epoch.0.saturating_add(1));
             without_primary.push(id);
+        }
+        let others = partition.in_sync.iter().copied().filter(|replica| replica.node != node).collect();
+        partition.set_in_sync(others, history);
+        partition.version = partition.version.saturating_add(1);
+        if partition.in_sync.is_empty() {
+            without_survivor.push(id);
         }
     }
     Outcome::Vacated { without_primary, without_survivor }

@@ -7,6 +7,7 @@ use super::members::ensure_live;
 use crate::{
     ClusterState, Outcome, PartitionState, PlacementChange, PlacementKind, Rejected,
     limits::{MAX_PLACEMENT_CHANGES, MAX_SEATS, ensure},
+    partition::History,
 };
 use predis_types::{Epoch, NodeId, PartitionId, Replica};
 use std::collections::BTreeSet;
@@ -24,10 +25,11 @@ pub(super) fn place(
         validate(state, change)?;
     }
     let mut lost = BTreeSet::new();
+    let history = state.history();
     for change in changes {
         if let Some(partition) = state.partitions.get_mut(usize::from(change.partition.0)) {
             let lost_before = partition.lost;
-            commit(partition, at_ms, change);
+            commit(partition, at_ms, change, history);
             if partition.lost > lost_before {
                 lost.insert(change.partition);
             }
@@ -110,7 +112,7 @@ fn ensure_not_primary(partition: &PartitionState, id: PartitionId, to: Replica) 
 }
 
 /// Makes a validated change.
-fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange) {
+fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange, history: History) {
     let seated: BTreeSet<Replica> =
         partition.in_sync.iter().filter(|replica| change.replicas.contains(&replica.node)).copied().collect();
     let (primary, in_sync) = match change.kind {
@@ -123,6 +125,7 @@ fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange) 
     if matches!(change.kind, PlacementKind::Restart { .. }) && partition.epoch > Epoch(0) {
         partition.lost = partition.lost.saturating_add(1);
         partition.lost_at_ms = Some(at_ms);
+        partition.former_replicas.clear();
     }
     // Promoting the primary itself is a fence: what was proposed under the old epoch can no longer commit.
     if partition.primary != primary || matches!(change.kind, PlacementKind::Promote { .. }) {
@@ -132,6 +135,6 @@ fn commit(partition: &mut PartitionState, at_ms: u64, change: &PlacementChange) 
     if partition.replicas != change.replicas || partition.in_sync != in_sync {
         partition.version = partition.version.saturating_add(1);
         partition.replicas.clone_from(&change.replicas);
-        partition.in_sync = in_sync;
     }
+    partition.set_in_sync(in_sync, history);
 }

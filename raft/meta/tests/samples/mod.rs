@@ -147,6 +147,7 @@ pub fn actions() -> Vec<Action> {
             version: 0,
             texts: [("new".into(), Some("#!lua".into())), ("old".into(), None)].into(),
         },
+        Action::Stopping { node: NodeId(2), incarnation: Incarnation(3) },
         Action::NodeDown { node: NodeId(2), incarnation: Incarnation(3) },
         Action::ReleaseRole { role, holder: first, token: 1 },
         Action::RemoveUser { name: ann },

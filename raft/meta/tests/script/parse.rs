@@ -149,6 +149,7 @@ fn change(words: &[&str]) -> PlacementChange {
     let kind = match (*kind, rest) {
         ("promote", [to]) => PlacementKind::Promote { to: replica(to) },
         ("restart", [to]) => PlacementKind::Restart { to: replica(to) },
+        ("resume", [to]) => PlacementKind::Resume { to: replica(to) },
         ("hand_over", [from, to]) => PlacementKind::HandOver { from: replica(from), to: replica(to) },
         ("seats", []) => PlacementKind::Seats,
         _ => panic!("{words:?}: not a kind of change"),
@@ -185,6 +186,10 @@ pub fn action(words: &[&str]) -> Action {
         ["down", boot] => {
             let Replica { node, incarnation } = replica(boot);
             Action::NodeDown { node, incarnation }
+        }
+        ["stopping", boot] => {
+            let Replica { node, incarnation } = replica(boot);
+            Action::Stopping { node, incarnation }
         }
         ["mode", id, mode] => {
             let mode = match mode {

@@ -61,19 +61,34 @@ fn node(member: &Member) -> String {
         metadata_version,
         joined_at_ms,
         changed_at_ms,
+        stopping,
     } = member;
+    let stopping = if *stopping { " stopping" } else { "" };
     format!(
         "  node {id}/{incarnation} {name} {status} {mode} weight {weight} understands {metadata_version} \
-         zone {zone:?} region {region:?} at {} {} {} joined {joined_at_ms} changed {changed_at_ms}\n",
+         zone {zone:?} region {region:?} at {} {} {} joined {joined_at_ms} changed {changed_at_ms}{stopping}\n",
         addrs.resp, addrs.grpc, addrs.metrics
     )
 }
 
 fn partition(id: usize, held: &PartitionState) -> String {
-    let PartitionState { epoch, primary, replicas, in_sync, version, lost, lost_at_ms } = held;
+    let PartitionState {
+        epoch,
+        primary,
+        replicas,
+        in_sync,
+        version,
+        lost,
+        lost_at_ms,
+        last_holders,
+        former_replicas,
+    } = held;
+    let history = [("last holders", list(last_holders)), ("former", list(former_replicas))];
+    let history = history.iter().filter(|(_, nodes)| !nodes.is_empty());
+    let history: String = history.map(|(name, nodes)| format!(" {name} [{nodes}]")).collect();
     let lost = lost_at_ms.map_or(String::new(), |at_ms| format!(" lost {lost} at {at_ms}"));
     format!(
-        "  partition {id} epoch {epoch} version {version} primary {} seats [{}] in sync [{}]{lost}\n",
+        "  partition {id} epoch {epoch} version {version} primary {} seats [{}] in sync [{}]{lost}{history}\n",
         or_dash(*primary),
         list(replicas),
         list(in_sync)

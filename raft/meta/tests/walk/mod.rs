@@ -83,7 +83,12 @@ fn any(draw: &mut Draw<'_>, at_ms: u64) -> Action {
         3..=5 => boot(draw),
         6 => {
             let node = draw.node();
-            Action::NodeDown { node, incarnation: draw.boot_of(node).incarnation }
+            let incarnation = draw.boot_of(node).incarnation;
+            if draw.state.level() >= predis_meta::HOLDERS_VERSION && draw.rarely(3) {
+                Action::Stopping { node, incarnation }
+            } else {
+                Action::NodeDown { node, incarnation }
+            }
         }
         7 => {
             let mode = draw.pick(&[Mode::Active, Mode::Draining, Mode::Leaving]).unwrap();

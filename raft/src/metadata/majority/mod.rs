@@ -11,7 +11,8 @@
 mod order;
 mod roll;
 
-pub(crate) use order::{GENERATION, Order};
+pub use order::GENERATION;
+pub(crate) use order::Order;
 pub use roll::{RollCall, Standing};
 
 use super::MetaRaft;

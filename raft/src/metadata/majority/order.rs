@@ -22,7 +22,7 @@ use std::{
 use tonic::Status;
 
 /// The setting, of no concern to operators, that says in which generation the cluster agreed on it.
-pub(crate) const GENERATION: &str = "generation";
+pub const GENERATION: &str = "generation";
 
 /// The leader in whose name entries are made that nobody was elected for: no node has this id.
 const NOBODY: u64 = 0;

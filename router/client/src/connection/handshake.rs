@@ -4,7 +4,7 @@
 
 use crate::{credentials::Login, error::code, net::BoxedStream, upstream::Mode};
 use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_resp::{Reply, ReplyDecoder, SHARED_CONNECTION, encode_command};
 use predis_types::Database;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -15,6 +15,8 @@ pub(crate) struct Greeting {
     /// What the connection is for.
     pub(crate) mode: Mode,
     pub(crate) database: Database,
+    /// Whether the node is asked not to block the connection; see [`SHARED_CONNECTION`].
+    pub(crate) is_shared: bool,
 }
 
 /// A connection on which the first words were said, and what was read behind them.
@@ -41,11 +43,14 @@ pub(crate) async fn shake_hands(
     greeting: &Greeting,
 ) -> Result<Link, HandshakeError> {
     let broken = |error: &dyn std::fmt::Display| HandshakeError::Broken(error.to_string());
-    let (words, count) = greeting.words();
+    let (mut words, count) = greeting.words();
+    if greeting.is_shared {
+        encode_command(&["CLIENT", "SETINFO", "LIB-NAME", SHARED_CONNECTION], &mut words);
+    }
     stream.write_all(&words).await.map_err(|error| broken(&error))?;
     stream.flush().await.map_err(|error| broken(&error))?;
     let (mut decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
-    for _ in 0..count {
+    for index in 0..count + usize::from(greeting.is_shared) {
         let reply = loop {
             match decoder.decode(&mut input) {
                 Ok(Some(Reply::Push(_))) => {}
@@ -58,7 +63,8 @@ pub(crate) async fn shake_hands(
                 Err(error) => return Err(broken(&error)),
             }
         };
-        if let Reply::Error(line) = reply {
+        // The connection is usable even if the node rejects the mark, for instance because of a quota.
+        if let (Reply::Error(line), true) = (reply, index < count) {
             return Err(match code(&line) {
                 "NOAUTH" | "WRONGPASS" | "NOPERM" => HandshakeError::Auth(line.into_owned()),
                 _ => HandshakeError::Refused(line.into_owned()),
@@ -89,7 +95,7 @@ impl Greeting {
             count += 1;
         }
         let more: &[&str] = match self.mode {
-            Mode::Primary | Mode::Script => return (words, count),
+            Mode::Primary | Mode::Script | Mode::Exclusive => return (words, count),
             Mode::Replica => &["READONLY"],
             Mode::Tracked => &["CLIENT", "TRACKING", "ON"],
         };

@@ -2,7 +2,8 @@
 
 use super::{Near, store::Copy};
 use crate::{
-    core::{Call, Core, Place, note},
+    call::{Call, Place},
+    core::{Core, note},
     error::CallError,
     upstream::Mode,
 };

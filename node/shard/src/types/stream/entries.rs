@@ -1,10 +1,11 @@
 //! XADD, XTRIM, XDEL, XRANGE, XREVRANGE, XSETID.
 
+use super::Stream;
 use predis_resp::{CommandId, Reply, WrongArity};
 
 use super::layout::{ALL, Edit, Head, Id, id_of};
 use super::{STREAM, existing, lookup, parse_id, parse_ids, parse_range, read, say_entries, say_id};
-use crate::collection::ensure_fits;
+use crate::collection::{MAX_BYTES, MAX_FIELDS, ensure_fits};
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
@@ -70,6 +71,15 @@ impl Options {
         Ok(options)
     }
 
+    /// Whether the stream is trimmed once another entry is added. An approximate trim may lag by one batch of entries.
+    fn would_trim(&self, stream: Stream<'_>) -> bool {
+        match self.keep {
+            Some(Keep::Last(len)) => stream.entries(ALL).len() >= len,
+            Some(Keep::From(id)) => stream.entries(id..=Id::MAX).start > stream.entries(ALL).start,
+            None => false,
+        }
+    }
+
     /// Removes the oldest entries; how many.
     fn trim(&self, store: &mut Store<'_>, request: &Request<'_>) -> Result<i64, CommandError> {
         let Some(keep) = self.keep else { return Ok(0) };
@@ -124,9 +134,19 @@ pub(super) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     let (id, mut edit) = (least.max(head.last + 1), Edit(Vec::with_capacity(128)));
     edit.head(Head { last: id, added: head.added.saturating_add(1), ..head });
     edit.entry(stream.usual_names(), id, args);
+    if is_full(stream, edit.0.len()) && !options.would_trim(stream) {
+        return Err(CommandError::CollectionTooLarge);
+    }
     ensure_fits(stream.0, STREAM, &edit.0)?;
     store.commit_edit(request.key(), STREAM, &edit.0);
     options.trim(store, request).map(|_| say_id(id))
+}
+
+/// Whether one more entry of this size would exceed the limits of a collection.
+fn is_full(stream: Stream<'_>, entry_bytes: usize) -> bool {
+    // Comparing the number of fields first spares most streams the search for their first entry.
+    let has_most_entries = stream.0.len() >= MAX_FIELDS && stream.entries(ALL).len() >= MAX_FIELDS;
+    has_most_entries || stream.0.cost() + entry_bytes as u64 > MAX_BYTES as u64
 }
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`

@@ -1,0 +1,149 @@
+//! Predicts which commands will run long, before they start, so that a node can run them without blocking other partitions.
+//!
+//! The estimate is cheap and need not be exact. A wrong guess costs time, never correctness.
+
+use predis_resp::{CommandId, parse_integer};
+use predis_types::TenantId;
+
+use crate::collection;
+use crate::request::Request;
+use crate::shard::Shard;
+
+/// A command runs long if it visits this many elements, which takes a few milliseconds.
+pub const LONG_WORK: usize = 1 << 15;
+
+/// No element takes less memory than this, in bytes.
+const MIN_ELEMENT_BYTES: u64 = 4;
+
+/// LCS computes this many cells in the time that visiting one element takes.
+const CELLS_PER_ELEMENT: usize = 64;
+
+impl Shard {
+    /// Whether a command is expected to visit [`LONG_WORK`] elements or more.
+    #[inline]
+    pub fn runs_long(&self, tenant: TenantId, request: &Request<'_>) -> bool {
+        let is_plain = matches!(request.command.id, CommandId::Get | CommandId::Set);
+        !is_plain && self.estimate(tenant, request) >= LONG_WORK
+    }
+
+    /// About how many elements a command will visit. Small amounts may be reported as zero.
+    pub fn estimate(&self, tenant: TenantId, request: &Request<'_>) -> usize {
+        if request.command.id == CommandId::Restore {
+            return request.args.get(3).map_or(0, |payload| payload.len() / MIN_ELEMENT_BYTES as usize);
+        }
+        if request.command.id == CommandId::Lcs {
+            return self.lcs_work(tenant, request);
+        }
+        let Some(reach) = reach(request) else { return request.args.len() };
+        let is_large =
+            |keyspace: &&crate::keyspace::Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
+        let Some(keyspace) = self.tenants.get(tenant).filter(is_large) else { return request.args.len() };
+        let visited = request.keys().filter_map(|key| {
+            let (_, entry) = keyspace.seek(keyspace.hash(key), key)?;
+            Some(match entry.form().kind() {
+                Some(kind) => reach.of(entry.fields(kind).ok()?.len()),
+                None => collection::work(entry.string_len().ok()?),
+            })
+        });
+        request.args.len() + visited.sum::<usize>()
+    }
+
+    /// LCS fills a table with one cell for each pair of bytes.
+    fn lcs_work(&self, tenant: TenantId, request: &Request<'_>) -> usize {
+        let len = |key: &[u8]| {
+            let keyspace = self.tenants.get(tenant)?;
+            keyspace.seek(keyspace.hash(key), key)?.1.string_len().ok()
+        };
+        request.keys().map(|key| len(key).unwrap_or(0)).fold(1, usize::saturating_mul) / CELLS_PER_ELEMENT
+    }
+}
+
+/// Which elements of each key a command visits.
+#[derive(Clone, Copy)]
+enum Reach {
+    All,
+    AtMost(usize),
+    /// Inclusive ranks; negative ones count from the end.
+    Ranks(i64, i64),
+}
+
+impl Reach {
+    fn of(self, len: usize) -> usize {
+        match self {
+            Reach::All => len,
+            Reach::AtMost(count) => count.min(len),
+            Reach::Ranks(start, stop) => {
+                let len = len as i64;
+                let [start, stop] =
+                    [start, stop].map(|rank| if rank < 0 { rank.saturating_add(len) } else { rank });
+                (stop.min(len - 1).saturating_sub(start.max(0)).saturating_add(1)).max(0) as usize
+            }
+        }
+    }
+}
+
+/// `None` for commands whose work depends on their arguments alone, or cannot be told without running them.
+fn reach(request: &Request<'_>) -> Option<Reach> {
+    use CommandId::*;
+    let args = request.args;
+    let integer = |at: usize| parse_integer(args.get(at)?);
+    let count = |at: usize| integer(at).map(|count| Reach::AtMost(count.unsigned_abs() as usize));
+    let option = |name: &[u8]| (4..args.len()).find(|at| args[*at].eq_ignore_ascii_case(name));
+    let open_range = |first: usize| {
+        let is_open = |end: &&[u8]| matches!(*end, b"-" | b"+" | b"-inf" | b"+inf" | b"inf");
+        let limit = || count(option(b"COUNT").map(|at| at + 1).or_else(|| Some(option(b"LIMIT")? + 2))?);
+        args.get(first..first + 2)?.iter().all(is_open).then(|| limit().unwrap_or(Reach::All))
+    };
+    let ranks = |first: usize| Some(Reach::Ranks(integer(first)?, integer(first + 1)?));
+    match request.command.id {
+        Sort | SortRo | Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore
+        | Sunionstore | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore
+        | Zdiffstore | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move
+        | Bitcount | Bitpos | Bitop => Some(Reach::All),
+        Lpop | Rpop | Spop | Zpopmin | Zpopmax | Srandmember | Hrandfield | Zrandmember => count(2),
+        Lrange | Zrevrange | Zremrangebyrank => ranks(2),
+        Zrange => open_range(2).or_else(|| ranks(2).filter(|_| option(b"BYSCORE").is_none())),
+        Zrangestore => open_range(3).or_else(|| ranks(3).filter(|_| option(b"BYSCORE").is_none())),
+        Zrangebyscore | Zrevrangebyscore | Zrangebylex | Zrevrangebylex | Zremrangebyscore
+        | Zremrangebylex | Xrange | Xrevrange => open_range(2),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::rig::Rig;
+
+    #[test]
+    fn only_commands_that_visit_many_elements_run_long() {
+        let mut rig = Rig::new();
+        let members: String = (0..LONG_WORK).map(|number| format!(" {number} {number}")).collect();
+        rig.script(&[
+            (&format!("RPUSH big{members}"), ":65536"),
+            (&format!("ZADD ranked{members}"), ":32768"),
+            ("RPUSH small a b", ":2"),
+        ]);
+        let long = [
+            "SORT_RO big ALPHA LIMIT 0 10",
+            "LRANGE big 0 -1",
+            "LPOP big 50000",
+            "DEL small big",
+            "ZUNIONSTORE to 1 ranked",
+            "ZRANGE ranked -inf +inf BYSCORE",
+        ];
+        let short = [
+            "SORT_RO small",
+            "SORT_RO missing",
+            "LRANGE big 0 9",
+            "LRANGE big -10 -1",
+            "LRANGE big 9223372036854775807 -9223372036854775808",
+            "LPOP big",
+            "RPUSH big a",
+            "ZRANGE ranked -inf +inf BYSCORE LIMIT 0 10",
+            "ZRANGEBYSCORE ranked -inf 5",
+        ];
+        long.iter().for_each(|line| assert!(rig.runs_long(line), "{line}"));
+        short.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
+    }
+}

@@ -1,0 +1,94 @@
+//! Moves calls from the control plane, which owns the gRPC connections, to the data plane. Only those that keep the cluster
+//! together stay, and none of them takes a partition's lock.
+
+use futures_util::{
+    future::{BoxFuture, Either},
+    stream,
+};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Body as _;
+use std::task::{Context, Poll};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot},
+};
+use tonic::{Status, body::Body, codegen::Service};
+
+/// The beginnings of the paths of the calls that stay.
+const CONTROL: [&str; 6] = [
+    "/predis.raft.",
+    "/grpc.health.",
+    "/predis.node.v1.Node/Renew",
+    "/predis.node.v1.Node/Heard",
+    "/predis.node.v1.Node/Identify",
+    "/predis.node.v1.Node/Join",
+];
+
+/// A service whose calls run on the data plane.
+#[derive(Clone)]
+pub(super) struct OnDataPlane<S> {
+    pub(super) service: S,
+    /// `None` if both planes share a runtime.
+    pub(super) data: Option<Handle>,
+}
+
+impl<B, S> Service<http::Request<B>> for OnDataPlane<S>
+where
+    S: Service<
+            http::Request<B>,
+            Response = http::Response<Body>,
+            Future: Send + 'static,
+            Error: Send + 'static,
+        >,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Either<S::Future, BoxFuture<'static, Result<S::Response, S::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.service.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        let is_control = CONTROL.iter().any(|path| request.uri().path().starts_with(path));
+        let call = self.service.call(request);
+        let Some(data) = self.data.as_ref().filter(|_| !is_control) else { return Either::Left(call) };
+        let (reply, replied) = oneshot::channel();
+        data.spawn(run(call, reply));
+        let stopped = || Ok(Status::unavailable("the node is stopping").into_http());
+        Either::Right(Box::pin(async move { replied.await.unwrap_or_else(|_| stopped()) }))
+    }
+}
+
+/// Runs a call until it ends or its caller hangs up. A streaming call does its work while its body is polled, so that is done
+/// here as well.
+async fn run<E>(
+    call: impl Future<Output = Result<http::Response<Body>, E>>,
+    mut reply: oneshot::Sender<Result<http::Response<Body>, E>>,
+) {
+    let result = tokio::select! {
+        biased;
+        result = call => result,
+        () = reply.closed() => return,
+    };
+    let (head, mut body) = match result {
+        // An error is in the headers, and must end the stream with them.
+        Ok(response) if !response.body().is_end_stream() => response.into_parts(),
+        done => return drop(reply.send(done)),
+    };
+    let (frames, mut received) = mpsc::channel(1);
+    let forwarded = Body::new(StreamBody::new(stream::poll_fn(move |cx| received.poll_recv(cx))));
+    let _ = reply.send(Ok(http::Response::from_parts(head, forwarded)));
+    let forward = async {
+        while let Ok(room) = frames.reserve().await
+            && let Some(frame) = body.frame().await
+        {
+            room.send(frame);
+        }
+    };
+    tokio::select! {
+        biased;
+        () = forward => {}
+        () = frames.closed() => {}
+    }
+}

@@ -1,0 +1,73 @@
+//! The two runtimes of a node.
+//!
+//! ```text
+//! control plane   Raft, leases, failure detection, health checks     never takes a partition's lock
+//! data plane      clients, replication, background work, admin API   the runtime that called `boot`
+//! ```
+//! The simulator has a single thread, and runs both planes on it.
+
+use std::{future::poll_fn, io, pin::pin};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+
+/// The control plane also moves the bytes of gRPC connections. With two threads, one large message cannot delay a lease.
+const CONTROL_THREADS: usize = 2;
+
+/// Owns the threads of the control plane. Dropping it cancels their tasks.
+pub struct ControlRuntime(Option<Runtime>);
+
+impl ControlRuntime {
+    /// Starts the threads.
+    ///
+    /// # Errors
+    /// When the operating system cannot start them.
+    pub fn start() -> io::Result<ControlRuntime> {
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(CONTROL_THREADS).thread_name("predis-control").enable_all();
+        Ok(ControlRuntime(Some(builder.build()?)))
+    }
+}
+
+impl Drop for ControlRuntime {
+    fn drop(&mut self) {
+        // A plain drop would block, which is not allowed inside another runtime.
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Where tasks of each plane are spawned.
+#[derive(Clone)]
+pub(crate) struct Planes {
+    pub(crate) control: Handle,
+    /// `None` if both planes share a runtime.
+    pub(crate) data: Option<Handle>,
+}
+
+impl Planes {
+    /// The current runtime is the data plane.
+    pub(crate) fn new(control: Option<&ControlRuntime>) -> Planes {
+        match control.and_then(|control| control.0.as_ref()) {
+            Some(control) => Planes { control: control.handle().clone(), data: Some(Handle::current()) },
+            None => Planes { control: Handle::current(), data: None },
+        }
+    }
+
+    /// Runs `setup` here, so that the sockets that it opens and the tasks that it spawns belong to the control plane.
+    pub(crate) async fn for_control<T>(&self, setup: impl Future<Output = T>) -> T {
+        let mut setup = pin!(setup);
+        poll_fn(|cx| {
+            let _entered = self.control.enter();
+            setup.as_mut().poll(cx)
+        })
+        .await
+    }
+}
+
+/// Runs work that keeps this thread for long. Another thread takes over the runtime's other tasks meanwhile.
+pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}

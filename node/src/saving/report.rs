@@ -1,0 +1,69 @@
+//! Tells the supervisor which replicas this node could resume partitions from.
+
+use super::load;
+use crate::{serving::Serving, shards::Saved};
+use predis_meta::{Ack, ClusterState};
+use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest};
+use predis_types::{PartitionId, lock};
+use std::{collections::BTreeMap, time::Duration};
+
+/// For this long after it starts with saved keys, a node has the supervisor wait for the others, in microseconds.
+const EXPECTED_US: u64 = 60_000_000;
+
+/// How long a request waits for metadata that the supervisor has already.
+const CATCH_UP: Duration = Duration::from_millis(200);
+
+/// Starts to load the partitions that the request names, and lists the replicas in memory and on disk.
+pub async fn report(serving: &Serving, request: &SavedRequest) -> SavedReply {
+    let mut applied = serving.shards.copies.watch_metadata_index();
+    let caught_up = applied.wait_for(|index| *index >= request.metadata_index);
+    let is_behind = tokio::time::timeout(CATCH_UP, caught_up).await.is_err();
+    load::request(serving, request.load.iter().filter_map(|id| u16::try_from(*id).ok()).map(PartitionId));
+
+    let (copies, start, state) =
+        (&serving.shards.copies, &serving.saves.start, serving.meta.published().state);
+    // Read before the lists, so that a replica that has just been loaded is in one of the two.
+    let is_loading = is_behind || !copies.loading().is_empty();
+    let mut in_memory: BTreeMap<PartitionId, Saved> = copies.retained().into_iter().collect();
+    let vacant =
+        (0..).map(PartitionId).zip(state.partitions()).filter(|(_, partition)| partition.is_vacant());
+    for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, copies.lagging(id)?))) {
+        if in_memory.get(&id).is_none_or(|retained| retained.rank() <= lagging.rank()) {
+            in_memory.insert(id, lagging);
+        }
+    }
+
+    let is_first = start.incarnation == serving.identity.incarnation;
+    let is_young = is_first && serving.clock.mono_us() < serving.booted_us + EXPECTED_US;
+    let holds_nothing =
+        || state.partitions().iter().all(|partition| !partition.in_sync.contains(&serving.identity));
+    let has_saves = start.has_snapshots || !start.current.is_empty();
+    SavedReply {
+        incarnation: serving.identity.incarnation.0,
+        is_loading,
+        has_stopped: is_first && start.has_stopped,
+        expects_others: is_young && (has_saves || start.has_stopped && holds_nothing()),
+        copies: in_memory.iter().map(|(id, saved)| describe(&state, *id, saved)).collect(),
+        on_disk: lock(&serving.saves.on_disk)
+            .iter()
+            .map(|(id, saved)| describe(&state, *id, saved))
+            .collect(),
+    }
+}
+
+fn describe(state: &ClusterState, id: PartitionId, saved: &Saved) -> SavedCopy {
+    let mut quorum = state.tenants().values().filter(|tenant| tenant.settings.ack == Ack::Quorum);
+    let has_quorum_keys =
+        quorum.any(|tenant| saved.tenants.as_ref().is_none_or(|tenants| tenants.contains(&tenant.id)));
+    SavedCopy {
+        partition: id.0.into(),
+        epoch: saved.epoch.0,
+        last: saved.last.0,
+        lost: saved.lost,
+        was_alone: saved.was_alone,
+        is_snapshot: saved.may_be_outdated,
+        last_epoch: saved.last_epoch.map(|epoch| epoch.0),
+        incarnations: saved.incarnations.iter().map(|incarnation| incarnation.0).collect(),
+        has_quorum_keys,
+    }
+}

@@ -1,0 +1,106 @@
+//! Follows the vacant partitions while this member leads: for how long each has waited, and for what.
+
+use super::{
+    resume::Replies,
+    vacancy::{Reason, Resumption, Vacancy, Wait},
+};
+use predis_proto::node as wire;
+use predis_raft::{MetaRaft, Published};
+use predis_shard::Kind;
+use predis_types::{Epoch, NodeId, PartitionId};
+use std::{collections::BTreeMap, time::Duration};
+
+/// What one leader remembers. The next leader starts every wait again, which can only make it longer.
+#[derive(Default)]
+pub(super) struct Vacancies {
+    /// When each was first seen vacant in an epoch, in microseconds.
+    since_us: BTreeMap<(PartitionId, Epoch), u64>,
+    /// What nodes have to load.
+    loads: Vec<(NodeId, PartitionId)>,
+    /// The waits that were logged last.
+    logged: Vec<(Reason, Vec<NodeId>)>,
+}
+
+impl Vacancies {
+    /// Asks the members, if a partition that was served is vacant. Those that restart empty are not in the result.
+    pub(super) async fn decide(
+        &mut self,
+        meta: &MetaRaft,
+        published: &Published,
+        now_us: u64,
+        limit: Duration,
+    ) -> BTreeMap<PartitionId, Resumption> {
+        let state = &published.state;
+        let partitions = (0..).map(PartitionId).zip(state.partitions());
+        let vacant = partitions.filter(|(_, partition)| partition.is_vacant() && partition.epoch > Epoch(0));
+        let before = std::mem::take(&mut self.since_us);
+        self.since_us = vacant
+            .map(|(id, partition)| (id, partition.epoch))
+            .map(|key| (key, before.get(&key).copied().unwrap_or(now_us)))
+            .collect();
+        // Members of an earlier version than that cannot be asked.
+        if self.since_us.is_empty() || state.level() < Kind::LEVEL {
+            return BTreeMap::new();
+        }
+        let replies = Replies::ask(meta, published, &self.loads, limit).await;
+        let decide = |(&(id, _), since_us): (&(PartitionId, Epoch), &u64)| {
+            let age = Duration::from_micros(now_us - since_us);
+            Some((
+                id,
+                Vacancy { state, id, partition: state.partition(id)?, replies: &replies, age }.decide()?,
+            ))
+        };
+        let decided: BTreeMap<PartitionId, Resumption> = self.since_us.iter().filter_map(decide).collect();
+        let load = |(id, resumption): (&PartitionId, &Resumption)| match resumption {
+            Resumption::Load(node) => Some((*node, *id)),
+            _ => None,
+        };
+        self.loads = decided.iter().filter_map(load).collect();
+        decided
+    }
+
+    /// Groups the partitions that wait for the same, and logs the groups that are new.
+    pub(super) fn report(&mut self, decided: &BTreeMap<PartitionId, Resumption>) -> Vec<wire::Wait> {
+        let mut groups: BTreeMap<(Reason, Vec<NodeId>), wire::Wait> = BTreeMap::new();
+        for (id, resumption) in decided {
+            let Wait { reason, nodes, remaining } = match resumption {
+                Resumption::Wait(wait) => wait.clone(),
+                Resumption::Load(node) => {
+                    Wait { reason: Reason::Loading, nodes: vec![*node], remaining: None }
+                }
+                Resumption::At(..) => continue,
+            };
+            let remaining_ms = remaining.map(|remaining| remaining.as_millis() as u64);
+            let first = wire::Wait {
+                partitions: Vec::new(),
+                reason: reason.name().to_owned(),
+                nodes: nodes.iter().map(|node| node.0).collect(),
+                remaining_ms,
+            };
+            let group = groups.entry((reason, nodes)).or_insert(first);
+            group.partitions.push(id.0.into());
+            group.remaining_ms = group.remaining_ms.zip(remaining_ms).map(|(one, other)| one.max(other));
+        }
+        for ((reason, _), wait) in groups.iter().filter(|(key, _)| !self.logged.contains(key)) {
+            let (partitions, nodes) = (wait.partitions.len(), &wait.nodes);
+            match reason {
+                Reason::Loading => {
+                    tracing::info!(partitions, ?nodes, "partitions wait for nodes to load saved keys")
+                }
+                Reason::Holder => tracing::warn!(
+                    partitions,
+                    ?nodes,
+                    wait.remaining_ms,
+                    "partitions wait for nodes that may still have their data"
+                ),
+                Reason::Operator => tracing::warn!(
+                    partitions,
+                    ?nodes,
+                    "partitions have only out-of-date replicas: predis ctl cluster accept-loss resumes from them"
+                ),
+            }
+        }
+        self.logged = groups.keys().cloned().collect();
+        groups.into_values().collect()
+    }
+}
