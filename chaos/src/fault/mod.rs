@@ -17,6 +17,7 @@ mod heal;
 mod hold;
 mod join;
 mod leave;
+mod long_command;
 mod lost_answer;
 mod one_way;
 mod partition;
@@ -75,6 +76,8 @@ pub const DRAIN: Fault = drain::FAULT;
 pub const JOIN: Fault = join::FAULT;
 /// See its module.
 pub const LEAVE: Fault = leave::FAULT;
+/// A command occupies a partition for seconds.
+pub const LONG_COMMAND: Fault = long_command::FAULT;
 /// See its module.
 pub const WEIGHT: Fault = weight::FAULT;
 /// Nodes are cut off from the others.
@@ -94,6 +97,7 @@ pub const ALL: &[Fault] = &[
     hold::FAULT,
     join::FAULT,
     leave::FAULT,
+    long_command::FAULT,
     lost_answer::FAULT,
     one_way::FAULT,
     partition::FAULT,
@@ -114,6 +118,7 @@ pub fn passing() -> Vec<Fault> {
 /// The kinds that are counted. What a fault leads to has kinds of its own: a write that a power loss tears, a node
 /// that stops because its disk failed it.
 pub const KINDS: &[&str] = &[
+    "accept-loss",
     "clock-drift",
     "clock-jump",
     "clock-jump-far",
@@ -133,6 +138,7 @@ pub const KINDS: &[&str] = &[
     "join",
     "leave",
     "left",
+    "long-command",
     "lose-region",
     "lost-answer",
     "move",

@@ -1,5 +1,5 @@
 //! What was acknowledged under `quorum` is there: a key that was written once may be absent only if it was evicted, or its
-//! partition was declared lost. What is absent stays so.
+//! partition was declared lost. What is absent stays so, unless an operator resumes from an out-of-date replica.
 
 use super::{Invariant, losses::Losses};
 use crate::{
@@ -19,8 +19,8 @@ pub struct Durable {
     // When a key's write began, and its value.
     written: BTreeMap<String, (Duration, String)>,
     evicted: BTreeSet<String>,
-    // Those that were found absent.
-    gone: BTreeSet<String>,
+    // Those that were found absent, and when.
+    gone: BTreeMap<String, Duration>,
 }
 
 impl Invariant for Durable {
@@ -41,12 +41,14 @@ impl Invariant for Durable {
             }
             Observed::LineRead { key, value } => {
                 let Some((started, written)) = self.written.get(key) else { return Ok(()) };
+                let is_gone =
+                    self.gone.get(key).is_some_and(|since| !self.losses.went_on(key, *since, entry.at));
                 match value {
-                    Some(_) if self.gone.contains(key) => Err(format!("{key} came back, it was gone")),
+                    Some(_) if is_gone => Err(format!("{key} came back, it was gone")),
                     Some(value) if value == written => Ok(()),
                     Some(value) => Err(format!("{key} = {value}, it was written once, as {written}")),
                     None if self.evicted.contains(key) || self.losses.explain(key, *started, entry.at) => {
-                        self.gone.insert(key.clone());
+                        self.gone.insert(key.clone(), entry.at);
                         Ok(())
                     }
                     None => Err(format!("{key} is gone, it was acknowledged and no loss was declared")),

@@ -14,6 +14,15 @@ pub(super) struct Loss {
     pub(super) by: Duration,
     /// The region from a copy in which the partition went on; `None`: it began empty.
     pub(super) recovered_in: Option<String>,
+    /// Whether the keys of async tenants were restored from an out-of-date replica, without an operator.
+    is_restored: bool,
+}
+
+impl Loss {
+    /// Whether the partition went on from a replica that may have lacked something.
+    fn went_on(&self) -> bool {
+        self.recovered_in.is_some() || self.is_restored
+    }
 }
 
 /// The entry that says which losses were recoveries: their times.
@@ -64,7 +73,14 @@ impl Losses {
     pub(super) fn lost(&mut self, id: PartitionId, count: u64, now: Duration) {
         let losses = self.of.entry(id).or_default();
         while (losses.len() as u64) < count {
-            losses.push(Loss { after: self.looked, by: now, recovered_in: None });
+            losses.push(Loss { after: self.looked, by: now, recovered_in: None, is_restored: false });
+        }
+    }
+
+    /// Notes that a partition restarted from an out-of-date replica when it was last lost.
+    pub(super) fn restored(&mut self, id: PartitionId) {
+        if let Some(loss) = self.of.get_mut(&id).and_then(|losses| losses.last_mut()) {
+            loss.is_restored = true;
         }
     }
 
@@ -92,7 +108,7 @@ impl Losses {
     /// Whether a partition went on from a copy since a write of one of its keys began: that may have had less.
     pub(super) fn went_on(&self, key: &str, started: Duration, at: Duration) -> bool {
         let mut since = self.of(key).iter().filter(|loss| loss.by + 2 * TICK >= started && loss.after <= at);
-        since.any(|loss| loss.recovered_in.is_some())
+        since.any(Loss::went_on)
     }
 }
 

@@ -3,6 +3,7 @@
 //! An invariant sees every observation in order, and may look at the world between ticks. Its first complaint
 //! ends the run.
 
+mod busy_stays_up;
 mod committed_copies;
 mod converged;
 mod durable;
@@ -15,6 +16,8 @@ mod linearizable;
 mod losses;
 mod metadata_linearizable;
 mod models;
+mod needless_eviction;
+mod needless_loss;
 mod no_lost_data;
 mod one_acknowledger;
 mod one_lease_holder;
@@ -90,5 +93,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(models::NoModelWithoutLease::default()),
         Box::new(models::ModelsMoveOn::default()),
         Box::new(rollouts::Rollouts),
+        Box::new(needless_loss::NoNeedlessLoss::default()),
+        Box::new(needless_eviction::NoNeedlessEviction::default()),
+        Box::new(busy_stays_up::BusyStaysUp),
     ]
 }

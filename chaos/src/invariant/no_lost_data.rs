@@ -1,6 +1,6 @@
 //! Under `async`: an acknowledged write may be missing only after its partition was declared lost, or was taken from
 //! its primary a moment after the write ([`super::failovers`] says how long a moment is). What is gone never comes
-//! back.
+//! back, unless the partition restarts from an out-of-date replica.
 
 use super::{
     Invariant,
@@ -11,10 +11,8 @@ use crate::{
     oracle::{Entry, Observed},
     world::World,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use predis_types::probe::Event;
+use std::{collections::BTreeMap, time::Duration};
 
 /// See the module.
 #[derive(Default)]
@@ -29,8 +27,8 @@ pub struct NoLostData {
 struct Key {
     // The acknowledged writes that must not be missing, unless something explains it; ascending.
     expected: Vec<Written>,
-    // Versions that must never be seen again.
-    gone: BTreeSet<u64>,
+    // Versions that must never be seen again, and when each was found missing.
+    gone: BTreeMap<u64, Duration>,
 }
 
 impl NoLostData {
@@ -46,12 +44,14 @@ impl NoLostData {
         let Some(partition) = self.losses.partition(name) else { return Ok(()) };
         self.failovers.answered(partition, at);
         let Some(key) = self.keys.get_mut(name) else { return Ok(()) };
-        if let Some(version) = version.filter(|version| key.gone.contains(version)) {
+        let is_gone =
+            |version: &u64| key.gone.get(version).is_some_and(|since| !self.losses.went_on(name, *since, at));
+        if let Some(version) = version.filter(is_gone) {
             return Err(format!("{name} = {version} came back, it was gone"));
         }
         let kept = key.expected.partition_point(|written| Some(written.version) <= version);
         let missing = key.expected.split_off(kept);
-        key.gone.extend(missing.iter().map(|written| written.version));
+        key.gone.extend(missing.iter().map(|written| (written.version, at)));
         // A loss leaves nothing, so it explains nothing where something is left; unless the partition went on from a copy
         // that may have lacked something.
         let unexplained = |written: &Written| {
@@ -86,6 +86,10 @@ impl Invariant for NoLostData {
                 Ok(())
             }
             Observed::KeyRead { key, version } => self.read(entry.at, key, *version),
+            Observed::Probe(Event::Restored { partition, .. }) => {
+                self.losses.restored(*partition);
+                Ok(())
+            }
             _ => Ok(()),
         }
     }

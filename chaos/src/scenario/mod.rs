@@ -20,29 +20,35 @@ mod home_moves;
 mod home_torn;
 mod join_and_leave_under_faults;
 mod join_during_failure;
+mod killed_after_start;
 mod leader_crash;
 mod leader_cut_off;
+mod long_commands;
 mod long_links;
 mod lossy_network;
 mod many_partitions;
 mod models_under_faults;
+mod no_eviction;
 mod one_way_partition;
 mod partition_and_heal;
 mod pause_primary;
 mod power_loss;
 mod region_cut_off;
 mod region_lost;
+mod restart_when_ready;
 mod rolling_restart;
 mod rolling_upgrade;
 mod rollouts_under_faults;
+mod skewed_sizes;
 mod slow_node;
 mod slow_then_cut;
+mod staggered_pauses;
 mod three_copies;
 mod weights_change;
 
 use crate::{
     fault::{Action, Episode, Fault},
-    world::{HostSpec, Layout, World},
+    world::{CacheUse, HostSpec, Layout, World},
 };
 use predis_types::{Rng, SplitMix64};
 use std::{ops::RangeInclusive, time::Duration};
@@ -119,6 +125,12 @@ pub const ALL: &[Scenario] = &[
     models_under_faults::SCENARIO,
     device_faults::SCENARIO,
     rollouts_under_faults::SCENARIO,
+    staggered_pauses::SCENARIO,
+    restart_when_ready::SCENARIO,
+    killed_after_start::SCENARIO,
+    long_commands::SCENARIO,
+    skewed_sizes::SCENARIO,
+    no_eviction::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -145,6 +157,7 @@ const fn near(count: u64) -> Nodes {
         partitions: None,
         copies: None,
         cache_bytes: None,
+        cache_use: CacheUse::Even,
         has_models: false,
         green: &[],
         device_bytes: &[],

@@ -30,6 +30,9 @@ pub(super) const KEPT: Lines = Lines { name: "journal", size_bytes: 0, reread: f
 /// For a tenant that has not.
 pub(super) const EVICTED: Lines = Lines { name: "cached", size_bytes: 1000, reread: true };
 
+/// The same, with all keys in the queue's partition.
+pub(super) const SKEWED: Lines = Lines { name: "{queue}cached", ..EVICTED };
+
 /// Runs until told to be quiet, then reads.
 pub(super) async fn journal(
     who: u64,

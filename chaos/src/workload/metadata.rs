@@ -3,7 +3,7 @@
 use super::{models, settings, tenant};
 use crate::{
     oracle::{Observed, Oracle},
-    world::Layout,
+    world::{CacheUse, Layout},
 };
 use predis_meta::{Action, Expect, MetaCommand};
 use predis_raft::MetaRaft;
@@ -24,13 +24,12 @@ const LIMIT: Duration = Duration::from_secs(1);
 pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     tenant::make(&meta, tenant::QUORUM, None, "lru").await;
     if layout.cache_bytes.is_some() {
-        tenant::make(
-            &meta,
-            tenant::CACHE,
-            layout.cache_bytes,
-            if layout.has_models { "learned" } else { "lru" },
-        )
-        .await;
+        let policy = match layout.cache_use {
+            CacheUse::Jobs => "noeviction",
+            _ if layout.has_models => "learned",
+            _ => "lru",
+        };
+        tenant::make(&meta, tenant::CACHE, layout.cache_bytes, policy).await;
     }
     if layout.has_models {
         tokio::spawn(models::models(meta.clone(), !seed, oracle.clone()));

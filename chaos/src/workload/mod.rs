@@ -12,7 +12,7 @@
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12 and 14 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
-//! is a tenant with little memory.
+//! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys.
 
 mod copies;
 mod deadlines;
@@ -29,10 +29,11 @@ mod tenant;
 
 pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
 pub use queue::QUEUE;
+pub(crate) use tenant::CACHE_NAME;
 
 use crate::{
     oracle::Oracle,
-    world::{Layout, Names, PROXY_PORT, RESP_PORT},
+    world::{CacheUse, Layout, Names, PROXY_PORT, RESP_PORT},
 };
 use predis_types::{lock, mix64};
 use session::Session;
@@ -68,23 +69,33 @@ async fn read_back<K: AsRef<str>>(
 }
 
 /// What a client does, until told to be quiet and done with its last reads.
-pub(crate) async fn client(client: u64, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
+pub(crate) async fn client(
+    client: u64,
+    cache_use: CacheUse,
+    names: Names,
+    seed: u64,
+    oracle: Arc<Mutex<Oracle>>,
+) {
     let who = 1000 + client;
     let proxied = matches!(client, 2 | 5 | 12 | 14);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
         0..3 => None,
         10 => Some(tenant::CACHE),
+        13 | 14 if cache_use == CacheUse::Jobs => Some(tenant::CACHE),
         _ => Some(tenant::QUORUM),
     };
     let session = Session::new(names.clone(), port, login, mix64(seed ^ 1));
     match client {
         0..3 => keys::keys(who, session, seed, oracle).await,
         6 => journal::journal(who, session, journal::KEPT, seed, oracle).await,
-        10 => journal::journal(who, session, journal::EVICTED, seed, oracle).await,
+        10 if cache_use == CacheUse::Even => {
+            journal::journal(who, session, journal::EVICTED, seed, oracle).await
+        }
+        10 => journal::journal(who, session, journal::SKEWED, seed, oracle).await,
         7 => deadlines::deadlines(who, session, seed, oracle).await,
         13 => queue::add(who, session, seed, oracle).await,
-        14 => queue::take(who, session, oracle).await,
+        14 => queue::take(who, session, cache_use == CacheUse::Jobs, oracle).await,
         11 | 12 => pairs::pairs(who, session, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,

@@ -17,6 +17,9 @@ use std::{
 pub const QUEUE: &str = "queue";
 const TAKEN: &str = "{queue}taken";
 
+const ROTATE: &str =
+    "local job = redis.call('LPOP', KEYS[1]) if job then redis.call('RPUSH', KEYS[1], job) end";
+
 fn numbers(reply: &Reply) -> Vec<i64> {
     match reply {
         Reply::Bulk(text) => parse_integer(text).into_iter().collect(),
@@ -40,10 +43,13 @@ pub(super) async fn add(who: u64, mut session: Session, seed: u64, oracle: Arc<M
     }
 }
 
-/// Runs until told to be quiet, and reads what is left.
-pub(super) async fn take(who: u64, mut session: Session, oracle: Arc<Mutex<Oracle>>) {
+/// Runs until told to be quiet, and reads what is left. If it `rotates`, a script also removes a number and puts it back.
+pub(super) async fn take(who: u64, mut session: Session, rotates: bool, oracle: Arc<Mutex<Oracle>>) {
     while !lock(&oracle).is_quiet() {
         tokio::time::sleep(Duration::from_millis(15)).await;
+        if rotates {
+            session.request(QUEUE, &["EVAL", ROTATE, "1", TAKEN]).await;
+        }
         let started = turmoil::sim_elapsed().unwrap_or_default();
         if let Ending::Answer(reply) =
             session.request(QUEUE, &["BLMOVE", QUEUE, TAKEN, "LEFT", "RIGHT", "0.2"]).await

@@ -10,8 +10,11 @@ use std::time::Duration;
 /// Who the clients are of the tenant that has all the memory it wants.
 pub(super) const QUORUM: Login = Login { user: "q", token: "quorum" };
 
-/// Who the clients are of the tenant that has little.
-pub(super) const CACHE: Login = Login { user: "c", token: "cache" };
+/// The name of the tenant that has little.
+pub(crate) const CACHE_NAME: &str = "c";
+
+/// Who its clients are.
+pub(super) const CACHE: Login = Login { user: CACHE_NAME, token: "cache" };
 
 const LIMIT: Duration = Duration::from_secs(1);
 

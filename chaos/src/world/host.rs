@@ -37,6 +37,17 @@ pub struct HostSpec {
     pub partitions: u16,
 }
 
+/// What became of one of a machine's processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It still has its memory, even if it is paused.
+    Running,
+    /// It was told to stop, and exited without an error.
+    Stopped,
+    /// It was killed, or failed.
+    Died,
+}
+
 /// One simulated machine.
 pub struct Host {
     spec: HostSpec,
@@ -60,6 +71,8 @@ pub struct Host {
     runs_every_ms: u64,
     ran_at_ms: u64,
     boots: u64,
+    /// The boots whose processes stopped cleanly.
+    clean_stops: Vec<u64>,
     faults_at_boot: DiskFaults,
     /// For the process that is there now.
     broken_device: Arc<AtomicBool>,
@@ -110,6 +123,7 @@ impl Host {
             runs_every_ms: 1,
             ran_at_ms: 0,
             boots: 0,
+            clean_stops: Vec::new(),
             faults_at_boot: DiskFaults::default(),
             broken_device: Arc::default(),
             slot: Slot::default(),
@@ -147,6 +161,27 @@ impl Host {
     /// Whether its process was told to stop.
     pub(super) fn is_stopping(&self) -> bool {
         self.stopping
+    }
+
+    /// Notes that its process has stopped cleanly.
+    pub(super) fn note_clean_stop(&mut self) {
+        self.clean_stops.push(self.boots - 1);
+    }
+
+    /// What became of the process of a boot, counted from 0.
+    pub fn fate(&self, boot: u64) -> Fate {
+        match () {
+            () if self.clean_stops.contains(&boot) => Fate::Stopped,
+            () if self.is_running() && boot + 1 == self.boots => Fate::Running,
+            () => Fate::Died,
+        }
+    }
+
+    /// Whether its process runs and holds a lease.
+    pub fn has_lease(&self) -> bool {
+        let has_lease =
+            |node: &Node| node.status().running().is_some_and(|running| running.serving.lease.is_valid());
+        !self.paused && self.with(has_lease) == Some(true)
     }
 
     /// Notes that it is told to leave.
@@ -218,7 +253,7 @@ impl Host {
     }
 
     /// Has an operator do this through the node.
-    pub(super) fn order(&self, order: Order) {
+    pub(crate) fn order(&self, order: Order) {
         self.orders.push(order);
     }
 

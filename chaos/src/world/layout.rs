@@ -19,6 +19,8 @@ pub struct Layout {
     pub copies: Option<u8>,
     /// What a tenant has on every node that writes more than that; `None`: there is no such tenant.
     pub cache_bytes: Option<u64>,
+    /// What clients do with that tenant.
+    pub cache_use: CacheUse,
     /// Whether that tenant's policy is `learned`, and its models change all the time.
     pub has_models: bool,
     /// The sizes of the first nodes' devices; the others have none.
@@ -29,6 +31,18 @@ pub struct Layout {
     pub calculates_ms: u64,
     /// The settings that an operator makes once the cluster is there.
     pub settings: &'static [(&'static str, &'static str)],
+}
+
+/// How clients use the tenant that has little memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CacheUse {
+    /// Its keys are spread over all partitions.
+    #[default]
+    Even,
+    /// One partition has all of its keys.
+    Skewed,
+    /// It is skewed, never evicts, and also holds the queue.
+    Jobs,
 }
 
 /// A layout with all that it left open decided.

@@ -20,20 +20,21 @@ mod orders;
 mod panics;
 mod process;
 mod program;
+mod rolling;
 mod task_ids;
 
 pub use clock::{SimClock, WorldTime};
 pub use courier::Odds;
 pub(crate) use host::DAMPING;
-pub use host::{Host, HostSpec};
-pub use layout::Layout;
+pub use host::{Fate, Host, HostSpec};
+pub use layout::{CacheUse, Layout};
 pub(crate) use links::Cut;
 pub use task_ids::alone;
 
 use crate::{oracle::Oracle, workload};
 use layout::Map;
 use links::Links;
-use orders::Order;
+pub(crate) use orders::Order;
 use predis_meta::Action;
 use predis_raft::DiskFaults;
 use predis_types::{NodeId, Rng, SplitMix64, lock, mix64};
@@ -81,6 +82,7 @@ pub struct World {
     has_clients: bool,
     revive_at: BTreeMap<u64, Duration>,
     operator: operator::Operator,
+    rolling: rolling::Rolling,
     clients_done: bool,
     oracle: Arc<Mutex<Oracle>>,
 }
@@ -108,6 +110,7 @@ impl World {
             has_clients: false,
             revive_at: BTreeMap::new(),
             operator: operator::Operator::default(),
+            rolling: rolling::Rolling::default(),
             clients_done: false,
             oracle: Arc::default(),
         }
@@ -147,8 +150,15 @@ impl World {
 
     /// Adds the clients, which work through RESP, all on one machine: each machine more slows every tick.
     pub fn add_clients(&mut self) {
-        let client =
-            |client| workload::client(client, self.names.clone(), self.rng.next_u64(), self.oracle.clone());
+        let client = |client| {
+            workload::client(
+                client,
+                self.map.layout.cache_use,
+                self.names.clone(),
+                self.rng.next_u64(),
+                self.oracle.clone(),
+            )
+        };
         let clients: Vec<_> = workload::clients(&self.map.layout).map(client).collect();
         self.sim.client(CLIENTS_HOST, async {
             let clients: Vec<_> = clients.into_iter().map(tokio::task::spawn_local).collect();
@@ -172,6 +182,11 @@ impl World {
         if let Some(host) = self.leader().and_then(|leader| self.hosts.get(&leader)) {
             host.order(Order::Set(name, value.to_owned()));
         }
+    }
+
+    /// What the cluster was set up with.
+    pub fn layout(&self) -> &Layout {
+        &self.map.layout
     }
 
     /// The region of a node; empty: there are none.
@@ -212,6 +227,7 @@ impl World {
             self.restart(node);
         }
         self.attend();
+        self.roll();
         Ok(())
     }
 
@@ -221,6 +237,9 @@ impl World {
         let Some(exit) = host.run() else { return Ok(()) };
         let (left, stopped) = (host.has_left(), host.is_stopping());
         let was_failed = host.disk_faults() != DiskFaults::default() || host.has_broken_device();
+        if stopped && exit.is_ok() {
+            host.note_clean_stop();
+        }
         self.end_process(node);
         match exit {
             _ if left => self.note(format!("left {node}")),
@@ -273,7 +292,8 @@ impl World {
         regions
     }
 
-    fn host_of(&self, id: NodeId) -> Option<u64> {
+    /// The number of the node that has this id.
+    pub(crate) fn host_of(&self, id: NodeId) -> Option<u64> {
         self.hosts.values().find(|host| host.id() == Some(id)).map(Host::node)
     }
 

@@ -1,5 +1,5 @@
-//! An operator who watches a cluster with regions: partitions of which only asynchronous copies are left wait for
-//! somebody to decide, and after a while somebody does.
+//! An operator who watches the cluster. Partitions that have only out-of-date replicas wait for a decision, and after a while
+//! the operator makes it: by accepting the loss once every node is back, or else by recovering in another region.
 
 use super::{Host, World, orders::Order};
 use predis_meta::{ClusterState, Member, PartitionState};
@@ -31,7 +31,7 @@ impl World {
     /// Looks after the cluster, if it is time to.
     pub(super) fn attend(&mut self) {
         let now = self.elapsed();
-        if self.map.layout.regions.is_empty() || now < self.operator.looked + EVERY {
+        if now < self.operator.looked + EVERY {
             return;
         }
         self.operator.looked = now;
@@ -45,6 +45,9 @@ impl World {
         if now < *self.operator.waiting.get_or_insert(now) + PATIENCE {
             return;
         }
+        if self.is_everyone_back(&state) {
+            return self.accept_loss(leader);
+        }
         let given_up = homes(&state);
         let regions = self.elsewhere(&state, &given_up);
         let Some(&region) = regions.get(self.operator.decided % regions.len().max(1)) else { return };
@@ -55,6 +58,27 @@ impl World {
         let lost = state.nodes().values().filter(is_lost).map(|member| member.id.0).collect();
         if let Some(host) = self.hosts.get(&leader) {
             host.order(Order::Recover(region, lost));
+        }
+    }
+
+    /// Whether the operator has ever given up the members of a region that were down.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.operator.decided > 0
+    }
+
+    /// Whether every member that still has a machine is up.
+    fn is_everyone_back(&self, state: &ClusterState) -> bool {
+        state.nodes().values().all(|member| {
+            let host = self.host_of(member.id).and_then(|node| self.hosts.get(&node));
+            host.is_none_or(|host| host.is_given_up() || member.is_up() && host.has_lease())
+        })
+    }
+
+    fn accept_loss(&mut self, leader: u64) {
+        self.operator.waiting = Some(self.elapsed());
+        self.note("accept-loss".to_owned());
+        if let Some(host) = self.hosts.get(&leader) {
+            host.order(Order::AcceptLoss);
         }
     }
 

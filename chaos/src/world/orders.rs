@@ -2,21 +2,31 @@
 
 use super::{GRPC_PORT, host_name};
 use predis_meta::{Action, MetaCommand};
+use predis_node::{
+    Status,
+    shards::{Caller, Shards},
+};
 use predis_proto::admin::{
-    RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply, SetConfigRequest, StartRolloutReply,
-    StartRolloutRequest, cluster_client::ClusterClient, config_client::ConfigClient,
-    rollouts_client::RolloutsClient,
+    AcceptLossReply, AcceptLossRequest, RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply,
+    SetConfigRequest, StartRolloutReply, StartRolloutRequest, cluster_client::ClusterClient,
+    config_client::ConfigClient, rollouts_client::RolloutsClient,
 };
 use predis_raft::{CallError, MetaRaft};
-use predis_types::lock;
-use std::{collections::VecDeque, convert::Infallible, sync::Mutex, time::Duration};
+use predis_resp::Protocol;
+use predis_types::{TenantId, lock};
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::sync::Notify;
 
 /// How long an order may take.
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// Something that an operator wants.
-pub(super) enum Order {
+pub(crate) enum Order {
     /// This, agreed on.
     Propose(Box<Action>),
     /// A setting to have this value, unless the node refuses.
@@ -26,6 +36,10 @@ pub(super) enum Order {
     /// That partitions which only have asynchronous copies left go on from those in a region, the members that are named
     /// being given up.
     Recover(&'static str, Vec<u64>),
+    /// That vacant partitions go on from the best replicas that are left.
+    AcceptLoss,
+    /// A command that occupies one of the node's partitions, chosen by the number, for this long.
+    LongCommand(u64, Duration),
 }
 
 /// What operators want done through a node, in order.
@@ -44,7 +58,8 @@ impl Orders {
 
     /// Carries out one order after the other, for as long as there is a process to do it. Whoever gave it looks at what
     /// came of it.
-    pub(super) async fn carry_out(&self, node: u64, meta: &MetaRaft) -> Infallible {
+    pub(super) async fn carry_out(&self, node: u64, status: &Status) -> Infallible {
+        let meta = status.meta();
         loop {
             let next = lock(&self.waiting).pop_front();
             match next {
@@ -61,6 +76,14 @@ impl Orders {
                 }
                 Some(Order::Recover(region, lost)) => {
                     let _ = recover(node, meta, region, lost).await;
+                }
+                Some(Order::AcceptLoss) => {
+                    let _ = accept_loss(node, meta).await;
+                }
+                Some(Order::LongCommand(choice, takes)) => {
+                    if let Some(running) = status.running() {
+                        tokio::spawn(long_command(running.serving.shards.clone(), choice, takes));
+                    }
                 }
             }
         }
@@ -84,6 +107,22 @@ async fn recover(
     let request = RecoverRequest { region: region.to_owned(), lost, dry_run: false, confirm: true };
     let recover = |line| async move { ClusterClient::new(line).recover(request).await };
     meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), 10 * LIMIT, recover).await
+}
+
+/// What `predis ctl cluster accept-loss --yes` does there.
+async fn accept_loss(node: u64, meta: &MetaRaft) -> Result<AcceptLossReply, CallError> {
+    let request = AcceptLossRequest { dry_run: false, confirm: true };
+    let accept = |line| async move { ClusterClient::new(line).accept_loss(request).await };
+    meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, accept).await
+}
+
+/// Occupies a partition the way a command such as `SORT` of a large list does, while simulated time passes.
+async fn long_command(shards: Arc<Shards>, choice: u64, takes: Duration) {
+    let served = shards.partitions.served();
+    let Some(index) = choice.checked_rem(served.len() as u64) else { return };
+    let caller = Caller::new(TenantId(0), Protocol::Resp2);
+    // A failover may interrupt it.
+    let _ = shards.serving.occupy(caller, served[index as usize].0, tokio::time::sleep(takes)).await;
 }
 
 /// What `predis ctl rollouts start --step 50% --every 1s --patience 3s` does there.

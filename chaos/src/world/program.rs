@@ -97,14 +97,14 @@ impl Boot {
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         })?;
-        let meta = booted.meta().clone();
+        let (meta, status) = (booted.meta().clone(), booted.status().clone());
         *lock(&self.slot) = Some(booted);
         let (node, layout) = (self.spec.node, self.map.layout);
-        tokio::spawn(workload::metadata(node, meta.clone(), layout, mix64(seed ^ 2), self.oracle));
+        tokio::spawn(workload::metadata(node, meta, layout, mix64(seed ^ 2), self.oracle));
         let ending = tokio::select! {
             biased;
             ending = ended(&self.slot) => ending,
-            never = self.orders.carry_out(self.spec.node, &meta) => match never {},
+            never = self.orders.carry_out(self.spec.node, &status) => match never {},
             () = self.stop.notified() => return stop(&self.slot).await,
         };
         match ending {

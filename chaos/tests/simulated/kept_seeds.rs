@@ -3,7 +3,7 @@
 use predis_chaos::{run::run, scenario};
 
 /// Scenario, seed, and what was wrong under it.
-const KEPT: [(&str, u64, &str); 7] = [
+const KEPT: [(&str, u64, &str); 9] = [
     (
         "disk-faults",
         9695,
@@ -27,6 +27,8 @@ const KEPT: [(&str, u64, &str); 7] = [
         40208,
         "a node that lost its power before it had applied that it had left announced itself for ever",
     ),
+    ("pause-primary", 880_047, "the full sync of a long list took a round trip for each small page"),
+    ("device-faults", 35, "a primary went on evicting after its replicas had room again"),
 ];
 
 #[test]

@@ -1,0 +1,19 @@
+//! Commands occupy partitions for seconds, some for longer than `busy-timeout`. Nothing else goes wrong.
+
+use super::{Nodes, Scenario, Script, THREE, scatter};
+use crate::{fault, world::Layout};
+use predis_types::SplitMix64;
+
+pub(super) const SCENARIO: Scenario = Scenario {
+    name: "long-commands",
+    about: "commands occupy partitions for seconds",
+    nodes: Nodes { layout: Layout { settings: &[("busy-timeout", "3s")], ..THREE.layout }, ..THREE },
+    excuses: &[],
+    script,
+};
+
+fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = Script::new();
+    scatter(&mut script, rng, (&[fault::LONG_COMMAND], nodes), 4, (1_200, 2_500));
+    script
+}
