@@ -37,7 +37,7 @@ pub const CASES: &[Case] = &[
     case(Bug::EvictionUntold, "full-memory", &["durable"], 3),
     case(Bug::ShrinkWithoutCommit, "one-way-partition", &["linearizable", "durable"], 15),
     case(Bug::SnapshotWithoutTail, "drain-under-faults", &["no-lost-data"], 1),
-    case(Bug::MoveDropsLateWrites, "weights-change", &["no-lost-data"], 3),
+    case(Bug::MoveDropsLateWrites, "weights-change", &["no-lost-data"], 32),
     case(Bug::ExpiryRebased, "leader-crash", &["expiry"], 4),
     case(Bug::AgeForgotten, "region-cut-off", &["staleness"], 1),
     case(Bug::StaleReadsAnswered, "region-cut-off", &["staleness"], 1),

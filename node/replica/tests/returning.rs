@@ -1,5 +1,7 @@
 //! A replica that an ended incarnation left behind, and the primary that it returns to.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use predis_replica::{Follow, Freshness, Lead, Members, StreamConfig};
 use predis_types::{Epoch, Incarnation, NodeId, Replica, Sequence};
 

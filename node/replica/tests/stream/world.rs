@@ -65,6 +65,7 @@ pub struct Answer {
 
 /// A call as its primary sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[allow(clippy::large_enum_variant, reason = "most flights are messages, and states are cloned all the time")]
 pub enum Flight {
     Sent(Message),
     Answered(Answer),
