@@ -103,4 +103,25 @@ def full_stream_can_be_consumed(case: Case) -> None:
         case.expect("XTRIM", client.call("XTRIM", "queue", "MAXLEN", 900_000), 100_000)
 
 
-CASES = [drain_keeps_large_list, skewed_replicas_are_not_evicted, script_over_budget_is_atomic, full_stream_can_be_consumed]
+def oversized_writes_evict_nothing(case: Case) -> None:
+    """A script or transaction that can never fit is rejected, and one that rewrites a large key is not."""
+    with case.cluster(1, "--memory", "32mb") as cluster:
+        client, chunk = cluster.client(), b"x" * (8 << 20)
+        case.expect("SETRANGE", client.call("SETRANGE", "large", 20 << 20, "x"), (20 << 20) + 1)
+        grow = "#!lua\nreturn redis.call('SETRANGE', KEYS[1], 40 * 2 ^ 20, 'x')"
+        case.checks.that(is_out_of_memory(client.call("EVAL", grow, 1, "large")), "a script that can never fit was admitted")
+        with client.connect() as connection:
+            appends = connection.pipeline([("MULTI",), ("APPEND", "large", chunk), ("APPEND", "large", chunk), ("EXEC",)])
+            bits = connection.pipeline([("MULTI",), *(("SETBIT", "large", 2**27 + bit, 1) for bit in range(10)), ("EXEC",)])
+        case.checks.that(isinstance(appends[-1], lab.RespError), f"EXEC of two APPENDs: {appends[-1]!r}, expected an error")
+        case.expect("EXEC of ten SETBITs", bits[-1], [0] * 10)
+        case.expect("STRLEN", client.call("STRLEN", "large"), (20 << 20) + 1)
+
+
+CASES = [
+    drain_keeps_large_list,
+    skewed_replicas_are_not_evicted,
+    script_over_budget_is_atomic,
+    oversized_writes_evict_nothing,
+    full_stream_can_be_consumed,
+]

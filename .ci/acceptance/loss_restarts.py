@@ -1,7 +1,6 @@
 """Cases of loss.py about restarts: SIGTERM, saved keys, and kills around a restart."""
 
 import resource
-import signal
 import time
 
 import lab
@@ -62,12 +61,11 @@ def failed_save_is_reported(case: Case) -> None:
     """A node that cannot save at SIGTERM exits with status 1, logs the file and the cause, and keeps the earlier save."""
     cluster = case.cluster(1)
     node = cluster.nodes[0]
-    # A file size limit simulates a full disk. With this signal ignored, a write beyond it fails with EFBIG.
-    node.before_exec = lambda: signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     with cluster:
         saved = cluster.fill(Dataset(count=1000, prefix="saved"))
         case.expect("SAVE", cluster.client().call("SAVE"), "OK")
         cluster.fill(Dataset())
+        # A file size limit simulates a full disk.
         resource.prlimit(process_of(node).pid, resource.RLIMIT_FSIZE, (6 << 20, 6 << 20))
 
         exit_status, _ = node.terminate(TIMEOUT_S)
@@ -81,4 +79,48 @@ def failed_save_is_reported(case: Case) -> None:
         saved.check(case.checks, cluster.client(), "the earlier save")
 
 
-CASES = [rolling_restart_keeps_keys, kill_during_start_keeps_saves, snapshot_survives_restart_and_crash, failed_save_is_reported]
+def stop_after_crash_saves_keys(case: Case) -> None:
+    """A node that stops before its crashed replica is declared down must not rely on that replica."""
+    with case.cluster(3, "--ack", "quorum") as cluster:
+        _, stopped, crashed = cluster.nodes
+        dataset = cluster.fill(Dataset(count=5000))
+        crashed.kill()
+        case.expect("exit status", stopped.terminate(TIMEOUT_S)[0], 0)
+        stopped.start()
+        crashed.start()
+
+        def is_served() -> bool:
+            # The save may have been a replica's, which needs an operator. It has every acknowledged write all the same.
+            if any(wait["reason"] == "operator" for wait in cluster.status()["waits"]):
+                cluster.ctl("cluster", "accept-loss", "--yes")
+            return all(node.ready() for node in cluster.nodes)
+
+        lab.until("all partitions are served", TIMEOUT_S, is_served, 0.2)
+        dataset.check(case.checks, cluster.client(), "after the crash and the stop")
+
+
+def stop_lets_script_finish(case: Case) -> None:
+    """SIGTERM does not cut off a script that has written, so that the save has all of its writes."""
+    move = """
+        local job, start = redis.call('LPOP', KEYS[1]), redis.call('TIME')[1]
+        repeat until redis.call('TIME')[1] - start > 12
+        return redis.call('RPUSH', KEYS[2], job)
+    """
+    with case.cluster(1) as cluster:
+        client = cluster.client()
+        case.expect("RPUSH", client.call("RPUSH", "{jobs}waiting", "job"), 1)
+        with client.connect() as connection:
+            connection.send(lab.encode("EVAL", move, 2, "{jobs}waiting", "{jobs}active"))
+            time.sleep(1)
+            restart(case.checks, cluster.nodes[0])
+        case.expect("the active jobs", client.read_list("{jobs}active"), [b"job"])
+
+
+CASES = [
+    rolling_restart_keeps_keys,
+    kill_during_start_keeps_saves,
+    snapshot_survives_restart_and_crash,
+    failed_save_is_reported,
+    stop_after_crash_saves_keys,
+    stop_lets_script_finish,
+]

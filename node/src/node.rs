@@ -55,8 +55,7 @@ pub struct Status {
     pub(crate) latest: ArcSwapOption<Serving>,
     doing: Mutex<&'static str>,
     retiring: AtomicBool,
-    /// Whether the process has been ready once. A replica that another node loses later must not make it unready.
-    was_ready: AtomicBool,
+    startup: Mutex<readiness::Startup>,
 }
 
 impl Status {
@@ -69,7 +68,7 @@ impl Status {
             tunables: Arc::new(tunables),
             running: ArcSwapOption::empty(),
             latest: ArcSwapOption::empty(),
-            was_ready: AtomicBool::new(false),
+            startup: Mutex::default(),
             doing: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
@@ -151,11 +150,8 @@ impl Pages for Status {
         }
         let state = self.meta.published().state;
         readiness::missing(&state).map_or(Ok(()), Err)?;
-        if !self.was_ready.load(Ordering::Relaxed) {
-            readiness::unreplicated(&state).map_or(Ok(()), Err)?;
-            self.was_ready.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+        let now_us = running.serving.clock.mono_us();
+        lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
     }
 }
 
@@ -279,9 +275,17 @@ impl Node {
     /// When the keys cannot be saved. The error names the file and the cause, and the previous save is still there.
     pub async fn shutdown(mut self) -> std::io::Result<()> {
         self.stop.send_replace(true);
-        // What does not end in time is cut off.
-        let _ =
-            tokio::time::timeout(STOP_LIMIT, async { while self.lives.join_next().await.is_some() {} }).await;
+        // What does not end in time is cut off, except for a script that has written.
+        while tokio::time::timeout(STOP_LIMIT, async { while self.lives.join_next().await.is_some() {} })
+            .await
+            .is_err()
+            && self
+                .status
+                .latest
+                .load()
+                .as_ref()
+                .is_some_and(|serving| serving.shards.serving.has_unfinished_writes())
+        {}
         self.lives.shutdown().await;
         self.meta.shutdown().await;
         self.tasks.shutdown().await;

@@ -1,7 +1,7 @@
 //! Whether an ordinary write to any key would be taken, and whether the next node may be restarted; pure.
 
 use crate::{agent::min_in_sync, regions};
-use predis_meta::{Ack, ClusterState};
+use predis_meta::{Ack, ClusterState, PartitionState};
 
 /// What is missing for that, by the agreed state.
 pub fn missing(state: &ClusterState) -> Option<String> {
@@ -20,13 +20,58 @@ pub fn missing(state: &ClusterState) -> Option<String> {
     })
 }
 
-/// Names a partition that has a single replica in sync while another is on its way. A rolling restart must not go on then.
-pub fn unreplicated(state: &ClusterState) -> Option<String> {
+/// A node that has started stops waiting for replicas when none has come into sync for this long, in microseconds. They may not
+/// fit into memory. Stopping the next node is safe all the same, because it saves the replicas that only it has.
+const STALLED_US: u64 = 30_000_000;
+
+/// Keeps a node that has just started unready while replicas are on their way, so that a rolling restart waits for them.
+#[derive(Default)]
+pub struct Startup {
+    /// A replica that another node loses after this must not make the node unready.
+    is_over: bool,
+    /// The fewest partitions that have lacked a replica, and since when, in microseconds.
+    fewest: Option<(usize, u64)>,
+}
+
+impl Startup {
+    /// What the node still waits for. `unreplicated` is the result of [`unreplicated`].
+    pub fn waits_for(&mut self, unreplicated: &[u16], now_us: u64) -> Option<String> {
+        let unchanged = self.fewest.filter(|(fewest, _)| *fewest <= unreplicated.len());
+        let (_, since_us) = *self.fewest.insert(unchanged.unwrap_or((unreplicated.len(), now_us)));
+        self.is_over |= unreplicated.is_empty() || now_us >= since_us + STALLED_US;
+        unreplicated
+            .first()
+            .filter(|_| !self.is_over)
+            .map(|id| format!("partition {id} has no replica in sync yet"))
+    }
+}
+
+/// The partitions that have a single replica in sync while another is on its way.
+pub fn unreplicated(state: &ClusterState) -> Vec<u16> {
     let home = regions::home(state);
-    (0..).zip(state.partitions()).find_map(|(id, partition): (u16, _)| {
+    let lacks_replica = |partition: &PartitionState| {
         let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
         let expected = assigned.filter(|member| member.is_up() && !regions::is_apart(home, member)).count();
-        (partition.in_sync.len() < expected.min(2))
-            .then(|| format!("partition {id} has no replica in sync yet"))
-    })
+        partition.in_sync.len() < expected.min(2)
+    };
+    (0..)
+        .zip(state.partitions())
+        .filter(|(_, partition)| lacks_replica(partition))
+        .map(|(id, _)| id)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_waits_for_replicas_as_long_as_they_arrive() {
+        let mut stalled = Startup::default();
+        assert!(stalled.waits_for(&[1, 2], 0).is_some());
+        assert!(stalled.waits_for(&[2], STALLED_US).is_some());
+        assert_eq!(stalled.waits_for(&[2], 2 * STALLED_US), None);
+        let mut done = Startup::default();
+        assert_eq!((done.waits_for(&[], 0), done.waits_for(&[1], 1)), (None, None));
+    }
 }

@@ -4,6 +4,8 @@
 //! The decision uses the size that a command's arguments state. What that misses, such as the spare capacity of a growing
 //! string, is evicted after the write.
 
+use std::collections::BTreeMap;
+
 use predis_policy::Pool;
 use predis_resp::{CommandId, Flag, parse_integer};
 
@@ -23,7 +25,7 @@ fn is_stuck(pool: &Pool) -> bool {
 }
 
 /// What one entry may take: its keyspace takes something, too.
-fn most(pool: &Pool) -> u64 {
+pub(crate) fn most(pool: &Pool) -> u64 {
     pool.budget().saturating_sub(Cost::Memory.of_keyspace())
 }
 
@@ -53,10 +55,31 @@ impl Shard {
         cost == 0 || self.grown(cx, request, cost, effects) <= most(cx.pool)
     }
 
-    /// Whether what the commands of a transaction write could fit into the tenant's budget together.
-    pub fn admits_together<'a>(cx: &Context<'_>, requests: impl Iterator<Item = Request<'a>>) -> bool {
-        cx.pool.budget() == u64::MAX
-            || requests.map(|request| stated_cost(&request)).sum::<u64>() <= most(cx.pool)
+    /// Whether what these commands write could fit into the tenant's budget together, if all other keys were evicted.
+    pub fn admits_together(
+        &mut self,
+        cx: &Context<'_>,
+        requests: &[Request<'_>],
+        effects: &mut dyn Journal,
+    ) -> bool {
+        if cx.pool.budget() == u64::MAX || !cx.pool.over_with(requests.iter().map(stated_cost).sum()) {
+            return true;
+        }
+        let mut costs: BTreeMap<&[u8], u64> = BTreeMap::new();
+        for (request, cost) in
+            requests.iter().map(|request| (request, stated_cost(request))).filter(|(_, cost)| *cost > 0)
+        {
+            let key = request.args[1];
+            let total = match costs.get(key) {
+                None => self.grown(cx, request, cost, effects),
+                Some(before) if grows(request) => {
+                    before + cost.saturating_sub(Cost::Memory.of(key.len(), 0, false))
+                }
+                Some(before) => cost.max(*before),
+            };
+            costs.insert(key, total);
+        }
+        costs.values().sum::<u64>() <= most(cx.pool)
     }
 
     /// Whether there is room for these entries, each in place of what its key holds.
@@ -76,8 +99,7 @@ impl Shard {
         cost: u64,
         effects: &mut dyn Journal,
     ) -> u64 {
-        let grows = request.command.id == CommandId::Append || Kind::written_by(request.command).is_some();
-        if !grows || request.args.len() <= request.command.keys.first {
+        if !grows(request) || request.args.len() <= request.command.keys.first {
             return cost;
         }
         let existing = self.with(cx, effects, |store| {
@@ -86,6 +108,11 @@ impl Shard {
         // What is there counts its key and overhead itself.
         existing.map_or(cost, |existing| existing + cost.saturating_sub(Cost::Memory.of(0, 0, false)))
     }
+}
+
+/// Whether a command adds to what its key holds, rather than overwriting it.
+fn grows(request: &Request<'_>) -> bool {
+    request.command.id == CommandId::Append || Kind::written_by(request.command).is_some()
 }
 
 /// The cost of the entries that the arguments make by themselves; 0 when they make none of note.

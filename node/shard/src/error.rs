@@ -54,6 +54,8 @@ pub(crate) enum CommandError {
     StringTooLong,
     #[error("ERR offset is out of range")]
     OffsetOutOfRange,
+    #[error("OOM command not allowed when used memory > 'maxmemory'.")]
+    OutOfMemory,
     #[error("ERR no such key")]
     NoSuchKey,
     #[error("ERR source and destination objects are the same")]

@@ -18,6 +18,10 @@ const MIN_ELEMENT_BYTES: u64 = 4;
 /// LCS computes this many cells in the time that visiting one element takes.
 const CELLS_PER_ELEMENT: usize = 64;
 
+/// A range between two values is taken to be this fraction of its key. Most are small, so they run long only in keys where the
+/// worst case would hold the lock for a sizeable part of a second.
+const UNKNOWN_FRACTION: usize = 8;
+
 impl Shard {
     /// Whether a command is expected to visit [`LONG_WORK`] elements or more.
     #[inline]
@@ -65,6 +69,10 @@ enum Reach {
     AtMost(usize),
     /// Inclusive ranks; negative ones count from the end.
     Ranks(i64, i64),
+    /// All but those ranks.
+    AllBut(i64, i64),
+    /// A part that cannot be told without running the command, and at most so many.
+    Unknown(usize),
 }
 
 impl Reach {
@@ -72,6 +80,8 @@ impl Reach {
         match self {
             Reach::All => len,
             Reach::AtMost(count) => count.min(len),
+            Reach::AllBut(start, stop) => len - Reach::Ranks(start, stop).of(len),
+            Reach::Unknown(count) => count.min(len / UNKNOWN_FRACTION),
             Reach::Ranks(start, stop) => {
                 let len = len as i64;
                 let [start, stop] =
@@ -89,10 +99,13 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
     let integer = |at: usize| parse_integer(args.get(at)?);
     let count = |at: usize| integer(at).map(|count| Reach::AtMost(count.unsigned_abs() as usize));
     let option = |name: &[u8]| (4..args.len()).find(|at| args[*at].eq_ignore_ascii_case(name));
-    let open_range = |first: usize| {
+    let limit = || integer(option(b"COUNT").map(|at| at + 1).or_else(|| Some(option(b"LIMIT")? + 2))?);
+    let at_most = || limit().and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    let values = |first: usize| {
         let is_open = |end: &&[u8]| matches!(*end, b"-" | b"+" | b"-inf" | b"+inf" | b"inf");
-        let limit = || count(option(b"COUNT").map(|at| at + 1).or_else(|| Some(option(b"LIMIT")? + 2))?);
-        args.get(first..first + 2)?.iter().all(is_open).then(|| limit().unwrap_or(Reach::All))
+        let reach =
+            if args.get(first..first + 2)?.iter().all(is_open) { Reach::AtMost } else { Reach::Unknown };
+        Some(reach(at_most()))
     };
     let ranks = |first: usize| Some(Reach::Ranks(integer(first)?, integer(first + 1)?));
     match request.command.id {
@@ -102,10 +115,14 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
         | Bitcount | Bitpos | Bitop => Some(Reach::All),
         Lpop | Rpop | Spop | Zpopmin | Zpopmax | Srandmember | Hrandfield | Zrandmember => count(2),
         Lrange | Zrevrange | Zremrangebyrank => ranks(2),
-        Zrange => open_range(2).or_else(|| ranks(2).filter(|_| option(b"BYSCORE").is_none())),
-        Zrangestore => open_range(3).or_else(|| ranks(3).filter(|_| option(b"BYSCORE").is_none())),
+        Zrange => ranks(2).filter(|_| option(b"BYSCORE").is_none()).or_else(|| values(2)),
+        Zrangestore => ranks(3).filter(|_| option(b"BYSCORE").is_none()).or_else(|| values(3)),
+        Ltrim => Some(Reach::AllBut(integer(2)?, integer(3)?)),
+        Lmpop | Zmpop => limit().map(|_| Reach::AtMost(at_most())),
+        Xtrim | Geosearch | Geosearchstore | Georadius | GeoradiusRo | Georadiusbymember
+        | GeoradiusbymemberRo => Some(Reach::Unknown(usize::MAX)),
         Zrangebyscore | Zrevrangebyscore | Zrangebylex | Zrevrangebylex | Zremrangebyscore
-        | Zremrangebylex | Xrange | Xrevrange => open_range(2),
+        | Zremrangebylex | Xrange | Xrevrange => values(2),
         _ => None,
     }
 }
@@ -129,6 +146,8 @@ mod tests {
             "LRANGE big 0 -1",
             "LPOP big 50000",
             "DEL small big",
+            "LTRIM big 0 9",
+            "LMPOP 1 big LEFT COUNT 50000",
             "ZUNIONSTORE to 1 ranked",
             "ZRANGE ranked -inf +inf BYSCORE",
         ];
@@ -139,11 +158,20 @@ mod tests {
             "LRANGE big -10 -1",
             "LRANGE big 9223372036854775807 -9223372036854775808",
             "LPOP big",
+            "LTRIM big 10 -1",
             "RPUSH big a",
             "ZRANGE ranked -inf +inf BYSCORE LIMIT 0 10",
             "ZRANGEBYSCORE ranked -inf 5",
         ];
         long.iter().for_each(|line| assert!(rig.runs_long(line), "{line}"));
         short.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
+        for part in 1..UNKNOWN_FRACTION {
+            rig.call(
+                &(0..LONG_WORK)
+                    .fold("ZADD ranked".to_owned(), |line, number| line + &format!(" 1 {part}-{number}")),
+            );
+        }
+        assert!(rig.runs_long("ZREMRANGEBYSCORE ranked -inf 5"));
+        assert!(!rig.runs_long("ZRANGEBYSCORE ranked -inf 5 LIMIT 0 10"));
     }
 }

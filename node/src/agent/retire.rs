@@ -7,13 +7,21 @@
 //! nothing any more, and nobody asks anything of a majority that is not there.
 
 use super::hand_over::carry_out;
-use crate::{saving::ensure_allowed, serving::Serving, supervisor::Move};
+use crate::{
+    saving::ensure_allowed,
+    serving::Serving,
+    supervisor::{Move, Replies},
+};
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
 };
 use predis_raft::ProposeError;
 use predis_types::{NodeId, PartitionId};
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
 /// How often it is looked whether partitions that could not be given away can be now.
 const LOOK: Duration = Duration::from_millis(20);
@@ -29,10 +37,15 @@ const GIVE_AWAY: Duration = Duration::from_secs(2);
 /// it may take; wherever it is dropped, what is left fails over.
 pub async fn retire(serving: &Serving) {
     serving.stopping.store(true, Ordering::Relaxed);
-    let give_away = tokio::time::timeout(GIVE_AWAY + 8 * serving.round_trip, give_away_all(serving));
+    let give_away = async {
+        let silent = silent_peers(serving).await;
+        tokio::time::timeout(GIVE_AWAY + 8 * serving.round_trip, give_away_all(serving, &silent)).await
+    };
     let _ = tokio::join!(announce(serving), give_away);
-    // It saves the replicas that only it has. The others may be stopping too, so it asks no more of them.
-    if serving.shards.copies.has_last_copies() && ensure_allowed(&serving.meta.published().state).is_ok() {
+    // It saves the replicas that only it may have. The others may be stopping too, so it asks no more of them.
+    if ensure_allowed(&serving.meta.published().state).is_ok()
+        && (serving.shards.copies.has_last_copies() || !silent_peers(serving).await.is_empty())
+    {
         return;
     }
     take_down(serving).await;
@@ -71,6 +84,22 @@ pub async fn hand_over_last_replicas(serving: &Serving) {
     }
 }
 
+/// The nodes that share an in-sync set with this one, and do not reply. They may have died without being declared down yet, so
+/// this node must not rely on their replicas.
+async fn silent_peers(serving: &Serving) -> BTreeSet<NodeId> {
+    let published = serving.meta.published();
+    let shared =
+        published.state.partitions().iter().filter(|partition| partition.in_sync.contains(&serving.identity));
+    let mut peers: BTreeSet<NodeId> =
+        shared.flat_map(|partition| &partition.in_sync).map(|replica| replica.node).collect();
+    peers.remove(&serving.node());
+    if !peers.is_empty() {
+        let replies = Replies::ask(&serving.meta, &published, &[], PATIENCE + 4 * serving.round_trip).await;
+        peers.retain(|node| !replies.0.contains_key(node));
+    }
+    peers
+}
+
 /// Records that this incarnation ends by a clean stop, so that its partitions wait longer for it. One attempt is enough.
 async fn announce(serving: &Serving) {
     let (state, me) = (serving.meta.published().state, serving.identity);
@@ -97,10 +126,12 @@ fn is_missed(serving: &Serving) -> bool {
 }
 
 /// Gives away every partition that somebody else has in sync, a number of them at a time.
-async fn give_away_all(serving: &Serving) {
+async fn give_away_all(serving: &Serving, silent: &BTreeSet<NodeId>) {
     let mut state = serving.shards.copies.watch_metadata_index();
     loop {
-        let moves = shared_out(&serving.shards.copies.inheritable(), primaries(serving));
+        let mut inheritable = serving.shards.copies.inheritable();
+        inheritable.iter_mut().for_each(|(_, heirs)| heirs.retain(|heir| !silent.contains(heir)));
+        let moves = shared_out(&inheritable, primaries(serving));
         // Without a lease nothing is served, nor given away.
         if moves.is_empty() && !(serving.shards.copies.is_handing_over() && serving.lease.is_valid()) {
             return;

@@ -189,9 +189,12 @@ impl Front {
         drop(listener);
         self.clients.all().iter().filter(|client| client.door == door).for_each(|client| client.stop());
         ticking.shutdown().await;
-        let finish = async { while tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(GRACE, finish).await.is_err() {
-            tasks.shutdown().await;
+        // Cutting off a script would leave half of its writes in a replica that is retained or saved. Its own time limit ends it.
+        while tokio::time::timeout(GRACE, async { while tasks.join_next().await.is_some() {} }).await.is_err()
+        {
+            if !self.serving.shards.serving.has_unfinished_writes() {
+                tasks.shutdown().await;
+            }
         }
     }
 

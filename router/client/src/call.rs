@@ -7,6 +7,9 @@ use predis_types::{PartitionId, lock};
 use std::{sync::Mutex, time::Duration};
 use tokio::time::Instant;
 
+/// A blocking command that is sent within this time keeps the timeout that it was given.
+const PROMPT: Duration = Duration::from_millis(10);
+
 /// A command on its way.
 pub(crate) struct Call<'a> {
     pub(crate) spec: &'static CommandSpec,
@@ -46,8 +49,9 @@ pub(crate) enum Place {
 }
 
 /// What one call has come to.
-#[derive(Default)]
 pub(crate) struct Trail {
+    /// When the call was made.
+    began: Instant,
     /// It was sent, and its reply has not come.
     pub(crate) sent: bool,
     pub(crate) attempts: u32,
@@ -62,6 +66,19 @@ pub(crate) struct Trail {
 }
 
 impl Trail {
+    pub(crate) fn begin() -> Trail {
+        Trail {
+            began: Instant::now(),
+            sent: false,
+            attempts: 0,
+            redirections: 0,
+            unknown: false,
+            runs_long: false,
+            blocks_until: None,
+            last: None,
+        }
+    }
+
     /// Whether a call that may have been executed can be sent again. One that runs long may be why its node failed, and
     /// would do the same to the next.
     pub(crate) fn may_repeat(&self, call: &Call<'_>, view: &View) -> bool {
@@ -72,10 +89,11 @@ impl Trail {
     /// arguments can be sent as they are.
     pub(crate) fn remaining_timeout(&mut self, call: &Call<'_>) -> Option<(usize, String)> {
         let timeout = call.timeout().filter(|timeout| *timeout < FOR_EVER)?;
-        let Some(until) = self.blocks_until else {
-            self.blocks_until = Some(Instant::now() + timeout);
+        let is_first = self.blocks_until.is_none();
+        let until = *self.blocks_until.insert(self.began + timeout);
+        if is_first && self.began.elapsed() < PROMPT {
             return None;
-        };
+        }
         call.spec.timeout_argument(call.args, until.saturating_duration_since(Instant::now()))
     }
 

@@ -102,7 +102,7 @@ impl Core {
         limit: Duration,
     ) -> Result<Reply, CallError> {
         self.budget.deposit();
-        let mut trail = Trail::default();
+        let mut trail = Trail::begin();
         let deadline = Deadline::after(limit + call.timeout().unwrap_or_default());
         {
             let mut attempts = pin!(self.attempts(place, call, &deadline, &mut trail));
@@ -263,8 +263,8 @@ impl Core {
     async fn deposed(&self, upstream: &Upstream, place: Place) {
         let Place::Partition { partition, .. } = place else { return std::future::pending().await };
         let mut looks = 0;
-        while looks < 2 {
-            tokio::time::sleep(self.reach.settings.silence_limit).await;
+        while looks < 3 {
+            tokio::time::sleep(self.reach.settings.silence_limit / 4).await;
             let serves =
                 self.routing().primary(partition).is_some_and(|primary| primary.addr == upstream.addr);
             looks = if serves { 0 } else { looks + 1 };

@@ -91,6 +91,23 @@ impl Store<'_> {
         grown
     }
 
+    /// [`Store::set_fields`] for a new collection, whose size is known only once it is computed. One that alone exceeds the
+    /// tenant's budget is rejected, because storing it would evict other keys and then itself.
+    pub(crate) fn set_result(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        fields: &[u8],
+        expire_at_ms: Option<u64>,
+    ) -> Result<(), CommandError> {
+        let limit = crate::admission::most(self.cx.pool);
+        let cost =
+            |(name, value): Field<'_>| cost::of_field(kind.order(), name.len(), value.map_or(0, <[u8]>::len));
+        // A field takes two packed bytes at least, and then costs less than a hundred.
+        let fits = 50 * fields.len() as u64 <= limit || Unpack(fields).map(cost).sum::<u64>() <= limit;
+        if fits { self.set_fields(key, kind, fields, expire_at_ms) } else { Err(CommandError::OutOfMemory) }
+    }
+
     /// Has a key hold these packed fields, whatever it held.
     pub(crate) fn set_fields(
         &mut self,

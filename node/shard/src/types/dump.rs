@@ -120,5 +120,5 @@ fn set(
         ),
         Object::Stream(stream) => (Kind::STREAM, stream::import(stream)?),
     };
-    store.set_fields(key, kind, &fields, expire_at_ms)
+    store.set_result(key, kind, &fields, expire_at_ms)
 }

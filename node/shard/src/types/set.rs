@@ -184,7 +184,7 @@ fn sintercard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Com
 fn store_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let members = combine(store, request.command.id, &request.args[2..])?;
     let (count, fields) = (members.len(), pack(members.into_iter().map(field)));
-    store.set_fields(request.key(), SET, &fields, None)?;
+    store.set_result(request.key(), SET, &fields, None)?;
     Ok(Reply::Integer(length(count)))
 }
 

@@ -142,5 +142,5 @@ pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         return Ok(Reply::Array(found.into_iter().map(|one| one.map_or(Reply::Null, Reply::Bulk)).collect()));
     };
     let fields = list::pack(found.iter().map(|one| one.as_deref().unwrap_or_default()));
-    store.set_fields(store.key(destination), Kind::LIST, &fields, None).map(|()| length(found.len()).into())
+    store.set_result(store.key(destination), Kind::LIST, &fields, None).map(|()| length(found.len()).into())
 }

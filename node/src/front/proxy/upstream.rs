@@ -99,7 +99,12 @@ impl Upstream {
             let Some(id) = args.get(key + count).filter(|id| matches!(&id[..], b"$" | b"+")) else {
                 continue;
             };
-            let info = self.0.call_raw(&["XINFO".into(), "STREAM".into(), args[key].clone()], LIMIT).await?;
+            let xinfo = ["XINFO".into(), "STREAM".into(), args[key].clone()];
+            let info = match self.0.call_raw(&xinfo, LIMIT).await {
+                // It reads little, so it cannot be why the primary fell silent.
+                Err(CallError::Ambiguous { .. }) => self.0.call_raw(&xinfo, LIMIT).await?,
+                info => info?,
+            };
             let field = |name: &str| match &info {
                 Reply::Map(fields) => fields
                     .iter()

@@ -92,9 +92,9 @@ impl Copies {
         })
     }
 
-    /// Whether a long command occupies a partition.
+    /// Whether a long command or a script occupies a partition.
     pub fn is_busy(&self, partition: PartitionId) -> bool {
-        self.partitions.get(partition).is_some_and(|partition| partition.lock().busy.is_some())
+        self.partitions.get(partition).is_some_and(|partition| partition.lock().is_occupied())
     }
 
     /// The partitions that this node serves and that others could go on with, each with whom it could give it to; in

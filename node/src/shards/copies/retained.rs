@@ -9,7 +9,7 @@
 //! They are stored beside their partitions, where no client reads them, and count against the memory budget.
 
 use super::update::Copies;
-use crate::shards::partitions::{Following, Guarded, Leading, ShardCopy, Stream};
+use crate::shards::partitions::{Admission, Following, Guarded, Leading, ShardCopy, Stream};
 use predis_changes::Changes;
 use predis_replica::{Freshness, Lead, Members, Ownership, Part};
 use predis_shard::Discarded;
@@ -83,14 +83,16 @@ pub(super) struct Retained {
 }
 
 impl Copies {
-    /// Describes the copy in a partition; `None` if it is incomplete, or is a replica that has received nothing.
+    /// Describes the copy in a partition; `None` if it is incomplete, or is a replica that has not heard from a primary.
     pub(super) fn describe(&self, guarded: &Guarded) -> Option<Saved> {
         let held = guarded.held().filter(|held| held.whole)?;
         let (last, last_epoch, committed, was_alone) = match &guarded.copy.as_ref()?.stream {
             Stream::Lead(Leading { lead, .. }) => {
                 (lead.last(), lead.last_epoch(), lead.committed(), !lead.has_followers())
             }
-            Stream::Follow(following) if following.is_blank() => return None,
+            Stream::Follow(following) if following.is_blank() && following.admission != Admission::Done => {
+                return None;
+            }
             Stream::Follow(Following { follow, fresh, .. }) => {
                 (follow.last(), follow.last_epoch(), fresh.committed(), false)
             }

@@ -12,6 +12,7 @@
 mod asked;
 mod block;
 mod gaps;
+mod keyless;
 mod lookup;
 mod rests;
 mod script;
@@ -25,9 +26,10 @@ mod work;
 
 pub use asked::{Asked, Call, NO_ROOM, Refused, Replied, Version};
 pub use gaps::Gaps;
+pub use keyless::time_reply;
 pub use lookup::Found;
 pub use rests::{Rests, Withheld};
-pub use script::{Deed, Program, SCRIPT_LIMIT_US, time_reply};
+pub use script::{Deed, Program, SCRIPT_LIMIT_US};
 pub use serve::Serving;
 pub use standby::Standby;
 pub use transaction::{Task, Transaction};

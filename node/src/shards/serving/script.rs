@@ -4,15 +4,14 @@ use super::{
     asked::{Call, NO_ROOM},
     serve::Serving,
     step::{Step, borrowed},
-    work::Work,
 };
 use crate::shards::partitions::{Caller, LongScript};
 use bytes::Bytes;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup, parse_integer};
+use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
 use predis_script::{Flags, Input, Job, Machine, Script};
-use predis_shard::Shard;
+use predis_shard::{Request, Shard};
 use predis_types::{
-    PartitionId, ScanCursor, Slot, TenantId, key_slot,
+    PartitionId, Slot, TenantId, key_slot,
     limits::MAX_BULK_BYTES,
     lock, mix64,
     planted::{self, Bug},
@@ -70,7 +69,7 @@ pub enum Deed<'a> {
 
 pub(super) type Witness<'a> = &'a (dyn Fn(Deed<'_>) + Sync);
 
-const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
 /// The error of a call that names no command. CLUSTER has none that a script may call.
 fn unknown(args: &[Bytes]) -> Reply {
@@ -124,6 +123,13 @@ impl Serving {
         since_us.is_some_and(|since_us| self.partitions.clock.mono_us() > since_us + self.busy_ms() * 1000)
     }
 
+    /// Whether a script has written and is still running.
+    pub fn has_unfinished_writes(&self) -> bool {
+        let mut scripts =
+            self.partitions.all().iter().filter_map(|partition| partition.lock().script.clone());
+        scripts.any(|script| script.has_written.load(Relaxed))
+    }
+
     /// A tenant's scripts that run long here.
     pub fn long_scripts(&self, tenant: TenantId) -> Vec<Arc<LongScript>> {
         self.partitions
@@ -158,60 +164,6 @@ impl Step<'_> {
     pub(super) fn excess(&self) -> Option<Reply> {
         (self.ledger.size_bytes() > MAX_BULK_BYTES).then(|| Reply::error(TOO_MUCH))
     }
-
-    /// Carries out a command without keys for a script or a transaction.
-    pub(super) fn keyless(
-        &mut self,
-        caller: &mut Caller,
-        id: CommandId,
-        args: &[Bytes],
-    ) -> Result<Reply, Reply> {
-        if let Some(work) = Work::of(id, args) {
-            if !caller.is_colocated {
-                return Err(Reply::error(format!(
-                    "ERR '{}' is allowed from a script only where the tenant is colocated",
-                    id.name()
-                )));
-            }
-            let (answer, _) = work?.on(self, caller.database).map_err(|_| Reply::error(NO_ROOM))?;
-            return Ok(
-                answer.into_reply(|position| ScanCursor { partition: self.partition, position }.number())
-            );
-        }
-        let broken = |rule| Reply::error(format!("ERR {rule}"));
-        Ok(match (id, &args[1..]) {
-            (CommandId::Swapdb, [one, other]) if caller.is_colocated => {
-                let [one, other] = [(one, "invalid first DB index"), (other, "invalid second DB index")].map(
-                    |(number, rule)| {
-                        parse_integer(number).ok_or(rule).and(self.serving.database(number)).map_err(broken)
-                    },
-                );
-                self.excess().map_or(Ok(()), Err)?;
-                self.shard.swap_databases(&self.cx, [one?, other?], self.ledger).map_err(broken)?;
-                Reply::ok()
-            }
-            (CommandId::Select, [number]) => {
-                caller.database = self.serving.database(number).map_err(broken)?;
-                Reply::ok()
-            }
-            (CommandId::Publish | CommandId::Spublish, [channel, message]) => {
-                let sink = self.serving.streams.sink();
-                Reply::Integer(sink.map_or(0, |sink| {
-                    sink.publish(caller.tenant, id == CommandId::Spublish, channel, message)
-                }) as i64)
-            }
-            (CommandId::Time, _) => time_reply(self.serving.partitions.clock.wall_us()),
-            (CommandId::Ping, []) => Reply::simple("PONG"),
-            (CommandId::Ping | CommandId::Echo, [message]) => Reply::Bulk(message.clone()),
-            (CommandId::Wait, _) => Reply::Integer(0),
-            _ => Reply::error(NOT_ALLOWED),
-        })
-    }
-}
-
-/// What TIME answers: seconds and microseconds since the Unix epoch.
-pub fn time_reply(now_us: u64) -> Reply {
-    Reply::Array([now_us / 1_000_000, now_us % 1_000_000].map(|part| Reply::bulk(part.to_string())).into())
 }
 
 impl<'a> Run<'a> {
@@ -243,6 +195,15 @@ impl<'a> Run<'a> {
             long: None,
             long_call: None,
         })
+    }
+
+    /// Whether a write may go ahead. After the first one, every write may.
+    fn is_admitted(&self, step: &mut Step<'_>, request: &Request<'_>) -> bool {
+        match () {
+            () if self.has_written => true,
+            () if self.needs_room => step.admits(request),
+            () => step.ledger.has_written() || step.shard.admits_together(&step.cx, &[*request], step.ledger),
+        }
     }
 
     /// Whether it has to go on without the lock.
@@ -374,8 +335,7 @@ impl<'a> Run<'a> {
         )?;
         if writes {
             step.excess().filter(|_| self.has_written).map_or(Ok(()), Err)?;
-            let is_admitted = self.has_written || !self.needs_room;
-            ensure(is_admitted || step.admits(&request), NO_ROOM)?;
+            ensure(self.is_admitted(step, &request), NO_ROOM)?;
             ensure(
                 !(planted::active(Bug::ScriptRejectedMidway) && step.cx.pool.over()) || step.admits(&request),
                 NO_ROOM,

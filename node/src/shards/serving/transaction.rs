@@ -157,7 +157,7 @@ impl Progress<'_> {
         }
         let programs = self.transaction.tasks.iter().filter_map(|task| task.program.as_ref()?.as_ref().ok());
         let is_admitted = requests.iter().all(|request| step.admits(request))
-            && Shard::admits_together(&step.cx, requests.iter().copied())
+            && step.shard.admits_together(&step.cx, &requests, step.ledger)
             && !(programs.into_iter().any(Program::needs_room)
                 && step.serving.memory.is_full(step.cx.tenant));
         is_admitted.then_some(true).ok_or(Refused::NoRoom)

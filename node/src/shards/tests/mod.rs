@@ -11,6 +11,7 @@ mod in_sync;
 mod learning;
 mod long_commands;
 mod moves;
+mod oversized;
 mod ownership;
 mod replication;
 mod requests;

@@ -132,7 +132,7 @@ pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
             pack(found.into_iter().map(|(member, hash, distance)| {
                 (member, if search.stores_distance { distance } else { hash })
             }));
-        store.set_fields(store.key(destination), Kind::SORTED_SET, &fields, None)?;
+        store.set_result(store.key(destination), Kind::SORTED_SET, &fields, None)?;
         count.into()
     } else {
         let say = |(member, hash, distance)| {

@@ -128,7 +128,7 @@ pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     store.effects.worked(work);
     let count = length(if limit == 0 { members.len() } else { members.len().min(limit) });
     if stores {
-        store.set_fields(request.key(), ZSET, &pack(members), None)?;
+        store.set_result(request.key(), ZSET, &pack(members), None)?;
     } else if id != CommandId::Zintercard {
         return Ok(Reply::Array(members.into_iter().map(|member| say(member, with_scores)).collect()));
     }

@@ -128,7 +128,7 @@ pub(super) fn zrange<'s>(
     if stores {
         let taken = span.take(store.read_fields(store.key(args[0]), ZSET)?, limit, backwards);
         let (len, fields) = (length(taken.len()), pack(taken.into_iter().map(scored)));
-        return store.set_fields(request.key(), ZSET, &fields, None).map(|()| Reply::Integer(len).into());
+        return store.set_result(request.key(), ZSET, &fields, None).map(|()| Reply::Integer(len).into());
     }
     let (set, journal) = store.lend_fields(request.key(), ZSET)?;
     let taken = span.take(set, limit, backwards).into_iter();
