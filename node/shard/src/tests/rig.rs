@@ -75,7 +75,7 @@ impl Rig {
         self.shard.runs_long(self.tenant, &self.shard.request(lookup(&args).unwrap(), &args))
     }
 
-    pub(super) fn call(&mut self, line: &str) -> Reply {
+    pub(crate) fn call(&mut self, line: &str) -> Reply {
         let words = line.split(' ').map(|word| if word == "\"\"" { "" } else { word });
         let args: Vec<Bytes> = words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         self.run(&args)
