@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_result_that_can_never_fit_is_rejected_and_evicts_nothing() {
     let rig = Rig::with_memory(1, 100_000);
-    rig.shards.serving.set_level(5);
+    rig.shards.serving.set_level(predis_meta::VERSION);
     rig.call(&format!("SET {{t}}v1 {:010000}", 0));
     rig.call(&format!("RPUSH {{t}}list{}", " 1".repeat(20)));
     let reply = rig.call("SORT {t}list GET {t}v* STORE {t}result");
