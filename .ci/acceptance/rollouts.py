@@ -233,11 +233,11 @@ def switch(cluster, checks):
         checks.that(words in audit, f"the audit lacks {words!r}")
 
 
-def goes_back(cluster, checks, name, harm, reason, may_lose=()):
+def goes_back(cluster, checks, name, harm, reason, may_lose=(), flags=()):
     """Green has its first step, and suffers while the context `harm` lasts."""
     traffic = Traffic(cluster.blue[0].resp, 2000, cluster.green)
     with repeating(traffic.step):
-        cluster.ctl(*START, "--step", "10%", "--every", "8s", "--no-wait")
+        cluster.ctl(*START, "--step", "10%", "--every", "8s", "--no-wait", *flags)
         cluster.rollout(f"{name}: the first step", lambda last: last["moved"] > 0)
         calls, touched = traffic.calls, traffic.touched
         with harm:
@@ -298,7 +298,14 @@ def erring(cluster, checks):
 def small(cluster, checks):
     """Green evicts most of what it is given."""
     cluster.start_both("--memory", "64kb")
+    cluster.ctl("config", "set", "evict-for-moves", "yes")
     goes_back(cluster, checks, "small", contextlib.nullcontext(), "reads missed", may_lose=["missing"])
+
+
+def no_room(cluster, checks):
+    """By default, partitions that do not fit stay where they are, and the rollout goes back after its patience."""
+    cluster.start_both("--memory", "64kb")
+    goes_back(cluster, checks, "no_room", contextlib.nullcontext(), "nothing moves", flags=["--patience", "5s"])
 
 
 def steering(cluster, checks):
@@ -493,7 +500,7 @@ def lives(cluster, checks):
 
 PARTS = {
     "switch": [switch],
-    "bad": [slow, killed, erring, small],
+    "bad": [slow, killed, erring, small, no_room],
     "steering": [steering, regrouped],
     "addresses": [mapped, ipv6],
     "lives": [lives],
