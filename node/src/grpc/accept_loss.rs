@@ -1,4 +1,4 @@
-//! An operator ends the wait of the vacant partitions: each goes on from the best replica that a running node has.
+//! An operator ends the wait of the vacant partitions: each resumes from the best replica that a running node has.
 
 use super::{change::Admin, guard::Permit, recover};
 use crate::supervisor::{Candidate, Replies, Resumption, resumption};

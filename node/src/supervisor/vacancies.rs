@@ -38,7 +38,7 @@ impl Vacancies {
             .map(|(id, partition)| (id, partition.epoch))
             .map(|key| (key, before.get(&key).copied().unwrap_or(now_us)))
             .collect();
-        // Members of an earlier version than that cannot be asked.
+        // Members below this metadata version cannot report saved replicas.
         if self.since_us.is_empty() || state.level() < Kind::LEVEL {
             return BTreeMap::new();
         }

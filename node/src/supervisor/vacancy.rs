@@ -38,7 +38,7 @@ pub enum Resumption {
     Wait(Wait),
     /// This node has to load it first.
     Load(NodeId),
-    /// It goes on at a node.
+    /// This node becomes its primary.
     At(NodeId, PlacementKind),
 }
 
@@ -208,7 +208,7 @@ fn wait(reason: Reason, nodes: Vec<NodeId>, remaining: Option<Duration>) -> Opti
     (!nodes.is_empty()).then_some(Wait { reason, nodes, remaining })
 }
 
-/// How a partition goes on from a replica.
+/// How a partition resumes from a replica.
 pub fn resumption(candidate: &Candidate) -> Resumption {
     let to = candidate.holder;
     match (candidate.is_loaded, candidate.is_complete) {

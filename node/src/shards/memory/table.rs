@@ -19,7 +19,7 @@ pub(super) const UNBOUNDED: u64 = u64::MAX;
 
 #[derive(Clone)]
 pub(super) struct Tenant {
-    /// How victims are to be chosen, and who does it in place of that, if somebody does.
+    /// The eviction policy, and the fallback policy that currently replaces it, if any.
     pub(super) policy: PolicyKind,
     pub(super) stand_in: Option<PolicyKind>,
     /// By which models, if that learns.

@@ -211,22 +211,20 @@ impl Tenants {
     }
 
     /// Changes the cap on each tenant's primaries. `next` gets the cap and what they use, and all three are in thousandths of
-    /// the tenant's budget. Returns true if a cap was lowered.
-    pub(in crate::shards) fn set_rooms(&self, next: impl Fn(TenantId, u32, u32) -> u32) -> bool {
+    /// the tenant's budget.
+    pub(in crate::shards) fn set_rooms(&self, next: impl Fn(TenantId, u32, u32) -> u32) {
         let mut table = Table::clone(&self.load());
-        let (mut changed, mut shrunk) = (false, false);
+        let mut changed = false;
         for (id, tenant) in &mut table.tenants {
             let Some(Share { total, primaries, .. }) = tenant.share() else { continue };
             let used = (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(WHOLE.into());
             let room = next(*id, tenant.room, used as u32);
             changed |= room != tenant.room;
-            shrunk |= room < tenant.room;
             tenant.room = room;
         }
         if changed {
             self.store(table);
         }
-        shrunk
     }
 
     /// Changes what the node's shards may take, and with it the tenants' budgets.

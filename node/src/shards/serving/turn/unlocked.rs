@@ -101,7 +101,7 @@ impl Turn<'_> {
         self.serve_on(id, writes, |_| outcome.unwrap_or((Err(Refused::TryAgain), None)), size_bytes)
     }
 
-    /// Begins an operation, or goes on with a paused script, and checks the shard out. Returns the epoch and a random word.
+    /// Begins an operation, or resumes a paused script, and checks the shard out. Returns the epoch and a random word.
     fn check_out(&mut self, id: PartitionId, writes: bool) -> Result<(Epoch, u64), Refused> {
         let partitions = &self.serving.partitions;
         let mut guarded = partitions.get(id).ok_or(Refused::ClusterDown)?.lock();
