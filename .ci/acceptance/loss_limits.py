@@ -104,10 +104,11 @@ def full_stream_can_be_consumed(case: Case) -> None:
 
 
 def oversized_writes_evict_nothing(case: Case) -> None:
-    """A script or transaction that can never fit is rejected, and one that rewrites a large key is not."""
+    """A COPY, script or transaction that can never fit is rejected, and one that rewrites a large key is not."""
     with case.cluster(1, "--memory", "32mb") as cluster:
         client, chunk = cluster.client(), b"x" * (8 << 20)
         case.expect("SETRANGE", client.call("SETRANGE", "large", 20 << 20, "x"), (20 << 20) + 1)
+        case.checks.that(is_out_of_memory(client.call("COPY", "large", "{large}copy")), "a copy that cannot fit was made")
         grow = "#!lua\nreturn redis.call('SETRANGE', KEYS[1], 40 * 2 ^ 20, 'x')"
         case.checks.that(is_out_of_memory(client.call("EVAL", grow, 1, "large")), "a script that can never fit was admitted")
         with client.connect() as connection:

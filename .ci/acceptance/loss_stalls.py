@@ -50,6 +50,24 @@ def long_read_keeps_keys(case: Case) -> None:
         dataset.check(case.checks, client, "after SORT_RO")
 
 
+def long_stream_read_gets_its_reply(case: Case) -> None:
+    """XREAD and XREADGROUP of two million entries get their replies through the proxy, with and without BLOCK."""
+    count = 2_000_000
+    with case.cluster(3) as cluster:
+        key, client = cluster.keys_on(cluster.nodes[1])[0], cluster.client()
+        for _ in range(20):
+            client.call("EVAL", "for i = 1, ARGV[1] do redis.call('XADD', KEYS[1], '*', 'f', i) end", 1, key, count // 20)
+        case.expect("XGROUP CREATE", client.call("XGROUP", "CREATE", key, "group", 0), "OK")
+        reads = [
+            ("XREAD", "STREAMS", key, 0),
+            ("XREAD", "BLOCK", 100, "STREAMS", key, 0),
+            ("XREADGROUP", "GROUP", "group", "worker", "BLOCK", 100, "NOACK", "STREAMS", key, ">"),
+        ]
+        for read in reads:
+            reply = client.call(*read)
+            case.expect(f"entries of {read}", len(reply[0][1]) if isinstance(reply, list) else reply, count)
+
+
 def check_busy_timeout(case: Case, cluster: Cluster, key: str, command: tuple[object, ...], timeout_s: int) -> None:
     """Sends a command that occupies the partition of `key` for too long. The partition must fail over, exactly once."""
     client = cluster.client()
@@ -99,4 +117,10 @@ def busy_timeout_fails_script_over(case: Case) -> None:
         check_busy_timeout(case, cluster, key, ("EVAL", script, 1, key), timeout_s=3)
 
 
-CASES = [staggered_pauses_keep_keys, long_read_keeps_keys, busy_timeout_fails_command_over, busy_timeout_fails_script_over]
+CASES = [
+    staggered_pauses_keep_keys,
+    long_read_keeps_keys,
+    long_stream_read_gets_its_reply,
+    busy_timeout_fails_command_over,
+    busy_timeout_fails_script_over,
+]

@@ -8,6 +8,7 @@ use predis_types::TenantId;
 use crate::collection;
 use crate::request::Request;
 use crate::shard::Shard;
+use crate::types::{Kind, visited_entries};
 
 /// A command runs long if it visits this many elements, which takes a few milliseconds.
 pub const LONG_WORK: usize = 1 << 15;
@@ -39,12 +40,19 @@ impl Shard {
             return self.lcs_work(tenant, request);
         }
         let Some(reach) = reach(request) else { return request.args.len() };
+        if let Reach::Exactly(count) = reach {
+            return count;
+        }
         let is_large =
             |keyspace: &&crate::keyspace::Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
         let Some(keyspace) = self.tenants.get(tenant).filter(is_large) else { return request.args.len() };
-        let visited = request.keys().filter_map(|key| {
+        let visited = request.keys().enumerate().filter_map(|(position, key)| {
             let (_, entry) = keyspace.seek(keyspace.hash(key), key)?;
             Some(match entry.form().kind() {
+                Some(Kind::STREAM) if matches!(reach, Reach::Stream) => {
+                    visited_entries(entry.fields(Kind::STREAM).ok()?, request, position)
+                }
+                _ if matches!(reach, Reach::Stream) => 0,
                 Some(kind) => reach.of(entry.fields(kind).ok()?.len()),
                 None => collection::work(entry.string_len().ok()?),
             })
@@ -67,6 +75,10 @@ impl Shard {
 enum Reach {
     All,
     AtMost(usize),
+    /// Elements may repeat, so the key's size does not matter.
+    Exactly(usize),
+    /// The stream module counts them.
+    Stream,
     /// Inclusive ranks; negative ones count from the end.
     Ranks(i64, i64),
     /// All but those ranks.
@@ -78,7 +90,8 @@ enum Reach {
 impl Reach {
     fn of(self, len: usize) -> usize {
         match self {
-            Reach::All => len,
+            Reach::All | Reach::Stream => len,
+            Reach::Exactly(count) => count,
             Reach::AtMost(count) => count.min(len),
             Reach::AllBut(start, stop) => len - Reach::Ranks(start, stop).of(len),
             Reach::Unknown(count) => count.min(len / UNKNOWN_FRACTION),
@@ -98,7 +111,7 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
     let args = request.args;
     let integer = |at: usize| parse_integer(args.get(at)?);
     let count = |at: usize| integer(at).map(|count| Reach::AtMost(count.unsigned_abs() as usize));
-    let option = |name: &[u8]| (4..args.len()).find(|at| args[*at].eq_ignore_ascii_case(name));
+    let option = |name: &[u8]| (3..args.len()).find(|at| args[*at].eq_ignore_ascii_case(name));
     let limit = || integer(option(b"COUNT").map(|at| at + 1).or_else(|| Some(option(b"LIMIT")? + 2))?);
     let at_most = || limit().and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     let values = |first: usize| {
@@ -113,16 +126,23 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
         | Sunionstore | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore
         | Zdiffstore | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move
         | Bitcount | Bitpos | Bitop => Some(Reach::All),
+        Srandmember | Hrandfield | Zrandmember if integer(2)? < 0 => {
+            Some(Reach::Exactly(integer(2)?.unsigned_abs() as usize))
+        }
         Lpop | Rpop | Spop | Zpopmin | Zpopmax | Srandmember | Hrandfield | Zrandmember => count(2),
         Lrange | Zrevrange | Zremrangebyrank => ranks(2),
         Zrange => ranks(2).filter(|_| option(b"BYSCORE").is_none()).or_else(|| values(2)),
         Zrangestore => ranks(3).filter(|_| option(b"BYSCORE").is_none()).or_else(|| values(3)),
         Ltrim => Some(Reach::AllBut(integer(2)?, integer(3)?)),
-        Lmpop | Zmpop => limit().map(|_| Reach::AtMost(at_most())),
-        Xtrim | Geosearch | Geosearchstore | Georadius | GeoradiusRo | Georadiusbymember
-        | GeoradiusbymemberRo => Some(Reach::Unknown(usize::MAX)),
+        Lmpop | Zmpop | Blmpop | Bzmpop | Hscan | Sscan | Zscan => limit().map(|_| Reach::AtMost(at_most())),
+        Xadd if !args.get(2)?.first()?.is_ascii_alphabetic() => None,
+        Xadd | Xtrim | Xread | Xreadgroup | Xrange | Xrevrange | Xpending | Xautoclaim | XgroupDestroy
+        | XgroupDelconsumer | XinfoStream => Some(Reach::Stream),
+        Geosearch | Geosearchstore | Georadius | GeoradiusRo | Georadiusbymember | GeoradiusbymemberRo => {
+            Some(Reach::Unknown(usize::MAX))
+        }
         Zrangebyscore | Zrevrangebyscore | Zrangebylex | Zrevrangebylex | Zremrangebyscore
-        | Zremrangebylex | Xrange | Xrevrange => values(2),
+        | Zremrangebylex => values(2),
         _ => None,
     }
 }
@@ -148,6 +168,9 @@ mod tests {
             "DEL small big",
             "LTRIM big 0 9",
             "LMPOP 1 big LEFT COUNT 50000",
+            "BLMPOP 0 1 big LEFT COUNT 50000",
+            "ZSCAN ranked 0 COUNT 50000",
+            "SRANDMEMBER small -50000",
             "ZUNIONSTORE to 1 ranked",
             "ZRANGE ranked -inf +inf BYSCORE",
         ];
@@ -158,6 +181,7 @@ mod tests {
             "LRANGE big -10 -1",
             "LRANGE big 9223372036854775807 -9223372036854775808",
             "LPOP big",
+            "ZSCAN ranked 0",
             "LTRIM big 10 -1",
             "RPUSH big a",
             "ZRANGE ranked -inf +inf BYSCORE LIMIT 0 10",
@@ -173,5 +197,53 @@ mod tests {
         }
         assert!(rig.runs_long("ZREMRANGEBYSCORE ranked -inf 5"));
         assert!(!rig.runs_long("ZRANGEBYSCORE ranked -inf 5 LIMIT 0 10"));
+    }
+
+    #[test]
+    fn stream_commands_run_long_by_the_entries_in_their_range() {
+        let mut rig = Rig::new();
+        for number in 1..=2 * LONG_WORK {
+            rig.call(&format!("XADD log {number} field value"));
+        }
+        rig.script(&[("XGROUP CREATE log fresh 0", "OK"), ("XGROUP CREATE log busy 0", "OK")]);
+        rig.call("XREADGROUP GROUP busy worker STREAMS log >");
+        let long = [
+            "XREAD STREAMS log 0",
+            "XREAD BLOCK 0 STREAMS missing log $ 100",
+            "XREADGROUP GROUP fresh worker STREAMS log >",
+            "XREADGROUP GROUP busy worker STREAMS log 0",
+            "XRANGE log 1 40000",
+            "XREVRANGE log + -",
+            "XADD log MAXLEN 10 * field value",
+            "XTRIM log MINID 60000",
+            "XTRIM log MAXLEN ~ 10 LIMIT 0",
+            "XPENDING log busy - + 50000",
+            "XPENDING log busy IDLE 1000 - + 10",
+            "XAUTOCLAIM log busy other 0 0 COUNT 50000",
+            "XGROUP DESTROY log busy",
+            "XGROUP DELCONSUMER log busy worker",
+            "XINFO STREAM log FULL COUNT 0",
+        ];
+        let short = [
+            "XREAD STREAMS log $",
+            "XREAD STREAMS log missing 65000 0",
+            "XREAD COUNT 10 STREAMS log 0",
+            "XREAD STREAMS log bad-id",
+            "XREADGROUP GROUP busy worker STREAMS log >",
+            "XREADGROUP GROUP busy other STREAMS log 0",
+            "XREADGROUP GROUP missing worker STREAMS log >",
+            "XRANGE log 1 400",
+            "XRANGE log - + COUNT 10",
+            "XADD log * field value",
+            "XADD log MAXLEN 65000 * field value",
+            "XTRIM log MAXLEN ~ 10",
+            "XPENDING log busy",
+            "XPENDING log busy - + 10",
+            "XAUTOCLAIM log busy other 0 0",
+            "XGROUP DESTROY log fresh",
+            "XINFO STREAM log FULL",
+        ];
+        long.iter().for_each(|line| assert!(rig.runs_long(line), "{line}"));
+        short.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
     }
 }

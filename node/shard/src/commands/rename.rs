@@ -4,7 +4,9 @@ use predis_resp::Reply;
 use predis_types::Database;
 
 use super::{integer, next, word};
+use crate::admission;
 use crate::arena::Place;
+use crate::cost::Cost;
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::store::Store;
@@ -83,6 +85,10 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     }
     let to = store.key(&to);
     let Some(at) = source(store, request.key(), to, replaces)? else { return Ok(Reply::Integer(0)) };
+    // If both cannot be stored together, every other key would be evicted, and then one of the two.
+    if Cost::Memory.of_entry(&store.entry(at)).saturating_mul(2) > admission::most(store.cx.pool) {
+        return Err(CommandError::OutOfMemory);
+    }
     duplicate(store, at, to).map(|()| Reply::Integer(1))
 }
 

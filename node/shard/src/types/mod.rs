@@ -26,7 +26,7 @@ use crate::request::Request;
 pub(crate) use dump::{dump, restore};
 pub use sort::ensure_patterns_in_slot;
 pub(crate) use sort::sort;
-pub(crate) use stream::pin_ids;
+pub(crate) use stream::{pin_ids, visited_entries};
 
 /// All types. A type's number is its place here, from 1 on; backups have it, so new ones come last.
 const TYPES: &[Type] =

@@ -47,12 +47,19 @@ impl Serving {
         loop {
             let mut entered = None;
             let attempt = |turn: &mut Turn<'_>| {
-                let step = |step: &mut Step<'_>| {
-                    let reply = step.reply(&caller, &step.shard.request(call.spec, &borrowed(&call.args)));
+                if turn.serve(id, writes, |step| Ok(runs_long(step, call)), || 0)? {
+                    let take = |step: &mut Step<'_>| (Ok(execute(step, caller, call)), None);
+                    let reply = turn.serve_unlocked(id, writes, take, || 0)?;
+                    if reply != Reply::Null {
+                        return Ok(reply);
+                    }
+                }
+                let take_or_wait = |step: &mut Step<'_>| {
+                    let reply = execute(step, caller, call);
                     entered = (reply == Reply::Null).then(|| enter(step, partition, caller, call));
                     Ok(reply)
                 };
-                turn.serve(id, writes, step, || 0)
+                turn.serve(id, writes, take_or_wait, || 0)
             };
             let reply = self.once(caller, id, attempt).await?;
             let Some((waiting, mut answer)) = entered else { return Ok(Some(reply)) };
@@ -91,6 +98,14 @@ impl Serving {
             tokio::time::sleep(LOOK).await;
         }
     }
+}
+
+fn runs_long(step: &Step<'_>, call: &Call) -> bool {
+    step.shard.runs_long(step.cx.tenant, &step.shard.request(call.spec, &borrowed(&call.args)))
+}
+
+fn execute(step: &mut Step<'_>, caller: Caller, call: &Call) -> Reply {
+    step.reply(&caller, &step.shard.request(call.spec, &borrowed(&call.args)))
 }
 
 fn enter<'p>(

@@ -6,7 +6,7 @@ use crate::shards::{
     streams::Ledger,
 };
 use bytes::{Bytes, BytesMut};
-use predis_resp::{CommandId, Flag, Reply};
+use predis_resp::{CommandId, Flag, Group, Reply};
 use predis_shard::{Context, Event, Kind, Long, Out, Request, Shard, ensure_patterns_in_slot, events};
 use predis_types::{Database, Epoch, PartitionId};
 use std::{borrow::Cow, collections::BTreeSet, sync::atomic::Ordering::Relaxed};
@@ -153,7 +153,14 @@ impl Step<'_> {
             }
             let (caller, spec, args) =
                 (Caller { database: Database::FIRST, ..waiter.caller }, waiter.spec, waiter.args.clone());
-            let reply = self.reply(&caller, &self.shard.request(spec, &borrowed(&args)));
+            let args = borrowed(&args);
+            let request = self.shard.request(spec, &args);
+            // A dropped waiter tries again by itself, without the lock. Pops are served here, because their order is a promise.
+            if spec.group == Group::Stream && self.shard.runs_long(self.cx.tenant, &request) {
+                self.waiters.remove(id);
+                continue;
+            }
+            let reply = self.reply(&caller, &request);
             if reply != Reply::Null
                 && let Some(waiter) = self.waiters.remove(id)
             {

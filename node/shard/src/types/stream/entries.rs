@@ -1,5 +1,7 @@
 //! XADD, XTRIM, XDEL, XRANGE, XREVRANGE, XSETID.
 
+use std::ops::Range;
+
 use super::Stream;
 use predis_resp::{CommandId, Reply, WrongArity};
 
@@ -80,18 +82,26 @@ impl Options {
         }
     }
 
+    /// How many entries an exact trim removes. `all` holds the ranks of the stream's entries.
+    fn excess(&self, stream: Stream<'_>, all: &Range<usize>) -> usize {
+        match self.keep {
+            Some(Keep::Last(len)) => all.len().saturating_sub(len),
+            Some(Keep::From(id)) => stream.entries(id..=Id::MAX).start - all.start,
+            None => 0,
+        }
+    }
+
     /// Removes the oldest entries; how many.
     fn trim(&self, store: &mut Store<'_>, request: &Request<'_>) -> Result<i64, CommandError> {
-        let Some(keep) = self.keep else { return Ok(0) };
+        if self.keep.is_none() {
+            return Ok(0);
+        }
         let batch =
             store.tuning.stream_node_max_entries.load(std::sync::atomic::Ordering::Relaxed).clamp(1, 10_000)
                 as usize;
         let stream = lookup(store, request)?;
         let all = stream.entries(ALL);
-        let mut count = match keep {
-            Keep::Last(len) => all.len().saturating_sub(len),
-            Keep::From(id) => stream.entries(id..=Id::MAX).start - all.start,
-        };
+        let mut count = self.excess(stream, &all);
         if self.is_rough {
             count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * batch)) };
             // Batches are counted from the first entry that was ever added.
@@ -103,6 +113,17 @@ impl Options {
         let edit = removal(stream.0.range(all).take(count));
         Ok(-store.commit_edit(request.key(), STREAM, &edit))
     }
+}
+
+/// About how many entries an XADD or XTRIM would remove.
+pub(super) fn trimmed(stream: Stream<'_>, request: &Request<'_>) -> Option<usize> {
+    let options = Options::take(&mut request.args.get(2..)?).ok().filter(|options| options.keep.is_some())?;
+    let limit = match options.limit {
+        None if options.is_rough => 100 * BATCH,
+        None | Some(0) => usize::MAX,
+        Some(limit) => limit,
+    };
+    Some(options.excess(stream, &stream.entries(ALL)).min(limit))
 }
 
 /// `XADD key [options] *|id name value [name value ...]`

@@ -2,6 +2,7 @@
 
 mod claim;
 mod entries;
+mod estimate;
 mod groups;
 mod info;
 mod layout;
@@ -22,6 +23,7 @@ use crate::request::Request;
 use crate::store::Store;
 use layout::{ALL, Id, Stream};
 
+pub(crate) use estimate::visited_entries;
 pub(super) use rdb::{export, import};
 pub(crate) use read::pin_ids;
 

@@ -105,6 +105,17 @@ pub(crate) fn pin_ids(store: &mut Store<'_>, request: &Request<'_>, args: &mut [
     }
 }
 
+/// How many entries the request would read from its stream number `position`.
+pub(super) fn readable(stream: Stream<'_>, request: &Request<'_>, position: usize) -> Option<usize> {
+    let Options { reader, count, ids, .. } = options(request).ok()?;
+    let available = match (start(stream, ids.get(position)?, reader.is_some()).ok()?, reader) {
+        (Some(_), Some((group, consumer))) => stream.pending_count(group, Some(consumer)),
+        (Some(start), None) => stream.entries(behind(start)).len(),
+        (None, _) => stream.entries(behind(stream.group(reader?.0)?.last)).len(),
+    };
+    Some(available.min(count))
+}
+
 /// Gives a consumer new entries, or again those behind an id that are pending for it.
 fn deliver(
     stream: Stream<'_>,
