@@ -30,7 +30,10 @@ use crate::{
 };
 use predis_meta::{Action, Addresses, MetaCommand};
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
-use predis_types::{Incarnation, NodeId, Replica, Rng, SplitMix64};
+use predis_types::{
+    Incarnation, NodeId, Replica, Rng, SplitMix64,
+    planted::{self, Bug},
+};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -227,7 +230,9 @@ impl Lives {
             moves,
             probe: self.io.probe.clone(),
         };
-        agents.spawn_on(async move { agent::hold_lease(lease).await.to_string() }, &self.planes.control);
+        let data_plane = self.planes.data.as_ref().filter(|_| planted::active(Bug::LeaseWaitsForData));
+        let plane = data_plane.unwrap_or(&self.planes.control);
+        agents.spawn_on(async move { agent::hold_lease(lease).await.to_string() }, plane);
         agents.spawn(agent::follow(serving.clone()));
         agents.spawn(agent::give_away(serving.clone(), wanted));
         agents.spawn(replication::send(serving.clone()));

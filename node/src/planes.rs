@@ -4,7 +4,7 @@
 //! control plane   Raft, leases, failure detection, health checks     never takes a partition's lock
 //! data plane      clients, replication, background work, admin API   the runtime that called `boot`
 //! ```
-//! The simulator has a single thread, and runs both planes on it.
+//! The simulator has a single thread. It steps the two runtimes in turn, or runs both planes on one.
 
 use std::{future::poll_fn, io, pin::pin};
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
@@ -12,8 +12,12 @@ use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 /// The control plane also moves the bytes of gRPC connections. With two threads, one large message cannot delay a lease.
 const CONTROL_THREADS: usize = 2;
 
-/// Owns the threads of the control plane. Dropping it cancels their tasks.
-pub struct ControlRuntime(Option<Runtime>);
+/// The runtime of the control plane.
+pub struct ControlRuntime {
+    handle: Handle,
+    /// Dropping it cancels its tasks. `None` if the runtime belongs to the caller.
+    owned: Option<Runtime>,
+}
 
 impl ControlRuntime {
     /// Starts the threads.
@@ -23,14 +27,20 @@ impl ControlRuntime {
     pub fn start() -> io::Result<ControlRuntime> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(CONTROL_THREADS).thread_name("predis-control").enable_all();
-        Ok(ControlRuntime(Some(builder.build()?)))
+        let runtime = builder.build()?;
+        Ok(ControlRuntime { handle: runtime.handle().clone(), owned: Some(runtime) })
+    }
+
+    /// Uses a runtime that the caller drives and shuts down.
+    pub fn borrowed(handle: Handle) -> ControlRuntime {
+        ControlRuntime { handle, owned: None }
     }
 }
 
 impl Drop for ControlRuntime {
     fn drop(&mut self) {
         // A plain drop would block, which is not allowed inside another runtime.
-        if let Some(runtime) = self.0.take() {
+        if let Some(runtime) = self.owned.take() {
             runtime.shutdown_background();
         }
     }
@@ -47,8 +57,8 @@ pub(crate) struct Planes {
 impl Planes {
     /// The current runtime is the data plane.
     pub(crate) fn new(control: Option<&ControlRuntime>) -> Planes {
-        match control.and_then(|control| control.0.as_ref()) {
-            Some(control) => Planes { control: control.handle().clone(), data: Some(Handle::current()) },
+        match control {
+            Some(control) => Planes { control: control.handle.clone(), data: Some(Handle::current()) },
             None => Planes { control: Handle::current(), data: None },
         }
     }

@@ -3,6 +3,7 @@
 //! Every fault is counted by kind when it fires, and [`KINDS`] says which kinds there are: a long run in which one
 //! never fired has not shown what it claims. Knows nothing of what must hold meanwhile.
 
+mod blocked_thread;
 mod clock_jump;
 mod crash;
 mod delay;
@@ -68,6 +69,8 @@ impl Fault {
 
 pub use slow_node::Slowness;
 
+/// A command blocks the data plane for seconds.
+pub const BLOCKED_THREAD: Fault = blocked_thread::FAULT;
 /// See its module.
 pub const CLOCK_JUMP: Fault = clock_jump::FAULT;
 /// See its module.
@@ -83,7 +86,7 @@ pub const WEIGHT: Fault = weight::FAULT;
 /// Nodes are cut off from the others.
 pub const PARTITION: Fault = partition::FAULT;
 
-/// All faults.
+/// The faults that any layout allows.
 pub const ALL: &[Fault] = &[
     clock_jump::FAULT,
     crash::FAULT,
@@ -119,6 +122,7 @@ pub fn passing() -> Vec<Fault> {
 /// that stops because its disk failed it.
 pub const KINDS: &[&str] = &[
     "accept-loss",
+    "blocked-thread",
     "clock-drift",
     "clock-jump",
     "clock-jump-far",

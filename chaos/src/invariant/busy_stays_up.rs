@@ -4,9 +4,6 @@ use super::Invariant;
 use crate::world::World;
 use predis_types::lock;
 
-/// The kinds of faults that every run has, and that cost no lease.
-const HARMLESS: [&str; 5] = ["clock-drift", "clock-skew", "failover", "long-command", "move"];
-
 /// See the module.
 pub struct BusyStaysUp;
 
@@ -16,14 +13,9 @@ impl Invariant for BusyStaysUp {
     }
 
     fn look(&mut self, world: &World) -> Result<(), String> {
-        let oracle = world.oracle();
-        let is_only_busy = {
-            let oracle = lock(&oracle);
-            oracle.faults().contains_key("long-command")
-                && oracle.faults().keys().all(|kind| HARMLESS.contains(&kind.as_str()))
-        };
-        // In other scenarios a fault may have been set up that has not fired yet.
-        if !is_only_busy || !world.layout().settings.iter().any(|(name, _)| *name == "busy-timeout") {
+        // Members count as down until they have booted, so the check begins with the first slow command.
+        let has_fired = |kind: &str| lock(&world.oracle()).faults().contains_key(kind);
+        if !world.layout().is_only_busy || !(has_fired("long-command") || has_fired("blocked-thread")) {
             return Ok(());
         }
         let states =

@@ -1,13 +1,13 @@
 //! Anything at all, one after the other and several at once.
 
-use super::{FIVE, Scenario, Script, scatter};
-use crate::fault;
+use super::{FIVE, Nodes, Scenario, Script, scatter};
+use crate::{fault, world::Layout};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "everything",
     about: "anything at all, several at once",
-    nodes: FIVE,
+    nodes: Nodes { layout: Layout { has_control_thread: true, ..FIVE.layout }, ..FIVE },
     excuses: &[],
     script,
 };
@@ -15,6 +15,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
     let mut script = Script::new();
     let count = 4 + rng.below(8);
-    scatter(&mut script, rng, (fault::ALL, nodes), count, (1_000, 6_000));
+    let faults = [fault::ALL, &[fault::BLOCKED_THREAD]].concat();
+    scatter(&mut script, rng, (&faults, nodes), count, (1_000, 6_000));
     script
 }

@@ -7,7 +7,10 @@ use predis_types::SplitMix64;
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "long-commands",
     about: "commands occupy partitions for seconds",
-    nodes: Nodes { layout: Layout { settings: &[("busy-timeout", "3s")], ..THREE.layout }, ..THREE },
+    nodes: Nodes {
+        layout: Layout { settings: &[("busy-timeout", "3s")], is_only_busy: true, ..THREE.layout },
+        ..THREE
+    },
     excuses: &[],
     script,
 };

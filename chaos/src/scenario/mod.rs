@@ -4,7 +4,9 @@
 //! say). A long run plays several scripts of its scenario, one after the other.
 
 mod all_stop;
+mod async_last_holder;
 mod back_within_lease;
+mod blocked_threads;
 mod clock_jumps;
 mod clocks_far_off;
 mod device_faults;
@@ -131,6 +133,8 @@ pub const ALL: &[Scenario] = &[
     long_commands::SCENARIO,
     skewed_sizes::SCENARIO,
     no_eviction::SCENARIO,
+    blocked_threads::SCENARIO,
+    async_last_holder::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -162,6 +166,9 @@ const fn near(count: u64) -> Nodes {
         green: &[],
         device_bytes: &[],
         calculates_ms: 0,
+        has_control_thread: false,
+        is_only_busy: false,
+        is_async_only: false,
         settings: &[],
     };
     Nodes { count, layout }

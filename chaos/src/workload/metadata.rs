@@ -22,7 +22,9 @@ const LIMIT: Duration = Duration::from_secs(1);
 /// Has the clients' tenants made, and the cluster's settings, then writes and reads settings of its own until told to be
 /// quiet.
 pub async fn metadata(node: u64, meta: MetaRaft, layout: Layout, seed: u64, oracle: Arc<Mutex<Oracle>>) {
-    tenant::make(&meta, tenant::QUORUM, None, "lru").await;
+    if !layout.is_async_only {
+        tenant::make(&meta, tenant::QUORUM, None, "lru").await;
+    }
     if layout.cache_bytes.is_some() {
         let policy = match layout.cache_use {
             CacheUse::Jobs => "noeviction",

@@ -12,7 +12,8 @@
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12 and 14 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
-//! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys.
+//! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
+//! quorum tenants has the first three clients only.
 
 mod copies;
 mod deadlines;
@@ -45,7 +46,8 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    (0..15).filter(move |client| match client {
+    let count = if layout.is_async_only { 3 } else { 15 };
+    (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
         10 => has_cache,
         _ => true,

@@ -7,7 +7,7 @@ use super::{
     kernel::{self, Call, Egress},
     layout::Map,
     orders::{Order, Orders},
-    process::{Exit, Process},
+    process::{Exit, Process, Thread},
     program::{Boot, Slot},
 };
 use crate::oracle::Oracle;
@@ -300,7 +300,12 @@ impl Host {
         let kernel = lock(&self.wire).take();
         (self.stop, self.stopping) = (Arc::default(), false);
         self.broken_device = Arc::default();
+        self.ran_at_ms = self.clock.mono_us() / 1_000;
+        let seed = mix64(self.seed ^ mix64(self.boots));
+        let data = Thread::start(seed, self.ran_at_ms);
+        let control = self.map.layout.has_control_thread.then(|| Thread::start(!seed, self.ran_at_ms));
         let boot = Boot {
+            control: control.as_ref().map(Thread::handle),
             spec: self.spec.clone(),
             map: self.map,
             number: self.boots,
@@ -315,11 +320,17 @@ impl Host {
             stop: self.stop.clone(),
             oracle: self.oracle.clone(),
         };
-        let seed = mix64(self.seed ^ mix64(self.boots));
         self.boots += 1;
         self.faults_at_boot = self.disk.faults();
-        self.ran_at_ms = self.clock.mono_us() / 1_000;
-        self.process = Some(Process::start(boot.program(), seed, self.ran_at_ms));
+        self.process = Some(Process::start(boot.program(), data, control));
+    }
+
+    /// Blocks the data plane of its process for this long.
+    pub(crate) fn block_data_plane(&mut self, duration: Duration) {
+        let until_ms = self.clock.mono_us() / 1_000 + duration.as_millis() as u64;
+        if let Some(process) = &mut self.process {
+            process.block_data_plane(until_ms);
+        }
     }
 
     /// Lets its process run until now, if it is its turn; tells how it ended, if it did by itself.

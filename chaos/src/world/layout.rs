@@ -29,6 +29,12 @@ pub struct Layout {
     pub green: &'static [u64],
     /// How long calculations take that are done apart, in milliseconds, such as who is to have which partition.
     pub calculates_ms: u64,
+    /// Whether the control plane has a thread of its own. Waking a task of the other plane then takes up to a millisecond.
+    pub has_control_thread: bool,
+    /// Whether slow commands are the only faults, so that no node may be declared down.
+    pub is_only_busy: bool,
+    /// Whether all tenants are async, so that a partition waits for its last holder only for `lost-after`.
+    pub is_async_only: bool,
     /// The settings that an operator makes once the cluster is there.
     pub settings: &'static [(&'static str, &'static str)],
 }

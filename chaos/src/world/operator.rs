@@ -1,5 +1,6 @@
 //! An operator who watches the cluster. Partitions that have only out-of-date replicas wait for a decision, and after a while
 //! the operator makes it: by accepting the loss once every node is back, or else by recovering in another region.
+//! A wait that should end by itself is left alone, so a run in which it does not fails to come to rest.
 
 use super::{Host, World, orders::Order};
 use predis_meta::{ClusterState, Member, PartitionState};
@@ -46,7 +47,7 @@ impl World {
             return;
         }
         if self.is_everyone_back(&state) {
-            return self.accept_loss(leader);
+            return self.accept_loss(leader, &state);
         }
         let given_up = homes(&state);
         let regions = self.elsewhere(&state, &given_up);
@@ -74,11 +75,12 @@ impl World {
         })
     }
 
-    fn accept_loss(&mut self, leader: u64) {
+    fn accept_loss(&mut self, leader: u64, state: &ClusterState) {
         self.operator.waiting = Some(self.elapsed());
         self.note("accept-loss".to_owned());
         if let Some(host) = self.hosts.get(&leader) {
-            host.order(Order::AcceptLoss);
+            let gone = state.nodes().values().filter(|member| !member.is_up()).map(|member| member.id.0);
+            host.order(Order::AcceptLoss(gone.collect()));
         }
     }
 

@@ -8,8 +8,8 @@ use predis_node::{
 };
 use predis_proto::admin::{
     AcceptLossReply, AcceptLossRequest, RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply,
-    SetConfigRequest, StartRolloutReply, StartRolloutRequest, cluster_client::ClusterClient,
-    config_client::ConfigClient, rollouts_client::RolloutsClient,
+    SetConfigRequest, StartRolloutReply, StartRolloutRequest, StatusRequest, Wait,
+    cluster_client::ClusterClient, config_client::ConfigClient, rollouts_client::RolloutsClient,
 };
 use predis_raft::{CallError, MetaRaft};
 use predis_resp::Protocol;
@@ -36,8 +36,9 @@ pub(crate) enum Order {
     /// That partitions which only have asynchronous copies left go on from those in a region, the members that are named
     /// being given up.
     Recover(&'static str, Vec<u64>),
-    /// That vacant partitions go on from the best replicas that are left.
-    AcceptLoss,
+    /// That vacant partitions go on from the best replicas that are left, if the cluster asks for a decision or waits for one
+    /// of these members, which are gone for good.
+    AcceptLoss(Vec<u64>),
     /// A command that occupies one of the node's partitions, chosen by the number, for this long.
     LongCommand(u64, Duration),
 }
@@ -77,8 +78,15 @@ impl Orders {
                 Some(Order::Recover(region, lost)) => {
                     let _ = recover(node, meta, region, lost).await;
                 }
-                Some(Order::AcceptLoss) => {
-                    let _ = accept_loss(node, meta).await;
+                Some(Order::AcceptLoss(gone)) => {
+                    let needs_decision = |wait: &Wait| {
+                        let is_hopeless =
+                            wait.remaining_ms.is_none() && wait.nodes.iter().any(|node| gone.contains(node));
+                        wait.reason == "operator" || is_hopeless
+                    };
+                    if waits(node, meta).await.is_ok_and(|waits| waits.iter().any(needs_decision)) {
+                        let _ = accept_loss(node, meta).await;
+                    }
                 }
                 Some(Order::LongCommand(choice, takes)) => {
                     if let Some(running) = status.running() {
@@ -107,6 +115,12 @@ async fn recover(
     let request = RecoverRequest { region: region.to_owned(), lost, dry_run: false, confirm: true };
     let recover = |line| async move { ClusterClient::new(line).recover(request).await };
     meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), 10 * LIMIT, recover).await
+}
+
+/// The waits that `predis ctl cluster status` shows there.
+async fn waits(node: u64, meta: &MetaRaft) -> Result<Vec<Wait>, CallError> {
+    let status = |line| async move { ClusterClient::new(line).status(StatusRequest::default()).await };
+    Ok(meta.channels().call(&format!("{}:{GRPC_PORT}", host_name(node)), LIMIT, status).await?.waits)
 }
 
 /// What `predis ctl cluster accept-loss --yes` does there.

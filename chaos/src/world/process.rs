@@ -1,13 +1,19 @@
-//! A process of a simulated machine: a runtime of its own, which runs exactly when the world lets it.
+//! A process of a simulated machine: runtimes of its own, which run exactly when the world lets them.
 //!
 //! turmoil steps all its hosts at every tick. A process that can stand still while its clock runs on therefore
 //! cannot be one of them: it is stepped by the world between turmoil's ticks, or is not, and reaches the network
 //! through its machine's [`super::kernel`] alone. When it runs again, all its timers that were due meanwhile are
 //! late at once, as after SIGSTOP and SIGCONT.
+//!
+//! A command that blocks a thread stops the data plane in the same way, while the control plane runs on.
 
 use super::panics;
-use std::{future::Future, pin::Pin, time::Duration};
-use tokio::runtime::{Builder, RngSeed, Runtime};
+use std::{
+    future::{Future, pending},
+    pin::Pin,
+    time::Duration,
+};
+use tokio::runtime::{Builder, Handle, RngSeed, Runtime};
 
 /// How a process ended by itself: an error says why it could not go on.
 pub(super) type Exit = Result<(), String>;
@@ -17,16 +23,25 @@ pub(super) type Program = Pin<Box<dyn Future<Output = Exit>>>;
 
 /// A running process.
 pub(super) struct Process {
-    // Dropped before the runtime that its parts belong to.
+    // Dropped before the runtimes that its parts belong to.
     program: Option<Program>,
-    runtime: Runtime,
-    began_ms: u64,
-    ran_ms: u64,
+    data: Thread,
+    /// `None` if the control plane shares the data plane's thread.
+    control: Option<Thread>,
+    /// The data plane does not run until the machine's clock shows this.
+    blocked_until_ms: u64,
 }
 
-impl Process {
-    /// Starts a program when its machine's clock shows `now_ms`; `seed` decides how its tasks are scheduled.
-    pub(super) fn start(program: Program, seed: u64, now_ms: u64) -> Process {
+/// A simulated thread: a runtime whose clock advances only when it is stepped.
+pub(super) struct Thread {
+    runtime: Runtime,
+    /// The time on the machine's clock up to which it has run.
+    now_ms: u64,
+}
+
+impl Thread {
+    /// Starts when the machine's clock shows `now_ms`; `seed` decides how its tasks are scheduled.
+    pub(super) fn start(seed: u64, now_ms: u64) -> Thread {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
@@ -35,37 +50,59 @@ impl Process {
             .expect("a runtime without sockets needs nothing of the system");
         // Timers are of whole milliseconds; the runtime begins on one.
         runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
-        Process { program: Some(program), runtime, began_ms: now_ms, ran_ms: 0 }
+        Thread { runtime, now_ms }
     }
 
-    /// Runs until its machine's clock shows `now_ms`. If that is long ahead, it was asleep: the clock jumps first.
-    ///
-    /// # Panics
-    /// When one of its tasks did.
-    pub(super) fn run(&mut self, now_ms: u64) -> Option<Exit> {
-        let ahead_ms = now_ms.saturating_sub(self.began_ms + self.ran_ms);
-        let program = self.program.as_mut()?;
-        if ahead_ms == 0 {
-            return None;
-        }
-        self.ran_ms += ahead_ms;
-        let turn = async {
+    /// Spawns tasks on this thread.
+    pub(super) fn handle(&self) -> Handle {
+        self.runtime.handle().clone()
+    }
+
+    /// Runs its tasks and `main` until `now_ms`. If that is long ahead, it was asleep, and the clock jumps first.
+    fn run(&mut self, now_ms: u64, main: impl Future<Output = Exit>) -> Option<Exit> {
+        let ahead_ms = now_ms.checked_sub(self.now_ms).filter(|ahead_ms| *ahead_ms > 0)?;
+        self.now_ms = now_ms;
+        let tick = async {
             if ahead_ms > 1 {
                 tokio::time::advance(Duration::from_millis(ahead_ms - 1)).await;
             }
             tokio::select! {
                 biased;
-                exit = program => Some(exit),
+                exit = main => Some(exit),
                 () = tokio::time::sleep(Duration::from_millis(1)) => None,
             }
         };
-        panics::passed_on(|| self.runtime.block_on(turn))
+        panics::passed_on(|| self.runtime.block_on(tick))
+    }
+}
+
+impl Process {
+    /// Starts a program on the data plane's thread.
+    pub(super) fn start(program: Program, data: Thread, control: Option<Thread>) -> Process {
+        Process { program: Some(program), data, control, blocked_until_ms: 0 }
+    }
+
+    /// Blocks the data plane's thread until the machine's clock shows `until_ms`.
+    pub(super) fn block_data_plane(&mut self, until_ms: u64) {
+        self.blocked_until_ms = self.blocked_until_ms.max(until_ms);
+    }
+
+    /// Runs until its machine's clock shows `now_ms`.
+    ///
+    /// # Panics
+    /// When one of its tasks did.
+    pub(super) fn run(&mut self, now_ms: u64) -> Option<Exit> {
+        if let Some(control) = &mut self.control {
+            control.run(now_ms, pending());
+        }
+        let program = self.program.as_mut().filter(|_| now_ms >= self.blocked_until_ms)?;
+        self.data.run(now_ms, program)
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _within = self.runtime.enter();
+        let _within = self.data.runtime.enter();
         self.program = None;
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     workload,
 };
 use predis_device::{DeviceQueue, Rings};
-use predis_node::{Ending, Founding, Io, Node, NodeConfig, Profile, Start, Worker, boot};
+use predis_node::{ControlRuntime, Ending, Founding, Io, Node, NodeConfig, Profile, Start, Worker, boot};
 use predis_raft::{Disk, MemoryDisk, seeded};
 use predis_types::{PartitionCount, SplitMix64, lock, mix64};
 use std::{
@@ -24,7 +24,7 @@ use std::{
     sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
-use tokio::sync::Notify;
+use tokio::{runtime::Handle, sync::Notify};
 
 /// Holds the running node where both its process and the observer reach it.
 pub(super) type Slot = Arc<Mutex<Option<Node>>>;
@@ -37,6 +37,8 @@ pub(super) struct Boot {
     pub(super) number: u64,
     pub(super) seed: u64,
     pub(super) profile: Profile,
+    /// The thread of the control plane, if it has its own.
+    pub(super) control: Option<Handle>,
     pub(super) net: SimNet,
     pub(super) clock: Arc<SimClock>,
     pub(super) disk: MemoryDisk,
@@ -85,7 +87,7 @@ impl Boot {
             rng: Mutex::new(Box::new(SplitMix64::new(mix64(seed ^ 1)))),
             disk: Arc::new(self.disk.clone()),
             worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
-            control: None,
+            control: self.control.map(ControlRuntime::borrowed),
             device,
             unixsocket: None,
             rings: Rings::new(0),

@@ -9,7 +9,6 @@ use predis_proto::node::{RenewRequest, node_client::NodeClient, renew_reply};
 use predis_replica::{Holder, LeaseConfig, Refusal, Renewal};
 use predis_types::{
     NodeId, PartitionId,
-    planted::{self, Bug},
     probe::{Event, Probe},
 };
 use std::{sync::Arc, time::Duration};
@@ -36,8 +35,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
     let mut holder = Holder::new(identity.node, identity.incarnation, agent.config);
     let (mut answered, mut was_stuck) = (None, false);
     loop {
-        let is_stuck = super::busy::is_stuck(serving)
-            || planted::active(Bug::LeaseWaitsForData) && !serving.shards.partitions.busy().is_empty();
+        let is_stuck = super::busy::is_stuck(serving);
         if !std::mem::replace(&mut was_stuck, is_stuck) && is_stuck {
             tracing::warn!(
                 "the data plane has stalled for longer than busy-timeout: the node stops renewing its lease"

@@ -70,7 +70,7 @@ pub enum Bug {
     SecondRollout,
     /// A new leader leaves a rollout where it is.
     RolloutAbandoned,
-    /// A node does not renew its lease while a long command runs.
+    /// A node renews its lease on the data plane, where a command may block the thread.
     LeaseWaitsForData,
     /// A node discards its replicas when its incarnation ends.
     ReplicasDiscarded,

@@ -1,0 +1,19 @@
+//! Commands block the data planes of nodes for longer than a lease lasts. Nothing else goes wrong.
+
+use super::{Nodes, Scenario, Script, THREE, scatter};
+use crate::{fault, world::Layout};
+use predis_types::SplitMix64;
+
+pub(super) const SCENARIO: Scenario = Scenario {
+    name: "blocked-threads",
+    about: "commands block a node's data plane for seconds",
+    nodes: Nodes { layout: Layout { has_control_thread: true, is_only_busy: true, ..THREE.layout }, ..THREE },
+    excuses: &[],
+    script,
+};
+
+fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = Script::new();
+    scatter(&mut script, rng, (&[fault::BLOCKED_THREAD], nodes), 3, (1_200, 4_000));
+    script
+}
