@@ -65,10 +65,10 @@ fn round(primary: &Node, replica: Option<&Node>, between: usize, rng: &mut Split
         let due: Vec<(PartitionId, bool)> = touched.into_iter().map(|id| (id, false)).collect();
         time(&mut spent.submit, || carry_out(primary, set, &requests, &mut out));
         let Some(replica) = replica else { continue };
-        let queue = primary.shards.streams.queue_to(REPLICA).expect("it is seated");
-        let (told, _) = time(&mut spent.tell, || primary.shards.streams.parts(&queue, &due, usize::MAX));
+        let queue = primary.shards.replication.queue_to(REPLICA).expect("it is seated");
+        let (told, _) = time(&mut spent.tell, || primary.shards.replication.parts(&queue, &due, usize::MAX));
         let answers = time(&mut spent.receive, || replica.hear(told));
-        time(&mut spent.acknowledge, || primary.shards.streams.acknowledged(&queue, answers));
+        time(&mut spent.acknowledge, || primary.shards.replication.acknowledged(&queue, answers));
     }
     spent
 }

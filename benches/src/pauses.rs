@@ -85,16 +85,16 @@ fn copy(keys: u64) {
             primary.turn(Protocol::Resp2, set, keys, &vec![b'v'; len], &mut out);
         }
     }
-    let queue = primary.shards.streams.queue_to(REPLICA).expect("it is seated");
+    let queue = primary.shards.replication.queue_to(REPLICA).expect("it is seated");
     let mut took = Took::new();
     loop {
         let begun_ns = processor_ns();
-        let (told, _) = primary.shards.streams.parts(&queue, &[(partition, false)], ROOM_BYTES);
+        let (told, _) = primary.shards.replication.parts(&queue, &[(partition, false)], ROOM_BYTES);
         let Some(part) = told.first() else { break };
         if part.page.is_some() {
             took.since(begun_ns);
         }
-        primary.shards.streams.acknowledged(&queue, replica.hear(told));
+        primary.shards.replication.acknowledged(&queue, replica.hear(told));
     }
     took.print("pages of a copy, of 128 keys at most");
 }

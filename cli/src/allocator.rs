@@ -100,7 +100,7 @@ async fn collect_until_calm(status: &Status) -> u64 {
 /// Empties the pages that keys which went have left half used. A new thread has pages of its own and fills them one after the
 /// other; the old ones are given back range by range, so that little is there twice.
 async fn defragment(status: &Status) {
-    let Some(shards) = status.running().map(|running| running.serving.shards.clone()) else { return };
+    let Some(shards) = status.running().map(|running| running.serving.engine.clone()) else { return };
     let (passed, mut passes) = tokio::sync::mpsc::channel(1);
     let copy = move || {
         // Several nodes may be in one process, which has one allocator.

@@ -30,7 +30,7 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     builder.on_thread_park(move || {
         crate::allocator::collect_if_asked();
         parks.sleeps();
-        if predis_node::front::expects_company() {
+        if predis_server::expects_company() {
             thread::sleep(NAP);
         }
     });

@@ -13,23 +13,21 @@ mod ports;
 
 pub use error::BootError;
 
-use crate::{
-    access::Access,
-    config::{NodeConfig, Profile, Start},
-    front, grpc, http,
-    identity::Identity,
-    io::{Io, Listener},
-    life::{Lives, announcer},
-    links,
-    node::{Node, Status},
-    planes::Planes,
-    steady::SteadyTime,
-    supervisor::{Desk, Supervisor, steer},
-    tls::Tls,
-    tunables::Tunables,
-};
+use crate::config::{NodeConfig, Profile, Start};
+use crate::grpc;
+use crate::http;
+use crate::identity::Identity;
+use crate::io::{Io, Listener};
+use crate::life::{Lives, announcer};
+use crate::links;
+use crate::node::{Node, Status};
+use crate::planes::Planes;
+use crate::supervisor::{Desk, Supervisor, steer};
+use crate::tls::Tls;
 use ports::Ports;
+use predis_access::Access;
 use predis_device::DeviceQueue;
+use predis_engine::steady::SteadyTime;
 use predis_raft::{MetaRaft, Options};
 use predis_rollout::Labels;
 use std::{sync::Arc, time::Duration};
@@ -56,7 +54,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     // Until the node belongs to a cluster, clients are told so instead of waiting.
     let mut identity = tokio::select! {
         identity = joining::identify(&config, &addrs, &io) => identity?,
-        never = front::refuse_all(&resp, proxy.as_ref()) => match never {},
+        never = predis_server::refuse_all(&resp, proxy.as_ref()) => match never {},
     };
     config.profile = config.profile.over(Duration::from_millis(identity.round_trip_ms.into()));
     let incarnation = identity.boot(io.disk.as_ref()).await?;
@@ -69,7 +67,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     );
     let time = Arc::new(SteadyTime::new(io.clock.clone()));
     let (stop, stopped) = watch::channel(false);
-    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, Tunables::new(&config)));
+    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, config.tunables()));
     let announcer = announcer(identity.node, io.random());
     let shared = grpc::Shared {
         node: identity.node,

@@ -6,19 +6,16 @@
 pub use crate::links::MOST_ROUND_TRIP_MS;
 pub use predis_meta::{Ack, limits::MAX_WEIGHT};
 
+pub use predis_server::tunables::{LEAST_QUERY_BUFFER_BYTES, QUERY_BUFFER_BYTES};
+
 use crate::{links, supervisor::Damping, tls::TlsConfig};
 use predis_meta::ClusterState;
 use predis_raft::Timing;
 use predis_replica::{HandOverConfig, LeaseConfig, StreamConfig};
 pub use predis_rollout::DEFAULT_GROUP;
+use predis_server::tunables::Tunables;
 use predis_types::{PartitionCount, TenantId};
 use std::time::Duration;
-
-/// How much a client may send ahead of the replies that it reads, in bytes, when nothing is said: as much as with Redis.
-pub const QUERY_BUFFER_BYTES: usize = 1 << 30;
-
-/// The least that it can be set to.
-pub const LEAST_QUERY_BUFFER_BYTES: usize = 1 << 20;
 
 /// How many round trips leases last longer where members are far from each other: one renewal may be lost.
 const LEASE_ROUND_TRIPS: u64 = 8;
@@ -136,6 +133,15 @@ pub struct NodeConfig {
     pub exposed: bool,
     /// How fast leaders and leases are judged.
     pub profile: Profile,
+}
+
+impl NodeConfig {
+    /// Returns the initial values of the settings that can change at run time.
+    pub fn tunables(&self) -> Tunables {
+        let tunables = Tunables::new(self.memory_bytes, self.max_clients, self.timeout_s);
+        tunables.set_query_buffer_bytes(self.query_buffer_bytes);
+        tunables
+    }
 }
 
 /// The constants that belong together, most of them times.

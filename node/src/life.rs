@@ -9,27 +9,25 @@ mod meanwhile;
 
 pub use announce::announcer;
 
-use crate::{
-    access::{self, Access},
-    agent::{self, LeaseAgent},
-    config::NodeConfig,
-    front::{Audience, Channels, Door, Front, Tracking},
-    identity::Identity,
-    io::{Io, SharedListener},
-    lease::Lease,
-    links,
-    node::{Running, Status},
-    planes::Planes,
-    replication,
-    saving::{self, Saves},
-    serving::{Parts, Serving},
-    shards::{Shards, ShardsConfig},
-    steady::SteadyTime,
-    supervisor::Desk,
-    topology,
-};
+use crate::agent::{self, LeaseAgent};
+use crate::config::NodeConfig;
+use crate::identity::Identity;
+use crate::io::{Io, SharedListener};
+use crate::links;
+use crate::node::{Running, Status};
+use crate::planes::Planes;
+use crate::replication;
+use crate::saving::{self, Saves};
+use crate::state::NodeState;
+use crate::supervisor::Desk;
+use predis_access::{self as access, Access};
+use predis_engine::Lease;
+use predis_engine::steady::SteadyTime;
+use predis_engine::{Engine, EngineConfig};
 use predis_meta::{Action, Addresses, MetaCommand};
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
+use predis_server::topology;
+use predis_server::{Channels, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_types::{
     Incarnation, NodeId, Replica, Rng, SplitMix64,
     planted::{self, Bug},
@@ -138,7 +136,7 @@ impl Lives {
     }
 
     /// Comes to be a member in this incarnation, as the state applied here says; `None` when the node is none any more.
-    async fn begin(&self, incarnation: Incarnation) -> Result<Option<Arc<Serving>>, String> {
+    async fn begin(&self, incarnation: Incarnation) -> Result<Option<Arc<NodeState>>, String> {
         if let Some(founded) = self.identity.founded.clone() {
             self.status.doing("founding the cluster");
             self.found(&founded, incarnation).await?;
@@ -159,7 +157,7 @@ impl Lives {
             }
         };
         let serving =
-            self.serving(identity, &published, saves, previous.as_ref().map(|previous| &*previous.shards))?;
+            self.serving(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
         if previous.is_none() {
             saving::begin_loading(&serving);
         }
@@ -169,15 +167,19 @@ impl Lives {
     }
 
     /// One life; returns when it is over, with whether the node stops.
-    async fn live(&mut self, serving: Arc<Serving>) -> Result<bool, String> {
+    async fn live(&mut self, serving: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = serving.identity.incarnation;
-        let front = Front::new(serving.clone());
+        let front = serving.new_server();
         let mut agents = self.agents(&serving);
         let (over, life) = watch::channel(false);
         let mut accepting = JoinSet::new();
-        accepting.spawn(front.clone().serve(Door::Resp, Box::new(self.resp.clone()), life.clone()));
+        accepting.spawn(front.clone().serve(
+            ListenerKind::Cluster,
+            Box::new(self.resp.clone()),
+            life.clone(),
+        ));
         for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
-            accepting.spawn(front.clone().serve(Door::Proxy, Box::new(proxy.clone()), life.clone()));
+            accepting.spawn(front.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), life.clone()));
         }
         self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), front })));
         tracing::info!(%incarnation, "serving");
@@ -220,7 +222,7 @@ impl Lives {
     }
 
     /// What runs in the background of a life; each ends with why the life is over.
-    fn agents(&self, serving: &Arc<Serving>) -> JoinSet<String> {
+    fn agents(&self, serving: &Arc<NodeState>) -> JoinSet<String> {
         let (moves, wanted) = mpsc::unbounded_channel();
         let mut agents = JoinSet::new();
         let lease = LeaseAgent {
@@ -237,7 +239,7 @@ impl Lives {
         agents.spawn(agent::give_away(serving.clone(), wanted));
         agents.spawn(replication::send(serving.clone()));
         agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
-        agents.spawn(crate::relay::relay(serving.clone()));
+        agents.spawn(predis_server::cluster_bus::relay(serving.context.clone()));
         agents.spawn(saving::keep(serving.clone()));
         agents.spawn(agent::expire(serving.clone()));
         agents.spawn(agent::budget(serving.clone()));
@@ -255,13 +257,13 @@ impl Lives {
         identity: Replica,
         published: &Published,
         saves: Arc<Saves>,
-        previous: Option<&Shards>,
-    ) -> Result<Arc<Serving>, String> {
+        previous: Option<&Engine>,
+    ) -> Result<Arc<NodeState>, String> {
         let cluster = published.state.cluster().ok_or("the cluster is not known")?;
         let clock = self.io.clock.clone();
         let lease = Arc::new(Lease::new(clock.clone()));
         let (tracking, channels) = (Tracking::new(cluster.partitions), Arc::<Channels>::default());
-        let config = ShardsConfig {
+        let config = EngineConfig {
             identity,
             partitions: cluster.partitions,
             hash_key: cluster.hash_key,
@@ -271,31 +273,35 @@ impl Lives {
             hand_over: self.config.profile.hand_over,
             stream: self.config.profile.stream,
             device: self.io.device.clone(),
-            sink: Some(Box::new(Audience(tracking.clone(), channels.clone()))),
+            sink: Some(Box::new(Subscribers(tracking.clone(), channels.clone()))),
         };
-        let shards = Arc::new(Shards::after(previous, config, clock.clone(), lease.clone(), self.rng()));
+        let shards = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
         let topology = topology::of(published).ok_or("the cluster is not known")?;
-        Ok(Arc::new(Serving::new(Parts {
-            identity,
-            name: self.config.name.clone(),
-            clock,
-            time: self.time.clone(),
-            lease,
-            topology,
-            shards,
-            rings: self.io.rings.clone(),
-            tracking,
-            channels,
+        Ok(Arc::new(NodeState::new(
+            NodeContext {
+                identity,
+                name: self.config.name.clone(),
+                booted_us: clock.mono_us(),
+                clock,
+                time: self.time.clone(),
+                lease,
+                config_epoch: topology.epochs().into(),
+                topology: Arc::new(topology).into(),
+                engine: shards,
+                rings: self.io.rings.clone(),
+                tracking,
+                channels,
+                connector: self.io.connector.clone(),
+                meta: self.meta.clone(),
+                access: self.access.clone(),
+                tunables: self.status.tunables().clone(),
+                propose_limit: self.config.profile.propose,
+                round_trip: self.config.profile.round_trip,
+                resp_addr: self.addrs.resp.clone(),
+                rng: self.rng().into(),
+            },
             saves,
-            connector: self.io.connector.clone(),
-            meta: self.meta.clone(),
-            access: self.access.clone(),
-            tunables: self.status.tunables().clone(),
-            propose_limit: self.config.profile.propose,
-            round_trip: self.config.profile.round_trip,
-            resp_addr: self.addrs.resp.clone(),
-            rng: self.rng(),
-        })))
+        )))
     }
 
     fn rng(&self) -> Box<dyn Rng> {

@@ -1,21 +1,19 @@
 //! A running node, as whoever booted it holds it.
 
-use crate::{
-    agent,
-    front::Front,
-    http::Pages,
-    life::End,
-    metrics,
-    planes::ControlRuntime,
-    readiness,
-    serving::Serving,
-    supervisor::Desk,
-    tls::{Tls, TlsError},
-    tunables::Tunables,
-};
+use crate::agent;
+use crate::http::Pages;
+use crate::life::End;
+use crate::metrics;
+use crate::planes::ControlRuntime;
+use crate::readiness;
+use crate::state::NodeState;
+use crate::supervisor::Desk;
+use crate::tls::{Tls, TlsError};
 use arc_swap::ArcSwapOption;
 use predis_meta::Addresses;
 use predis_raft::MetaRaft;
+use predis_server::Server;
+use predis_server::tunables::Tunables;
 use predis_types::{NodeId, lock};
 use std::{
     sync::{
@@ -38,9 +36,9 @@ const STOP_LIMIT: Duration = Duration::from_secs(5);
 /// What serves requests during one life.
 pub struct Running {
     /// The state shared by fronts and agents.
-    pub serving: Arc<Serving>,
+    pub serving: Arc<NodeState>,
     /// The RESP front.
-    pub front: Arc<Front>,
+    pub front: Arc<Server>,
 }
 
 /// How far a node has come; feeds readiness and metrics.
@@ -52,7 +50,7 @@ pub struct Status {
     tunables: Arc<Tunables>,
     running: ArcSwapOption<Running>,
     /// The latest incarnation, even if it has ended. It has the replicas that the next one inherits, or that a stop saves.
-    pub(crate) latest: ArcSwapOption<Serving>,
+    pub(crate) latest: ArcSwapOption<NodeState>,
     doing: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
@@ -97,7 +95,7 @@ impl Status {
     /// What the keys of all tenants take, copies included.
     pub fn used_bytes(&self) -> u64 {
         let Some(running) = self.running() else { return 0 };
-        let memory = &running.serving.shards.memory;
+        let memory = &running.serving.engine.memory;
         memory
             .tenants()
             .into_iter()
@@ -284,7 +282,7 @@ impl Node {
                 .latest
                 .load()
                 .as_ref()
-                .is_some_and(|serving| serving.shards.serving.has_unfinished_writes())
+                .is_some_and(|serving| serving.engine.executor.has_unfinished_writes())
         {}
         self.lives.shutdown().await;
         self.meta.shutdown().await;

@@ -7,7 +7,7 @@
 //! The simulator has a single thread. It steps the two runtimes in turn, or runs both planes on one.
 
 use std::{future::poll_fn, io, pin::pin};
-use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 /// The control plane also moves the bytes of gRPC connections. With two threads, one large message cannot delay a lease.
 const CONTROL_THREADS: usize = 2;
@@ -71,13 +71,5 @@ impl Planes {
             setup.as_mut().poll(cx)
         })
         .await
-    }
-}
-
-/// Runs work that keeps this thread for long. Another thread takes over the runtime's other tasks meanwhile.
-pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
     }
 }

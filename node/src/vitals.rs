@@ -1,10 +1,11 @@
 //! What a node has counted, as the gate of a rollout compares it: how it is told, and asked for.
 
-use crate::{front::stats::BUCKETS, node::Running};
+use crate::node::Running;
 use predis_proto::node::{Reads, VitalsReply, VitalsRequest, node_client::NodeClient};
 use predis_raft::MetaRaft;
 use predis_resp::CommandId;
 use predis_rollout::Vitals;
+use predis_server::stats::BUCKETS;
 use predis_shard::Shard;
 use predis_types::NodeId;
 use std::time::Duration;
@@ -21,7 +22,7 @@ pub(crate) fn of(Running { front, serving }: &Running) -> VitalsReply {
     let rejected: u64 = CommandId::ALL.iter().map(|id| stats.command(*id).rejected).sum();
     let errors: u64 =
         stats.errors().iter().filter(|(code, _)| !CLIENTS_OWN.contains(code)).map(|(_, count)| count).sum();
-    let reads = serving.shards.memory.counters().map(|(id, counters)| Reads {
+    let reads = serving.engine.memory.counters().map(|(id, counters)| Reads {
         partition: id.0.into(),
         keys: counters.hits + counters.misses,
         misses: counters.misses,

@@ -49,8 +49,8 @@ impl Invariant for Converged {
                 if running.meta().is_joint() {
                     return Err(format!("node {node}: a change of the voters is half done"));
                 }
-                let count = serving.shards.partitions.count().get();
-                let served = serving.shards.partitions.served().len() as u32 * u32::from(SLOTS / count);
+                let count = serving.engine.partitions.count().get();
+                let served = serving.engine.partitions.served().len() as u32 * u32::from(SLOTS / count);
                 Ok::<_, String>((published.index, published.state.digest(), served))
             });
             let (index, digest, served) = look.ok_or_else(|| format!("node {node} does not run"))??;

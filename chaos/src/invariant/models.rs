@@ -2,9 +2,10 @@
 
 use super::Invariant;
 use crate::world::World;
+use predis_engine::InForce;
 use predis_meta::{ClusterState, ModelStatus};
 use predis_model::{Document, document::short};
-use predis_node::{Serving, shards::InForce};
+use predis_node::NodeState;
 use predis_policy::PolicyKind;
 use predis_types::TenantId;
 use std::{
@@ -17,7 +18,7 @@ use std::{
 const NOTICED: Duration = Duration::from_millis(400);
 
 /// The nodes that serve and know of models, each with the state that it has applied.
-fn nodes(world: &World) -> impl Iterator<Item = (u64, Arc<Serving>, Arc<ClusterState>)> {
+fn nodes(world: &World) -> impl Iterator<Item = (u64, Arc<NodeState>, Arc<ClusterState>)> {
     world.hosts().values().filter(|host| !host.is_paused()).filter_map(|host| {
         let serving = host.with(|node| node.status().running())??.serving.clone();
         let state = serving.meta.published().state;
@@ -25,8 +26,8 @@ fn nodes(world: &World) -> impl Iterator<Item = (u64, Arc<Serving>, Arc<ClusterS
     })
 }
 
-fn in_force(serving: &Serving) -> impl Iterator<Item = (TenantId, InForce)> {
-    let memory = &serving.shards.memory;
+fn in_force(serving: &NodeState) -> impl Iterator<Item = (TenantId, InForce)> {
+    let memory = &serving.engine.memory;
     memory.tenants().into_iter().filter_map(|tenant| Some((tenant, memory.in_force(tenant)?)))
 }
 
@@ -115,7 +116,7 @@ impl Invariant for NoModelWithoutLease {
     }
 
     fn look(&mut self, world: &World) -> Result<(), String> {
-        let is_wrong = |serving: &Serving| {
+        let is_wrong = |serving: &NodeState| {
             !serving.lease.is_valid() && in_force(serving).any(|(_, now)| now.policy == PolicyKind::Learned)
         };
         let wrong: BTreeSet<u64> =

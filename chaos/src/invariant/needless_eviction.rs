@@ -30,7 +30,7 @@ fn used_bytes(host: &Host) -> Option<u64> {
     let running = host.with(|node| node.status().running())??;
     let state = running.serving.meta.published().state;
     let tenant = state.tenants().values().find(|tenant| tenant.name == CACHE_NAME)?;
-    running.serving.shards.memory.budget(tenant.id).map(|budget| budget.used_bytes + budget.replica_bytes)
+    running.serving.engine.memory.budget(tenant.id).map(|budget| budget.used_bytes + budget.replica_bytes)
 }
 
 impl Invariant for NoNeedlessEviction {

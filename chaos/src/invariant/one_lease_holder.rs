@@ -19,7 +19,7 @@ impl Invariant for OneLeaseHolder {
         for host in world.hosts().values() {
             let serving = host.with(|node| node.status().running()).flatten();
             for (partition, epoch) in
-                serving.map(|r| r.serving.shards.partitions.served()).unwrap_or_default()
+                serving.map(|r| r.serving.engine.partitions.served()).unwrap_or_default()
             {
                 if let Some((other, theirs)) = holders.insert(partition, (host.node(), epoch)) {
                     let node = host.node();

@@ -1,11 +1,9 @@
 //! What operators want, and the node through which they ask.
 
 use super::{GRPC_PORT, host_name};
+use predis_engine::{Caller, Engine};
 use predis_meta::{Action, MetaCommand};
-use predis_node::{
-    Status,
-    shards::{Caller, Shards},
-};
+use predis_node::Status;
 use predis_proto::admin::{
     AcceptLossReply, AcceptLossRequest, RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply,
     SetConfigRequest, StartRolloutReply, StartRolloutRequest, StatusRequest, Wait,
@@ -90,7 +88,7 @@ impl Orders {
                 }
                 Some(Order::LongCommand(choice, takes)) => {
                     if let Some(running) = status.running() {
-                        tokio::spawn(long_command(running.serving.shards.clone(), choice, takes));
+                        tokio::spawn(long_command(running.serving.engine.clone(), choice, takes));
                     }
                 }
             }
@@ -131,12 +129,12 @@ async fn accept_loss(node: u64, meta: &MetaRaft) -> Result<AcceptLossReply, Call
 }
 
 /// Occupies a partition the way a command such as `SORT` of a large list does, while simulated time passes.
-async fn long_command(shards: Arc<Shards>, choice: u64, takes: Duration) {
+async fn long_command(shards: Arc<Engine>, choice: u64, takes: Duration) {
     let served = shards.partitions.served();
     let Some(index) = choice.checked_rem(served.len() as u64) else { return };
     let caller = Caller::new(TenantId(0), Protocol::Resp2);
     // A failover may interrupt it.
-    let _ = shards.serving.occupy(caller, served[index as usize].0, tokio::time::sleep(takes)).await;
+    let _ = shards.executor.occupy(caller, served[index as usize].0, tokio::time::sleep(takes)).await;
 }
 
 /// What `predis ctl rollouts start --step 50% --every 1s --patience 3s` does there.

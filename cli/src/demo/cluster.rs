@@ -110,7 +110,7 @@ impl Cluster {
         let status = lock(&member.status).take();
         let running = status.and_then(|status| status.running());
         let lost = running.map_or_else(Lost::default, |running| {
-            let shards = &running.serving.shards;
+            let shards = &running.serving.engine;
             Lost { partitions: shards.partitions.served().len(), keys: shards.memory.stats(TENANT).keys }
         });
         if let Some(at) = self.names.iter().position(|name| *name == member.name) {
@@ -256,12 +256,12 @@ impl Watch {
 
     /// Has nodes learn when [`Watch::learn`] says so, and not by themselves.
     pub(super) fn drive_learning(&self) {
-        self.running().for_each(|running| running.serving.shards.memory.drive_learning());
+        self.running().for_each(|running| running.serving.engine.memory.drive_learning());
     }
 
     /// Has every node learn from what was asked for since.
     pub(super) fn learn(&self) {
-        self.running().for_each(|running| running.serving.shards.memory.learn(Default::default()));
+        self.running().for_each(|running| running.serving.engine.memory.learn(Default::default()));
     }
 
     /// Whether every node goes by the models that the cluster has agreed on.
@@ -270,7 +270,7 @@ impl Watch {
         newest.is_none_or(|newest| {
             self.running().all(|running| {
                 let agreed = running.serving.library.of_tenant(&newest.state, TENANT);
-                running.serving.shards.memory.in_force(TENANT).is_some_and(|now| *now.models == agreed)
+                running.serving.engine.memory.in_force(TENANT).is_some_and(|now| *now.models == agreed)
             })
         })
     }
@@ -288,7 +288,7 @@ impl Watch {
             let mine = state.node(status.node());
             look.disturbed |= mine.is_some_and(|mine| !mine.is_up() || mine.incarnation.0 > 1);
             let Some(running) = status.running() else { continue };
-            for (partition, _) in running.serving.shards.partitions.served() {
+            for (partition, _) in running.serving.engine.partitions.served() {
                 if let Some(served) = look.served_by.get_mut(usize::from(partition.0)) {
                     *served = Some(index);
                     look.nodes[index].partitions += 1;
@@ -309,7 +309,7 @@ impl Member {
             (Some(status), Some(_)) if status.meta().leadership().is_me => NodeState::Leads,
             (Some(_), Some(_)) => NodeState::Serves,
         };
-        let shards = running.as_ref().map(|running| &running.serving.shards);
+        let shards = running.as_ref().map(|running| &running.serving.engine);
         let budget = shards.and_then(|shards| shards.memory.budget(TENANT));
         NodeLook {
             name: self.name.clone(),

@@ -3,7 +3,8 @@
 //! Does not know what settings mean.
 
 use crate::config::{Change, Origin, Resolved, Setting};
-use predis_node::{Founding, Node, access::is_required};
+use predis_access::is_required;
+use predis_node::{Founding, Node};
 use serde_json::Value;
 use std::time::Duration;
 

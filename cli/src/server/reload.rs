@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn every_setting_that_says_so_can_change_and_no_other() {
-        let tunables = Tunables::new(&settings::node(&resolved("").file, false));
+        let tunables = settings::node(&resolved("").file, false).tunables();
         let new = resolved(ALL);
         let old = resolved("");
         for field in fields() {
@@ -188,7 +188,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let sources = Sources { config: Some(file.path().to_owned()), ..Sources::default() };
         let resolved = sources.resolve().unwrap();
-        let tunables = Tunables::new(&settings::node(&resolved.file, false));
+        let tunables = settings::node(&resolved.file, false).tunables();
         let filters = Arc::new(Mutex::new(Vec::new()));
         let refilter = Refilter::through({
             let filters = filters.clone();

@@ -1,18 +1,19 @@
 //! Keeps the shards' budget what the node's tunables say, and leaves room for copies on nodes that have less.
 
-use crate::{cadence::beat, serving::Serving};
+use crate::state::NodeState;
+use predis_server::cadence::beat;
 use std::{sync::Arc, time::Duration};
 
 /// How often it is looked how full replicas are: rarely enough for their answers to show the last change.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Takes over the budget as it is now, and every change of it, for as long as the life lasts.
-pub async fn budget(serving: Arc<Serving>) -> String {
+pub async fn budget(serving: Arc<NodeState>) -> String {
     let mut wanted = serving.tunables.watch_memory_bytes();
     loop {
         let bytes = *wanted.borrow_and_update();
-        if serving.shards.memory.bytes() != bytes {
-            serving.shards.memory.set_bytes(bytes);
+        if serving.engine.memory.bytes() != bytes {
+            serving.engine.memory.set_bytes(bytes);
         }
         tokio::select! {
             biased;
@@ -20,8 +21,8 @@ pub async fn budget(serving: Arc<Serving>) -> String {
                 return "nobody holds the node's tunables any more".to_owned();
             },
             () = beat(&*serving.clock, LOOK) => {
-                serving.shards.memory.leave_room();
-                serving.shards.streams.trim_backlogs(bytes);
+                serving.engine.memory.leave_room();
+                serving.engine.replication.trim_backlogs(bytes);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! A node that is about to stop has its copies made elsewhere first, and is active again with its next boot.
 
-use crate::serving::Serving;
+use crate::state::NodeState;
 use predis_meta::{Action, ClusterState, Mode};
 use predis_rollout::{Labels, members_of};
 use predis_types::NodeId;
@@ -20,7 +20,7 @@ fn can_drain(state: &ClusterState, me: NodeId) -> bool {
 }
 
 /// Waits until the node holds nothing, or nobody is left to take it.
-pub async fn drain(serving: &Serving) {
+pub async fn drain(serving: &NodeState) {
     let (node, state) = (serving.node(), serving.meta.published().state);
     if can_drain(&state, node)
         && state.node(node).is_some_and(|member| member.mode == Mode::Active)

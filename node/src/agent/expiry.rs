@@ -1,6 +1,7 @@
 //! The active expiry cycle: bounded work, at a pace that follows what is due.
 
-use crate::{cadence::beat, serving::Serving};
+use crate::state::NodeState;
+use predis_server::cadence::beat;
 use std::{sync::Arc, time::Duration};
 
 /// How many keys of one partition a step removes at most, so that no request waits long for the lock.
@@ -13,12 +14,12 @@ const IDLE: Duration = Duration::from_millis(100);
 const BUSY: Duration = Duration::from_millis(1);
 
 /// Removes expired keys for as long as the life lasts.
-pub async fn expire(serving: Arc<Serving>) -> String {
+pub async fn expire(serving: Arc<NodeState>) -> String {
     loop {
         serving.time.look();
         // Without a lease others may have the keys, and this node's time need not be the cluster's yet.
         let limit = if serving.lease.is_valid() { KEYS_PER_PARTITION } else { 0 };
-        let step = serving.shards.memory.expire(limit);
+        let step = serving.engine.memory.expire(limit);
         let now_ms = serving.time.now_ms();
         let due = step.next_due_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));
         let soon = due.filter(|due| *due < IDLE).map(|due| tokio::time::sleep(due.max(BUSY)));

@@ -1,10 +1,13 @@
 //! Follows the agreed state: topology, shards and tenants are what it says.
 
-use crate::{regions, serving::Serving, shards::MoveEviction, topology};
+use crate::regions;
+use crate::state::NodeState;
+use predis_engine::MoveEviction;
 use predis_meta::{Ack, ClusterState, Mode, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
+use predis_server::topology;
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -27,7 +30,7 @@ const RETAIN_AGAIN: Duration = Duration::from_millis(10);
 const FALLBACK: PolicyKind = PolicyKind::S3fifo;
 
 /// Applies every state that is published, until one says that this incarnation is over.
-pub async fn follow(serving: Arc<Serving>) -> String {
+pub async fn follow(serving: Arc<NodeState>) -> String {
     let mut published = serving.meta.watch();
     let mut before = None;
     loop {
@@ -48,14 +51,14 @@ pub async fn follow(serving: Arc<Serving>) -> String {
 }
 
 /// Keeps the replicas of an incarnation that serves nothing any more, for the next one or for the disk.
-pub async fn retain_replicas(serving: &Serving) {
-    while !serving.shards.copies.retain_all() {
+pub async fn retain_replicas(serving: &NodeState) {
+    while !serving.engine.replicas.retain_all() {
         tokio::time::sleep(RETAIN_AGAIN).await;
     }
 }
 
 /// Why the state has this incarnation over, if it does.
-fn verdict(serving: &Serving, published: &Published) -> Option<String> {
+fn verdict(serving: &NodeState, published: &Published) -> Option<String> {
     let me = serving.identity;
     let Some(member) = published.state.node(me.node) else {
         return Some("the node is no longer a member".to_owned());
@@ -68,13 +71,13 @@ fn verdict(serving: &Serving, published: &Published) -> Option<String> {
 }
 
 /// Makes topology, tenants and shards those of the state.
-pub fn apply(serving: &Serving, published: &Published) {
+pub fn apply(serving: &NodeState, published: &Published) {
     apply_since(serving, published, None);
 }
 
 /// The same where all was as in the state before: of many partitions few change at a time.
-fn apply_since(serving: &Serving, published: &Published, before: Option<&Published>) {
-    serving.shards.copies.begin_update(published.index);
+fn apply_since(serving: &NodeState, published: &Published, before: Option<&Published>) {
+    serving.engine.replicas.begin_update(published.index);
     serving.access.update(published);
     for tenant in published.state.tenants().values() {
         let policy = tenant.settings.policy.parse().unwrap_or_else(|_| {
@@ -82,25 +85,25 @@ fn apply_since(serving: &Serving, published: &Published, before: Option<&Publish
             FALLBACK
         });
         let quorum = tenant.settings.ack == Ack::Quorum;
-        serving.shards.memory.configure_tenant(tenant.id, policy, tenant.settings.memory_bytes, quorum);
+        serving.engine.memory.configure_tenant(tenant.id, policy, tenant.settings.memory_bytes, quorum);
         let models = serving.library.of_tenant(&published.state, tenant.id);
-        serving.shards.memory.set_models(tenant.id, models);
+        serving.engine.memory.set_models(tenant.id, models);
     }
     serving.channels.follow(&published.state);
     serving.library.keep(&published.state);
-    for tenant in serving.shards.memory.tenants() {
+    for tenant in serving.engine.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {
-            serving.shards.memory.remove_tenant(tenant);
+            serving.engine.memory.remove_tenant(tenant);
         }
     }
-    serving.shards.streams.set_min_in_sync(min_in_sync(&published.state));
+    serving.engine.replication.set_min_in_sync(min_in_sync(&published.state));
     let copies = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
-    serving.shards.streams.set_replication_factor(copies.min(published.state.nodes().len()));
-    serving.shards.memory.set_move_eviction(move_eviction(&published.state));
-    serving.shards.serving.set_max_staleness_us(max_staleness_us(&published.state));
-    serving.shards.serving.set_level(published.state.level());
+    serving.engine.replication.set_replication_factor(copies.min(published.state.nodes().len()));
+    serving.engine.memory.set_move_eviction(move_eviction(&published.state));
+    serving.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
+    serving.engine.executor.set_metadata_version(published.state.level());
     let copy_rate = published.state.config().get(COPY_RATE);
-    serving.shards.streams.set_copy_rate(copy_rate.and_then(|text| parse_size(text).ok()));
+    serving.engine.replication.set_copy_rate(copy_rate.and_then(|text| parse_size(text).ok()));
     // Shards first: a request that sees the new topology finds its shard.
     let state = &published.state;
     // What members and settings have to do with it concerns all partitions.
@@ -112,7 +115,7 @@ fn apply_since(serving: &Serving, published: &Published, before: Option<&Publish
     let partitions = partitions.filter(|(id, now)| known.get(usize::from(id.0)) != Some(*now));
     let home = regions::home(state);
     let owners = partitions.map(|(id, p)| (id, ownership(p), members(state, p, home)));
-    serving.shards.copies.update(published.index, owners);
+    serving.engine.replicas.update(published.index, owners);
     if let Some(topology) = topology::of(published) {
         serving.set_topology(topology);
     }

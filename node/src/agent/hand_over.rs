@@ -4,10 +4,13 @@
 //! outcome is told back. Whether everybody in sync has everything is the shards' business.
 
 use super::follow::min_in_sync;
-use crate::{cadence::beat, serving::Serving, shards::HandOverAction, supervisor::Move};
+use crate::state::NodeState;
+use crate::supervisor::Move;
+use predis_engine::HandOverAction;
 use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND};
 use predis_raft::ProposeError;
 use predis_replica::{Ask, AskOutcome};
+use predis_server::cadence::beat;
 use predis_types::{NodeId, Replica};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -16,24 +19,24 @@ use tokio::sync::mpsc;
 const POLL: Duration = Duration::from_millis(50);
 
 /// Acts on moves until none can come any more.
-pub async fn give_away(serving: Arc<Serving>, mut wanted: mpsc::UnboundedReceiver<Vec<Move>>) -> String {
+pub async fn give_away(serving: Arc<NodeState>, mut wanted: mpsc::UnboundedReceiver<Vec<Move>>) -> String {
     loop {
         let actions = tokio::select! {
             biased;
             moves = wanted.recv() => {
                 let Some(moves) = moves else { return "the lease agent stopped".to_owned() };
-                let begin = |wanted: Move| serving.shards.copies.begin_hand_over(wanted.partition, wanted.to);
+                let begin = |wanted: Move| serving.engine.replicas.begin_hand_over(wanted.partition, wanted.to);
                 moves.into_iter().flat_map(begin).collect()
             }
-            () = serving.shards.copies.hand_over_drained() => serving.shards.copies.poll_hand_overs(),
-            () = beat(&*serving.clock, POLL) => serving.shards.copies.poll_hand_overs(),
+            () = serving.engine.replicas.hand_over_drained() => serving.engine.replicas.poll_hand_overs(),
+            () = beat(&*serving.clock, POLL) => serving.engine.replicas.poll_hand_overs(),
         };
         carry_out(&serving, actions).await;
     }
 }
 
 /// Proposes what is asked for, as much as may be in one command, until nothing more is asked.
-pub async fn carry_out(serving: &Serving, mut actions: Vec<HandOverAction>) {
+pub async fn carry_out(serving: &NodeState, mut actions: Vec<HandOverAction>) {
     while !actions.is_empty() {
         let rest = actions.split_off(actions.len().min(CHANGES_PER_COMMAND));
         let asked: Vec<(HandOverAction, Option<PlacementChange>)> =
@@ -47,14 +50,14 @@ pub async fn carry_out(serving: &Serving, mut actions: Vec<HandOverAction>) {
                 AskOutcome::Refused if !is_unmoved(serving, &action.ask) => AskOutcome::Unknown,
                 outcome => outcome,
             };
-            serving.shards.copies.answered(action.ask.partition, action.attempt, outcome)
+            serving.engine.replicas.answered(action.ask.partition, action.attempt, outcome)
         });
         actions = answered.chain(rest).collect();
     }
 }
 
 /// Whether the applied state still is the one that the ask was made in.
-fn is_unmoved(serving: &Serving, ask: &Ask) -> bool {
+fn is_unmoved(serving: &NodeState, ask: &Ask) -> bool {
     let published = serving.meta.published();
     let from = serving.identity;
     let partition = published.state.partition(ask.partition);
@@ -62,7 +65,7 @@ fn is_unmoved(serving: &Serving, ask: &Ask) -> bool {
 }
 
 /// The command's outcome; `Refused` means that no part of it is or will be committed.
-async fn propose(serving: &Serving, changes: Vec<PlacementChange>) -> AskOutcome {
+async fn propose(serving: &NodeState, changes: Vec<PlacementChange>) -> AskOutcome {
     let actor = format!("node:{}", serving.node());
     match serving.propose(&actor, Action::Place { changes }).await {
         Ok(_) => AskOutcome::Committed,
@@ -80,7 +83,7 @@ async fn propose(serving: &Serving, changes: Vec<PlacementChange>) -> AskOutcome
 }
 
 /// The command for an ask; `None` when the state has moved on.
-fn change(serving: &Serving, ask: &Ask) -> Option<PlacementChange> {
+fn change(serving: &NodeState, ask: &Ask) -> Option<PlacementChange> {
     let published = serving.meta.published();
     let partition = published.state.partition(ask.partition).filter(|_| is_unmoved(serving, ask))?;
     let member = published.state.node(ask.primary).filter(|member| member.is_up())?;
@@ -92,7 +95,7 @@ fn change(serving: &Serving, ask: &Ask) -> Option<PlacementChange> {
     }
     // Others may have left the set since this was first asked.
     // A partition that is stuck here is better off with too few replicas elsewhere.
-    let is_stuck = || serving.shards.copies.is_busy(ask.partition);
+    let is_stuck = || serving.engine.replicas.is_busy(ask.partition);
     if ask.leaves && partition.in_sync.len() <= min_in_sync(&published.state) && !is_stuck() {
         return None;
     }

@@ -1,7 +1,8 @@
 //! Learning in the background: policies draw conclusions, shadows see the traffic, and trials end when their time is over.
 
-use crate::{cadence::beat, serving::Serving};
+use crate::state::NodeState;
 use predis_meta::Action;
+use predis_server::cadence::beat;
 use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
 
@@ -14,8 +15,8 @@ const PACE: Duration = Duration::from_millis(100);
 const TRIALS: Duration = Duration::from_secs(1);
 
 /// Learns for as long as the life lasts.
-pub async fn learn(serving: Arc<Serving>) -> String {
-    let memory = &serving.shards.memory;
+pub async fn learn(serving: Arc<NodeState>) -> String {
+    let memory = &serving.engine.memory;
     loop {
         if !memory.is_learning_driven() {
             // Without a lease this node would not hear of a rollback.
@@ -30,7 +31,7 @@ pub async fn learn(serving: Arc<Serving>) -> String {
 }
 
 /// Ends trials whose time is over while this node leads: they must not need a trainer for that.
-pub async fn end_trials(serving: Arc<Serving>) -> String {
+pub async fn end_trials(serving: Arc<NodeState>) -> String {
     loop {
         beat(&*serving.clock, TRIALS).await;
         let (state, now_ms) = (serving.meta.published().state, serving.clock.wall_ms());

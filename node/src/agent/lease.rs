@@ -1,10 +1,8 @@
 //! Keeps the node's lease: renewals to whoever leads, one at a time.
 
-use crate::{
-    links,
-    serving::Serving,
-    supervisor::{Desk, Move, RenewAnswer, Said, Sent},
-};
+use crate::links;
+use crate::state::NodeState;
+use crate::supervisor::{Desk, Move, RenewAnswer, Said, Sent};
 use predis_proto::node::{RenewRequest, node_client::NodeClient, renew_reply};
 use predis_replica::{Holder, LeaseConfig, Refusal, Renewal};
 use predis_types::{
@@ -17,7 +15,7 @@ use tokio::sync::mpsc;
 /// What the lease agent works with.
 pub struct LeaseAgent {
     /// The node.
-    pub serving: Arc<Serving>,
+    pub serving: Arc<NodeState>,
     /// This member's own desk, for when it leads.
     pub desk: Arc<Desk>,
     /// How long leases last.

@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use crate::shards::{Known, Models, Tried};
+use predis_engine::{Known, Models, Tried};
 
 /// The setting that says whose models are taken.
 pub const MODEL_SIGNERS: &str = "model-signers";

@@ -7,11 +7,9 @@
 //! nothing any more, and nobody asks anything of a majority that is not there.
 
 use super::hand_over::carry_out;
-use crate::{
-    saving::ensure_allowed,
-    serving::Serving,
-    supervisor::{Move, Replies},
-};
+use crate::saving::ensure_allowed;
+use crate::state::NodeState;
+use crate::supervisor::{Move, Replies};
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
 };
@@ -35,7 +33,7 @@ const GIVE_AWAY: Duration = Duration::from_secs(2);
 
 /// Ends what others expect of this life of the node, as far as they can do without it. The caller bounds the time that
 /// it may take; wherever it is dropped, what is left fails over.
-pub async fn retire(serving: &Serving) {
+pub async fn retire(serving: &NodeState) {
     serving.stopping.store(true, Ordering::Relaxed);
     let give_away = async {
         let silent = silent_peers(serving).await;
@@ -44,7 +42,7 @@ pub async fn retire(serving: &Serving) {
     let _ = tokio::join!(announce(serving), give_away);
     // It saves the replicas that only it may have. The others may be stopping too, so it asks no more of them.
     if ensure_allowed(&serving.meta.published().state).is_ok()
-        && (serving.shards.copies.has_last_copies() || !silent_peers(serving).await.is_empty())
+        && (serving.engine.replicas.has_last_copies() || !silent_peers(serving).await.is_empty())
     {
         return;
     }
@@ -62,7 +60,7 @@ pub async fn retire(serving: &Serving) {
 }
 
 /// Where no key may be saved, waits until other nodes have the partitions that only this one has, as long as any can take them.
-pub async fn hand_over_last_replicas(serving: &Serving) {
+pub async fn hand_over_last_replicas(serving: &NodeState) {
     let can_take = |member: &Member| {
         member.id != serving.node() && member.is_up() && member.mode == Mode::Active && !member.stopping
     };
@@ -71,7 +69,7 @@ pub async fn hand_over_last_replicas(serving: &Serving) {
         ensure_allowed(&state).is_err()
             && serving.lease.is_valid()
             && state.nodes().values().any(can_take)
-            && serving.shards.copies.has_last_copies()
+            && serving.engine.replicas.has_last_copies()
     };
     if !is_needed() {
         return;
@@ -86,7 +84,7 @@ pub async fn hand_over_last_replicas(serving: &Serving) {
 
 /// The nodes that share an in-sync set with this one, and do not reply. They may have died without being declared down yet, so
 /// this node must not rely on their replicas.
-async fn silent_peers(serving: &Serving) -> BTreeSet<NodeId> {
+async fn silent_peers(serving: &NodeState) -> BTreeSet<NodeId> {
     let published = serving.meta.published();
     let shared =
         published.state.partitions().iter().filter(|partition| partition.in_sync.contains(&serving.identity));
@@ -101,7 +99,7 @@ async fn silent_peers(serving: &Serving) -> BTreeSet<NodeId> {
 }
 
 /// Records that this incarnation ends by a clean stop, so that its partitions wait longer for it. One attempt is enough.
-async fn announce(serving: &Serving) {
+async fn announce(serving: &NodeState) {
     let (state, me) = (serving.meta.published().state, serving.identity);
     let is_known = state.node(me.node).is_none_or(|member| member.stopping);
     if is_known || state.level() < HOLDERS_VERSION || !is_missed(serving) || !serving.lease.is_valid() {
@@ -120,24 +118,24 @@ fn is_orphan(partition: &PartitionState) -> bool {
 }
 
 /// Whether any other member is up.
-fn is_missed(serving: &Serving) -> bool {
+fn is_missed(serving: &NodeState) -> bool {
     let state = serving.meta.published().state;
     state.nodes().values().any(|member| member.id != serving.node() && member.is_up())
 }
 
 /// Gives away every partition that somebody else has in sync, a number of them at a time.
-async fn give_away_all(serving: &Serving, silent: &BTreeSet<NodeId>) {
-    let mut state = serving.shards.copies.watch_metadata_index();
+async fn give_away_all(serving: &NodeState, silent: &BTreeSet<NodeId>) {
+    let mut state = serving.engine.replicas.watch_metadata_index();
     loop {
-        let mut inheritable = serving.shards.copies.inheritable();
+        let mut inheritable = serving.engine.replicas.inheritable();
         inheritable.iter_mut().for_each(|(_, heirs)| heirs.retain(|heir| !silent.contains(heir)));
         let moves = shared_out(&inheritable, primaries(serving));
         // Without a lease nothing is served, nor given away.
-        if moves.is_empty() && !(serving.shards.copies.is_handing_over() && serving.lease.is_valid()) {
+        if moves.is_empty() && !(serving.engine.replicas.is_handing_over() && serving.lease.is_valid()) {
             return;
         }
         for some in moves.chunks(CHANGES_PER_COMMAND) {
-            let begin = |wanted: &Move| serving.shards.copies.begin_hand_over(wanted.partition, wanted.to);
+            let begin = |wanted: &Move| serving.engine.replicas.begin_hand_over(wanted.partition, wanted.to);
             carry_out(serving, some.iter().flat_map(begin).collect()).await;
         }
         let _ = tokio::time::timeout(LOOK, state.changed()).await;
@@ -145,7 +143,7 @@ async fn give_away_all(serving: &Serving, silent: &BTreeSet<NodeId>) {
 }
 
 /// How many partitions each node serves.
-fn primaries(serving: &Serving) -> BTreeMap<NodeId, usize> {
+fn primaries(serving: &NodeState) -> BTreeMap<NodeId, usize> {
     let mut primaries = BTreeMap::new();
     for primary in serving.topology.load().owners.iter().filter_map(|owner| owner.primary) {
         *primaries.entry(primary).or_default() += 1;
@@ -169,7 +167,7 @@ fn shared_out(
 
 /// Has it agreed on that this life is over, unless nobody is left to agree. From then on others serve what it still has:
 /// so it gives up its lease first.
-async fn take_down(serving: &Serving) {
+async fn take_down(serving: &NodeState) {
     let (actor, life) = (format!("node:{}", serving.node()), serving.identity);
     if is_missed(serving) {
         serving.lease.give_up();

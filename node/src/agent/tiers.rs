@@ -1,6 +1,6 @@
 //! Keeps the warmest strings on the device, at a pace that follows what there is to do.
 
-use crate::serving::Serving;
+use crate::state::NodeState;
 use std::{sync::Arc, time::Duration};
 
 /// The pace while the device has room for strings of the host, and otherwise.
@@ -8,8 +8,8 @@ const BUSY: Duration = Duration::from_millis(2);
 const IDLE: Duration = Duration::from_millis(50);
 
 /// Sweeps for as long as the life lasts.
-pub async fn sweep(serving: Arc<Serving>) -> String {
+pub async fn sweep(serving: Arc<NodeState>) -> String {
     loop {
-        tokio::time::sleep(if serving.shards.tiers.sweep() { BUSY } else { IDLE }).await;
+        tokio::time::sleep(if serving.engine.tiers.sweep() { BUSY } else { IDLE }).await;
     }
 }

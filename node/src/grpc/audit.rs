@@ -1,7 +1,7 @@
 //! The admin API's `Audit` service: what was agreed on, and what this node refused.
 
 use super::{Shared, events::event, guard::Permit};
-use crate::access::Entry;
+use predis_access::Entry;
 use predis_proto::admin::{self, ListAuditReply, ListAuditRequest, audit_server};
 use tonic::{Request, Response, Status};
 

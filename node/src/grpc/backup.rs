@@ -7,11 +7,9 @@
 //! Knows no files: those are the caller's.
 
 use super::{change::Admin, guard::Permit};
-use crate::{
-    serving::Serving,
-    shards::{Answer, Piece, ReadError, Reading, Refused, Work},
-};
+use crate::state::NodeState;
 use futures_util::stream::{self, BoxStream};
+use predis_engine::{KeyspaceCommand, KeyspaceReply, Piece, ReadError, Reading, Rejection};
 use predis_meta::{Action, ClusterState, Outcome};
 use predis_proto::admin::{
     BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CountBackupReply, CountBackupRequest, Cut,
@@ -52,7 +50,7 @@ impl Backup {
         self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node does not serve"))
     }
 
-    fn serving(&self) -> Result<Arc<Serving>, Status> {
+    fn serving(&self) -> Result<Arc<NodeState>, Status> {
         Ok(self.running()?.serving.clone())
     }
 
@@ -162,7 +160,7 @@ impl backup_server::Backup for Backup {
         let place = self.readers.clone().try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!("{READERS} partitions of this node are being read: the limit"))
         })?;
-        let reading = self.serving()?.shards.backup.read_partition(partition_id(partition)?);
+        let reading = self.serving()?.engine.backup.read_partition(partition_id(partition)?);
         let reading = reading.map_err(|error| self.unread(partition, error))?;
         let reader = Reader { backup: self.clone(), permit, partition, reading, _place: place };
         Ok(Response::new(Box::pin(stream::unfold(Some(reader), |reader| async {
@@ -188,7 +186,7 @@ impl backup_server::Backup for Backup {
         let gate = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
             Status::aborted(format!("there is no tenant {tenant}, by what this node knows"))
         })?;
-        let count = serving.shards.partitions.count();
+        let count = serving.engine.partitions.count();
         let home = |key: &[u8]| gate.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
         if let Some(stray) = keys.iter().find(|key| home(&key.key) != id) {
             let rule = format!("must be of partition {partition}, one is of {}", home(&stray.key));
@@ -197,16 +195,16 @@ impl backup_server::Backup for Backup {
         let level = serving.meta.published().state.level();
         let entries = keys.into_iter().map(|key| entry(key, level)).collect::<Result<_, _>>()?;
         match serving
-            .shards
-            .serving
-            .ask(
-                crate::shards::Caller::new(TenantId(tenant), predis_resp::Protocol::Resp2),
+            .engine
+            .executor
+            .execute_on_keyspace(
+                predis_engine::Caller::new(TenantId(tenant), predis_resp::Protocol::Resp2),
                 id,
-                Work::Put(entries),
+                KeyspaceCommand::Put(entries),
             )
             .await
         {
-            Ok(Answer::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
+            Ok(KeyspaceReply::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
             other => Err(self.unwritten(partition, &gate.name, other.err())),
         }
     }
@@ -240,8 +238,8 @@ impl backup_server::Backup for Backup {
     }
 
     async fn count(&self, _: Request<CountBackupRequest>) -> Result<Response<CountBackupReply>, Status> {
-        let (partitions, counts) = self.serving()?.shards.backup.key_counts();
-        let count = |count: crate::shards::KeyCount| KeyCount {
+        let (partitions, counts) = self.serving()?.engine.backup.key_counts();
+        let count = |count: predis_engine::KeyCount| KeyCount {
             partition: u32::from(count.partition.0),
             tenant: count.tenant.0,
             keys: count.keys,
@@ -255,17 +253,17 @@ impl backup_server::Backup for Backup {
 
 impl Backup {
     /// What a shard's answer means when keys were not set, or may not have been.
-    fn unwritten(&self, partition: u32, tenant: &str, refused: Option<Refused>) -> Status {
+    fn unwritten(&self, partition: u32, tenant: &str, refused: Option<Rejection>) -> Status {
         let node = self.admin.shared.node;
         let say = |words: &str| format!("partition {partition}: {words}");
         match refused {
-            Some(Refused::Moved(node)) => self.unread(partition, ReadError::Moved(node)),
-            Some(Refused::NoRoom) => Status::failed_precondition(say(&format!(
+            Some(Rejection::Moved(node)) => self.unread(partition, ReadError::Moved(node)),
+            Some(Rejection::OutOfMemory) => Status::failed_precondition(say(&format!(
                 "a key is larger than all that tenant {tenant} may have on node {node}"
             ))),
-            Some(Refused::NoReplicas) => Status::unavailable(say("too few copies are in sync to write")),
-            Some(Refused::ClusterDown) => Status::unavailable(say("nobody serves it at this moment")),
-            Some(Refused::Withheld) => Status::aborted(say(
+            Some(Rejection::NoReplicas) => Status::unavailable(say("too few copies are in sync to write")),
+            Some(Rejection::ClusterDown) => Status::unavailable(say("nobody serves it at this moment")),
+            Some(Rejection::Suppressed) => Status::aborted(say(
                 "its primary changed meanwhile, or too few copies are left: the keys may be set",
             )),
             _ => Status::aborted(say("it is changing hands")),

@@ -7,7 +7,7 @@
 //! What a change wants is for the service that asks for it.
 
 use super::{Shared, codes, guard::Permit};
-use crate::access::lockout;
+use predis_access::lockout;
 use predis_meta::{Action, ClusterState, MetaCommand, Outcome};
 use predis_raft::{ProposeError, Published};
 use predis_types::Replica;

@@ -7,9 +7,9 @@
 //! A method without a row is not served. What a request may touch within the caller's tenant is for its service.
 
 use super::Caller;
-use crate::access::{Access, Identity, Reason, Refusal};
 use futures_util::future::{Either, Ready, ready};
 use http::{HeaderMap, header::AUTHORIZATION};
+use predis_access::{Access, Identity, Reason, Refusal};
 use predis_resp::Role;
 use predis_types::TenantId;
 use std::{

@@ -3,11 +3,9 @@
 //! A client's certificate is of the same authority, so that it was verified says nothing here.
 
 use super::{Caller, Shared};
-use crate::{
-    access::{Access, Reason, Refusal},
-    io::Peer,
-    tls::MEMBER_NAME,
-};
+use crate::io::Peer;
+use crate::tls::MEMBER_NAME;
+use predis_access::{Access, Reason, Refusal};
 use std::sync::Arc;
 use tonic::{
     Request, Status,

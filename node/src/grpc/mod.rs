@@ -35,15 +35,13 @@ pub(crate) mod tests;
 pub use codes::is_refusal;
 pub use membership::{describe, join_through};
 
-use crate::{
-    access::Access,
-    http::Pages,
-    io::{Incoming, Listener, Peer},
-    node::Status,
-    steady::SteadyTime,
-    supervisor::{Damping, Desk},
-};
+use crate::http::Pages;
+use crate::io::{Incoming, Listener, Peer};
+use crate::node::Status;
+use crate::supervisor::{Damping, Desk};
 use guard::Guarded;
+use predis_access::Access;
+use predis_engine::steady::SteadyTime;
 use predis_proto::{
     DESCRIPTORS,
     admin::{
@@ -215,7 +213,7 @@ async fn report(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -
             Err(_) => ServingStatus::NotServing,
         };
         reporter.set_service_status("", health).await;
-        crate::cadence::beat(clock, REPORT).await;
+        predis_server::cadence::beat(clock, REPORT).await;
     }
 }
 

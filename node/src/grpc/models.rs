@@ -111,7 +111,7 @@ impl models_server::Models for Models {
         Permit::of(&request)?;
         let (running, state) = (self.running()?, self.0.shared.meta.published().state);
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
-        let Lesson { model, intervals, since_change } = running.serving.shards.memory.lesson(tenant);
+        let Lesson { model, intervals, since_change } = running.serving.engine.memory.lesson(tenant);
         let table = model.map(|model| model.to_bytes()).unwrap_or_default().into();
         Ok(Response::new(LessonReply { table, intervals: intervals.into(), since_change }))
     }

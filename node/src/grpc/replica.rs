@@ -1,7 +1,8 @@
 //! Replication, as other members call it: passed on to the life that runs.
 
 use super::Shared;
-use crate::{replication, serving::Serving};
+use crate::replication;
+use crate::state::NodeState;
 use futures_util::{Stream, StreamExt, stream};
 use predis_proto::replica::{
     CopiesReply, CopiesRequest, RelayReply, RelayRequest, ReplicateReply, ReplicateRequest, SavedReply,
@@ -20,7 +21,7 @@ pub(super) struct Replication {
 }
 
 impl Replication {
-    fn serving(&self) -> Result<Arc<Serving>, Status> {
+    fn serving(&self) -> Result<Arc<NodeState>, Status> {
         let running = self.shared.status.running();
         running
             .map(|running| running.serving.clone())

@@ -2,17 +2,15 @@
 //!
 //! One row a setting. What a setting does is for whoever obeys it.
 
-use crate::{
-    access::REQUIRE_AUTH,
-    agent::{
-        ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, EVICT_FOR_MOVES, MAX_STALENESS, MIN_IN_SYNC,
-        MODEL_SIGNERS,
-    },
-    durations,
-    links::{MOST_ROUND_TRIP_MS, ROUND_TRIP},
-    regions::{HOME_REGION, MOST_REGION_COPIES, NO_HOME, REGION_COPIES},
-    supervisor::LOST_AFTER,
+use crate::agent::{
+    ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, EVICT_FOR_MOVES, MAX_STALENESS, MIN_IN_SYNC,
+    MODEL_SIGNERS,
 };
+use crate::durations;
+use crate::links::{MOST_ROUND_TRIP_MS, ROUND_TRIP};
+use crate::regions::{HOME_REGION, MOST_REGION_COPIES, NO_HOME, REGION_COPIES};
+use crate::supervisor::LOST_AFTER;
+use predis_access::REQUIRE_AUTH;
 use predis_meta::limits;
 use predis_model::drift::Thresholds;
 use predis_types::parse_size;
@@ -100,7 +98,7 @@ pub(super) const SETTINGS: [Setting; 14] = [
         },
     },
     Setting {
-        name: crate::front::PROXY_DISCONNECT,
+        name: predis_server::PROXY_DISCONNECT,
         default: "no",
         rule: "yes or no",
         summary: "Whether the proxy endpoint ends a connection in place of an error that a failover causes.",

@@ -8,14 +8,12 @@
 //! leases: whether a node that a view names may answer is decided on that node.
 
 use super::guard::Permit;
-use crate::{
-    access::{Access, Identity},
-    topology,
-};
 use futures_util::stream::{self, Stream};
+use predis_access::{Access, Identity};
 use predis_meta::ClusterState;
 use predis_proto::admin::{self, FollowRequest, Place, TopologyView};
 use predis_raft::{MetaRaft, Published};
+use predis_server::topology;
 use predis_types::{NodeId, TenantId};
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::{

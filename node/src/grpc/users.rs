@@ -4,7 +4,7 @@
 //! a user that is another tenant's as of one that does not exist.
 
 use super::{change::Admin, guard::Permit, tenants};
-use crate::access::DEFAULT_USER;
+use predis_access::DEFAULT_USER;
 use predis_meta::{Action, ClusterState, NewToken, NewUser, Rejected, User, UserRole};
 use predis_proto::admin::{
     self, AddTokenReply, AddTokenRequest, CreateUserReply, CreateUserRequest, ListUsersReply,

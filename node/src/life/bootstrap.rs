@@ -1,7 +1,9 @@
 //! How the first node creates its cluster.
 
 use super::Lives;
-use crate::{access::REQUIRE_AUTH, identity::Founded, links};
+use crate::identity::Founded;
+use crate::links;
+use predis_access::REQUIRE_AUTH;
 use predis_meta::{
     Action, ClusterInfo, NewMember, NewTenant, NewToken, NewUser, TenantPlacement, TenantSettings, UserRole,
     VERSION,

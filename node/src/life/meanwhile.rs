@@ -1,10 +1,9 @@
 //! What clients hear between two lives, and before the first: who they are, and where keys live, but no keys.
 
 use super::Lives;
-use crate::{
-    access, agent,
-    front::{self, Door, Front},
-};
+use crate::agent;
+use predis_access as access;
+use predis_server::ListenerKind;
 use predis_types::{Incarnation, Replica};
 use std::{convert::Infallible, future::pending, sync::Arc};
 use tokio::{sync::watch, task::JoinSet};
@@ -13,7 +12,7 @@ impl Lives {
     /// Answers clients until it is dropped, which ends their connections. Without a lease the node answers for no key; a client
     /// that asks where they are finds the others.
     pub(super) async fn answer_meanwhile(&self, incarnation: Incarnation) -> Infallible {
-        let refusing = front::refuse_all(&self.resp, self.proxy.as_ref());
+        let refusing = predis_server::refuse_all(&self.resp, self.proxy.as_ref());
         let mut published = self.meta.watch();
         let known = published.wait_for(|now| {
             let is_open = self.config.exposed && !access::is_required(&now.state);
@@ -28,14 +27,16 @@ impl Lives {
             self.access.update(&now);
             self.serving(identity, &now, Arc::new(crate::saving::Saves::new(self.io.disk.clone(), 0)), None)
         });
-        let Ok(serving) = serving else { return front::refuse_all(&self.resp, self.proxy.as_ref()).await };
-        let front = Front::new(serving.clone());
+        let Ok(serving) = serving else {
+            return predis_server::refuse_all(&self.resp, self.proxy.as_ref()).await;
+        };
+        let front = serving.new_server();
         // Nobody tells it to stop: it is dropped.
         let (_stop, stopped) = watch::channel(false);
         let mut doors = JoinSet::new();
-        doors.spawn(front.clone().serve(Door::Resp, Box::new(self.resp.clone()), stopped.clone()));
+        doors.spawn(front.clone().serve(ListenerKind::Cluster, Box::new(self.resp.clone()), stopped.clone()));
         for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
-            doors.spawn(front.clone().serve(Door::Proxy, Box::new(proxy.clone()), stopped.clone()));
+            doors.spawn(front.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), stopped.clone()));
         }
         loop {
             let now = Arc::new(published.borrow_and_update().clone());

@@ -1,13 +1,13 @@
 //! The tiers, the device's queue, and local consumers.
 
 use super::page::Page;
-use crate::front::{
-    Front,
+use crate::state::NodeState;
+use predis_server::{
+    Server,
     tiers::{Family, families},
 };
-use crate::serving::Serving;
 
-pub(super) fn write(page: &mut Page, serving: &Serving, front: &Front) {
+pub(super) fn write(page: &mut Page, serving: &NodeState, front: &Server) {
     for Family { name, help, label, samples } in families(front) {
         let labels = |value| Vec::from_iter((!label.is_empty()).then_some((label, value)));
         let samples: Vec<_> = samples.into_iter().map(|(value, number)| (labels(value), number)).collect();
@@ -18,7 +18,7 @@ pub(super) fn write(page: &mut Page, serving: &Serving, front: &Front) {
             page.gauge(&name, help, &samples)
         }
     }
-    let Some(counts) = serving.shards.partitions.device().map(|device| device.counts()) else { return };
+    let Some(counts) = serving.engine.partitions.device().map(|device| device.counts()) else { return };
     for (name, help, histogram, per_unit) in [
         ("predis_device_batch_size", "Operations of each batch.", counts.batch_size, 1.0),
         ("predis_device_queue_seconds", "How long a batch waited for the device.", counts.queue_us, 1e6),

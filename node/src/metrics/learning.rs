@@ -1,13 +1,14 @@
 //! What other policies would have scored, whether the traffic has changed, and which models decide.
 
 use super::page::Page;
-use crate::{node::Running, shards::Judged};
+use crate::node::Running;
+use predis_engine::Judged;
 use predis_meta::ClusterState;
 use predis_model::{document::short, shadows::Score};
 
 /// Writes it, of tenants that have shadows or models.
 pub(super) fn write(page: &mut Page, running: &Running) {
-    let memory = &running.serving.shards.memory;
+    let memory = &running.serving.engine.memory;
     let state = running.serving.meta.published().state;
     models(page, running, &state);
     let (taken, dropped) = running.front.collector.counts();
@@ -41,7 +42,7 @@ pub(super) fn write(page: &mut Page, running: &Running) {
 }
 
 fn models(page: &mut Page, running: &Running, state: &ClusterState) {
-    let memory = &running.serving.shards.memory;
+    let memory = &running.serving.engine.memory;
     let in_force = state
         .tenants()
         .values()

@@ -7,16 +7,14 @@ mod device;
 mod learning;
 mod page;
 
-use crate::front::process;
-use crate::{
-    front::stats::{BUCKETS, bound_us},
-    links,
-    node::{Running, Status},
-    shards::Budget,
-    tls::Tls,
-};
+use crate::links;
+use crate::node::{Running, Status};
+use crate::tls::Tls;
 use page::Page;
+use predis_engine::Budget;
 use predis_resp::CommandId;
+use predis_server::process;
+use predis_server::stats::{BUCKETS, bound_us};
 use predis_types::{NodeId, TenantId};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -171,17 +169,17 @@ fn serving(page: &mut Page, running: &Running) {
     page.gauge(
         "predis_partitions_serving",
         "Partitions that this node serves as primary at this moment.",
-        &[(&[][..], serving.shards.partitions.served().len())],
+        &[(&[][..], serving.engine.partitions.served().len())],
     );
-    let effects = serving.shards.streams.effect_counts().by_kind();
+    let effects = serving.engine.replication.effect_counts().by_kind();
     let labels: Vec<[(&str, &str); 1]> = effects.iter().map(|(kind, _)| [("kind", *kind)]).collect();
     let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(effects.iter().map(|(_, n)| *n)).collect();
     page.counter("predis_effects_total", "Effects of commands, expiry and eviction on shards.", &samples);
 }
 
 fn replication(page: &mut Page, running: &Running) {
-    let shards = &running.serving.shards;
-    let progress = shards.streams.progress();
+    let shards = &running.serving.engine;
+    let progress = shards.replication.progress();
     page.gauge(
         "predis_replication_lag_entries",
         "How many entries the in-sync replica that has the fewest is behind, at most over this node's partitions.",
@@ -197,7 +195,7 @@ fn replication(page: &mut Page, running: &Running) {
         "What is kept of changes for replicas that do not have them yet, or may ask for them.",
         &[(&[][..], progress.log_bytes)],
     );
-    let standby = shards.serving.standby();
+    let standby = shards.executor.standby();
     page.gauge(
         "predis_replica_copies",
         "Copies that this node holds for other primaries: those that READONLY reads are answered from, and others.",
@@ -213,7 +211,7 @@ fn replication(page: &mut Page, running: &Running) {
             &[(&[][..], stale_us as f64 / 1e6)],
         );
     }
-    let counts = shards.streams.counts();
+    let counts = shards.replication.counts();
     let counters = [
         ("predis_replication_applied_total", "Entries applied for other primaries.", &counts.applied),
         ("predis_replication_pages_total", "Pages of copies sent to replicas.", &counts.pages),
@@ -248,7 +246,7 @@ fn keys(page: &mut Page, running: &Running) {
     let serving = &running.serving;
     let state = serving.meta.published().state;
     let tenants: Vec<(TenantId, &str)> = state.tenants().values().map(|t| (t.id, t.name.as_str())).collect();
-    let stats: Vec<_> = tenants.iter().map(|(id, _)| serving.shards.memory.stats(*id)).collect();
+    let stats: Vec<_> = tenants.iter().map(|(id, _)| serving.engine.memory.stats(*id)).collect();
     let labels: Vec<[(&str, &str); 1]> = tenants.iter().map(|(_, name)| [("tenant", *name)]).collect();
     let of = |value: fn(&predis_shard::Stats) -> u64| -> Vec<_> {
         labels.iter().map(|label| &label[..]).zip(stats.iter().map(value)).collect()
@@ -271,7 +269,7 @@ fn keys(page: &mut Page, running: &Running) {
     let samples: Vec<_> = labels.iter().map(|label| &label[..]).zip(connections).collect();
     page.gauge("predis_tenant_connections", "Client connections of each tenant's users.", &samples);
     budgets(page, running, &tenants);
-    if let Some(bytes) = serving.shards.memory.bytes() {
+    if let Some(bytes) = serving.engine.memory.bytes() {
         page.gauge("predis_memory_budget_bytes", "The node's memory budget.", &[(&[][..], bytes)]);
     }
 }
@@ -279,7 +277,7 @@ fn keys(page: &mut Page, running: &Running) {
 /// What tenants' keys and copies may take, where there is a bound.
 fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
     type Value = fn(&Budget) -> Option<u64>;
-    let shards = &running.serving.shards;
+    let shards = &running.serving.engine;
     let budgets: Vec<_> =
         tenants.iter().filter_map(|(id, name)| Some((name, shards.memory.budget(*id)?))).collect();
     let families: [(&str, &str, Value); 3] = [

@@ -1,7 +1,7 @@
 //! What other primaries tell this node, and what the leader asks of its copies.
 
 use super::wire;
-use crate::serving::Serving;
+use crate::state::NodeState;
 use predis_proto::replica::{
     CopiesReply, CopiesRequest, Copying, Full, ReplicateReply, ReplicateRequest, SurveyReply, SurveyRequest,
     Survivor,
@@ -14,7 +14,7 @@ use tonic::Status;
 const CATCH_UP: Duration = Duration::from_millis(200);
 
 /// Takes in what a primary tells.
-pub async fn receive(serving: &Serving, request: ReplicateRequest) -> Result<ReplicateReply, Status> {
+pub async fn receive(serving: &NodeState, request: ReplicateRequest) -> Result<ReplicateReply, Status> {
     let from = request.from.as_ref().map(wire::life_of);
     let from = from.ok_or_else(|| Status::invalid_argument("from: must be given"))?;
     check(serving, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
@@ -22,10 +22,10 @@ pub async fn receive(serving: &Serving, request: ReplicateRequest) -> Result<Rep
     let told: Option<Vec<_>> = request.parts.iter().map(wire::part_of).collect();
     let told = told.ok_or_else(|| Status::invalid_argument("parts: one is none"))?;
     let partitions: Vec<PartitionId> = told.iter().map(|told| told.partition).collect();
-    let heard = serving.shards.copies.receive(from, told, made_after);
+    let heard = serving.engine.replicas.receive(from, told, made_after);
     let acks =
         partitions.into_iter().zip(heard).map(|(partition, heard)| wire::ack(partition, heard)).collect();
-    let full = serving.shards.memory.copies_full().into_iter();
+    let full = serving.engine.memory.copies_full().into_iter();
     let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
     let stopping = serving.stopping.load(Ordering::Relaxed);
     Ok(ReplicateReply { acks, at_us: serving.clock.mono_us(), full, stopping, takes_pieces: true })
@@ -33,10 +33,11 @@ pub async fn receive(serving: &Serving, request: ReplicateRequest) -> Result<Rep
 
 /// Says how far this node's copies are. From now on it listens to no primary of an earlier epoch than those that it
 /// knows.
-pub async fn survey(serving: &Serving, request: SurveyRequest) -> Result<SurveyReply, Status> {
+pub async fn survey(serving: &NodeState, request: SurveyRequest) -> Result<SurveyReply, Status> {
     check(serving, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
     let of = |partition: u32| {
-        let has = u16::try_from(partition).ok().and_then(|id| serving.shards.copies.survey(PartitionId(id)));
+        let has =
+            u16::try_from(partition).ok().and_then(|id| serving.engine.replicas.survey(PartitionId(id)));
         Survivor {
             partition,
             last: has.map(|has| has.last.0),
@@ -48,18 +49,18 @@ pub async fn survey(serving: &Serving, request: SurveyRequest) -> Result<SurveyR
 }
 
 /// Says which copies this node is making, and how far they are.
-pub fn copies(serving: &Serving, request: &CopiesRequest) -> Result<CopiesReply, Status> {
+pub fn copies(serving: &NodeState, request: &CopiesRequest) -> Result<CopiesReply, Status> {
     check_cluster(serving, &request.cluster)?;
-    let wire = |copying: crate::shards::Copying| Copying {
+    let wire = |copying: predis_engine::Copying| Copying {
         partition: u32::from(copying.partition.0),
         node_id: copying.to.node.0,
         share: copying.share,
         no_room: copying.no_room,
     };
-    Ok(CopiesReply { copies: serving.shards.streams.copies().into_iter().map(wire).collect() })
+    Ok(CopiesReply { copies: serving.engine.replication.copies().into_iter().map(wire).collect() })
 }
 
-fn check_cluster(serving: &Serving, cluster: &str) -> Result<(), Status> {
+fn check_cluster(serving: &NodeState, cluster: &str) -> Result<(), Status> {
     if serving.topology.load().cluster.to_string() == cluster {
         return Ok(());
     }
@@ -68,7 +69,7 @@ fn check_cluster(serving: &Serving, cluster: &str) -> Result<(), Status> {
 
 /// Whether the call is for this life of this node; waits until it knows what the caller knew.
 async fn check(
-    serving: &Serving,
+    serving: &NodeState,
     cluster: &str,
     to: Option<&predis_proto::replica::Life>,
     metadata_index: u64,
@@ -78,7 +79,7 @@ async fn check(
     if to != Some(serving.identity) {
         return Err(Status::failed_precondition("the call is for another incarnation"));
     }
-    let mut index = serving.shards.copies.watch_metadata_index();
+    let mut index = serving.engine.replicas.watch_metadata_index();
     let applied = index.wait_for(|index| *index >= metadata_index);
     match tokio::time::timeout(CATCH_UP + 2 * serving.round_trip, applied).await {
         Ok(Ok(_)) => Ok(()),

@@ -1,10 +1,8 @@
 //! One task a replica: tells it what is new, one message after the other, and takes its answers to the shards.
 
 use super::{FAR_ROOM_BYTES, LARGE_BYTES, ROOM_BYTES, agenda::Agenda, exchange::Exchange, room::Room, wire};
-use crate::{
-    serving::Serving,
-    shards::{Outgoing, Queue},
-};
+use crate::state::NodeState;
+use predis_engine::{Outgoing, Queue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
 use predis_replica::Row;
 use predis_types::{Epoch, PartitionId, Replica, TenantId};
@@ -25,17 +23,18 @@ const EXCUSED: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Tells every replica what is new, for as long as the life lasts.
-pub async fn send(serving: Arc<Serving>) -> String {
+pub async fn send(serving: Arc<NodeState>) -> String {
     // Channels of its own: a page on its way must not be in the way of Raft and leases.
     let channels = Arc::new(serving.meta.channels().anew());
-    let mut replicas = serving.shards.streams.watch_replicas();
+    let mut replicas = serving.engine.replication.watch_replicas();
     let mut senders: JoinSet<()> = JoinSet::new();
     let mut running: BTreeMap<Replica, AbortHandle> = BTreeMap::new();
     loop {
         let lives = replicas.borrow_and_update().clone();
         running.retain(|life, task| lives.contains(life) && !task.is_finished());
         for life in lives {
-            let Some(queue) = serving.shards.streams.queue_to(life).filter(|_| !running.contains_key(&life))
+            let Some(queue) =
+                serving.engine.replication.queue_to(life).filter(|_| !running.contains_key(&life))
             else {
                 continue;
             };
@@ -64,7 +63,7 @@ pub async fn send(serving: Arc<Serving>) -> String {
 }
 
 struct Sender {
-    serving: Arc<Serving>,
+    serving: Arc<NodeState>,
     queue: Arc<Queue>,
     exchange: Exchange,
     /// What its last answer said of when it was given; 0: there was none yet.
@@ -83,11 +82,11 @@ impl Sender {
             let now_us = self.serving.clock.mono_us();
             if now_us.saturating_sub(beaten_us) >= BEAT.as_micros() as u64 {
                 beaten_us = now_us;
-                agenda.beat(self.serving.shards.streams.told(self.queue.to));
+                agenda.beat(self.serving.engine.replication.told(self.queue.to));
             }
             let due = agenda.due(news);
             let (outgoing, told) =
-                self.serving.shards.streams.parts(&self.queue, &due, self.room.of(self.most()));
+                self.serving.engine.replication.parts(&self.queue, &due, self.room.of(self.most()));
             agenda.told(&due, told);
             if outgoing.is_empty() {
                 continue;
@@ -97,10 +96,10 @@ impl Sender {
             let copies = outgoing.iter().any(|told| told.page.is_some());
             let began = tokio::time::Instant::now();
             let answered = self.ask(outgoing).await;
-            let shards = &self.serving.shards;
+            let shards = &self.serving.engine;
             // Over a long link it is not the nodes that take long.
             if copies && self.is_near() {
-                shards.streams.copying_took(began.elapsed().saturating_sub(self.serving.round_trip));
+                shards.replication.copying_took(began.elapsed().saturating_sub(self.serving.round_trip));
             }
             match answered {
                 Ok(reply) if reply.acks.len() == sent.len() => {
@@ -110,14 +109,14 @@ impl Sender {
                     shards.memory.told_full(&self.queue, full.collect());
                     let answers = sent.into_iter().zip(&reply.acks);
                     let answers = answers.map(|((id, epoch, _), ack)| (id, epoch, wire::heard(ack)));
-                    shards.streams.acknowledged(&self.queue, answers);
+                    shards.replication.acknowledged(&self.queue, answers);
                 }
                 failed => {
                     let reason = failed.err().unwrap_or_else(|| "not every part was answered".to_owned());
                     tracing::debug!(to = %self.queue.to.node, reason, "a replica did not hear");
                     // Of what was told before it is known that it was heard.
                     for (id, epoch, _) in sent.into_iter().filter(|(_, _, beat)| !beat) {
-                        shards.streams.unheard(&self.queue, id, epoch);
+                        shards.replication.unheard(&self.queue, id, epoch);
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -157,7 +156,7 @@ impl Sender {
             cluster: self.serving.topology.load().cluster.to_string(),
             from: Some(wire::life(self.serving.identity)),
             to: Some(wire::life(to)),
-            metadata_index: self.serving.shards.copies.begun_index(),
+            metadata_index: self.serving.engine.replicas.begun_index(),
             parts: wire::parts(outgoing),
             answered_us: self.answered_us,
             ..Default::default()

@@ -1,7 +1,10 @@
 //! Keeps in-sync sets what they should be: what the shards find due is proposed, many partitions in one command.
 
 use super::silence;
-use crate::{agent::carry_out, serving::Serving, shards::Due, supervisor::Desk};
+use crate::agent::carry_out;
+use crate::state::NodeState;
+use crate::supervisor::Desk;
+use predis_engine::Due;
 use predis_meta::{Action, InSyncChange, Outcome, limits::CHANGES_PER_COMMAND};
 use predis_raft::ProposeError;
 use predis_replica::SetChange;
@@ -16,12 +19,12 @@ const LIMIT: Duration = Duration::from_millis(400);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Proposes what is due, for as long as the life lasts.
-pub async fn keep_in_sync(serving: Arc<Serving>, desk: Arc<Desk>) -> String {
+pub async fn keep_in_sync(serving: Arc<NodeState>, desk: Arc<Desk>) -> String {
     loop {
-        let partitions = serving.shards.streams.changes_due().await;
+        let partitions = serving.engine.replication.changes_due().await;
         let leadership = serving.meta.leadership();
         let (mut changes, mut forsaken) = (Vec::new(), Vec::new());
-        for (id, due) in serving.shards.streams.changes(&partitions, None) {
+        for (id, due) in serving.engine.replication.changes(&partitions, None) {
             match due {
                 Due::Change(change) => changes.push((id, change)),
                 Due::Silence => forsaken.push(id),
@@ -44,7 +47,7 @@ pub async fn keep_in_sync(serving: Arc<Serving>, desk: Arc<Desk>) -> String {
 }
 
 /// Whether all of it was agreed on.
-async fn propose_all(serving: &Serving, changes: &[(PartitionId, SetChange)]) -> bool {
+async fn propose_all(serving: &NodeState, changes: &[(PartitionId, SetChange)]) -> bool {
     let mut agreed = true;
     for some in changes.chunks(CHANGES_PER_COMMAND) {
         agreed &= propose(serving, some).await;
@@ -55,17 +58,17 @@ async fn propose_all(serving: &Serving, changes: &[(PartitionId, SetChange)]) ->
 /// Gives those of these partitions to a replica that does not answer which are better off there; the changes that are
 /// due of the others.
 async fn step_aside(
-    serving: &Serving,
+    serving: &NodeState,
     forsaken: &[PartitionId],
     alive: &BTreeSet<Replica>,
 ) -> Vec<(PartitionId, SetChange)> {
     let (mut changes, mut asks) = (Vec::new(), Vec::new());
-    for (id, due) in serving.shards.streams.changes(forsaken, Some(alive)) {
+    for (id, due) in serving.engine.replication.changes(forsaken, Some(alive)) {
         match due {
             Due::Change(change) => changes.push((id, change)),
             Due::StepAside(to) => {
                 tracing::warn!(partition = id.0, %to, "its replicas live and do not answer: one of them takes over");
-                asks.extend(serving.shards.copies.step_aside(id, to));
+                asks.extend(serving.engine.replicas.step_aside(id, to));
             }
             Due::Silence => {}
         }
@@ -77,7 +80,7 @@ async fn step_aside(
 }
 
 /// Whether all of it was agreed on.
-async fn propose(serving: &Serving, due: &[(PartitionId, SetChange)]) -> bool {
+async fn propose(serving: &NodeState, due: &[(PartitionId, SetChange)]) -> bool {
     let action = Action::ChangeInSync { changes: due.iter().map(change).collect() };
     let actor = format!("node:{}", serving.node());
     let limit = LIMIT + 4 * serving.round_trip;
@@ -96,7 +99,7 @@ async fn propose(serving: &Serving, due: &[(PartitionId, SetChange)]) -> bool {
         }
     };
     for (id, change) in due.iter().filter(|(id, _)| refused.contains(id)) {
-        serving.shards.streams.not_changed(*id, change, certain);
+        serving.engine.replication.not_changed(*id, change, certain);
     }
     refused.is_empty()
 }

@@ -1,6 +1,7 @@
 //! Who is alive, though this node may not hear of them: the leader knows, of whom they get their leases.
 
-use crate::{serving::Serving, supervisor::Desk};
+use crate::state::NodeState;
+use crate::supervisor::Desk;
 use predis_proto::node::{HeardReply, HeardRequest, node_client::NodeClient};
 use predis_types::{Incarnation, NodeId, Replica};
 use std::{collections::BTreeSet, time::Duration};
@@ -9,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 const LIMIT: Duration = Duration::from_millis(200);
 
 /// Those of whom the leader has heard lately; nobody when it does not say.
-pub(super) async fn alive(serving: &Serving, desk: &Desk) -> BTreeSet<Replica> {
+pub(super) async fn alive(serving: &NodeState, desk: &Desk) -> BTreeSet<Replica> {
     let meta = &serving.meta;
     let leadership = meta.leadership();
     if leadership.is_me {

@@ -1,8 +1,8 @@
 //! What replicas are told and answer, between protocol buffers and the domain's types.
 
-use crate::shards::{Heard, Outgoing, Page};
 use bytes::Bytes;
 use predis_changes::Changes;
+use predis_engine::{Heard, Outgoing, Page};
 use predis_proto::replica as wire;
 use predis_replica::{Ack, Cursor, Entries, EpochEnd, PageHead, Part, Row, Run};
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};

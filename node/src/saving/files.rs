@@ -6,9 +6,9 @@
 //! ```
 //! There are two sets of segments, S, used in turn, and the index is written last: a save that is cut off leaves the one before.
 
-use crate::shards::Saved;
 use bytes::{Buf, Bytes};
 use crc::{CRC_32_ISO_HDLC, Crc, Table};
+use predis_engine::Saved;
 use predis_raft::Disk;
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};

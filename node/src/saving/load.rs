@@ -2,37 +2,37 @@
 //!
 //! What a clean stop saved is loaded at the start. Older saves take memory only if a partition has nothing better.
 
-use crate::serving::Serving;
+use crate::state::NodeState;
 use predis_meta::HOLDERS_VERSION;
 use predis_types::{PartitionId, lock};
 use std::{collections::BTreeSet, io, sync::atomic::Ordering::Relaxed};
 
 /// Chooses what the first incarnation of a process loads. Call it before that incarnation serves.
-pub fn begin_loading(serving: &Serving) {
+pub fn begin_loading(serving: &NodeState) {
     let (saves, state) = (&serving.saves, serving.meta.published().state);
-    saves.start.current.iter().for_each(|(id, saved)| serving.shards.copies.begin_loading(*id, saved));
+    saves.start.current.iter().for_each(|(id, saved)| serving.engine.replicas.begin_loading(*id, saved));
     // A leader of an older release does not ask for replicas on disk.
     let is_needed = |id: &PartitionId| {
         state.level() < HOLDERS_VERSION || state.partition(*id).is_some_and(|partition| partition.is_vacant())
     };
-    request(serving, serving.shards.partitions.count().iter().filter(is_needed));
+    request(serving, serving.engine.partitions.count().iter().filter(is_needed));
 }
 
 /// Has these partitions loaded soon, as far as they are on the disk.
-pub(super) fn request(serving: &Serving, partitions: impl Iterator<Item = PartitionId>) {
+pub(super) fn request(serving: &NodeState, partitions: impl Iterator<Item = PartitionId>) {
     let (saves, wanted) = (&serving.saves, partitions.collect::<BTreeSet<_>>());
     let on_disk: Vec<_> =
         lock(&saves.on_disk).iter().filter(|(id, _)| wanted.contains(id)).cloned().collect();
-    on_disk.iter().for_each(|(id, saved)| serving.shards.copies.begin_loading(*id, saved));
-    if !serving.shards.copies.loading().is_empty() {
+    on_disk.iter().for_each(|(id, saved)| serving.engine.replicas.begin_loading(*id, saved));
+    if !serving.engine.replicas.loading().is_empty() {
         saves.is_loading.store(true, Relaxed);
         saves.wanted.notify_one();
     }
 }
 
 /// Loads what was requested. If it is cancelled, the next call starts again: changes are absolute, so they may be repeated.
-pub(super) async fn load(serving: &Serving) {
-    let (saves, copies) = (&serving.saves, &serving.shards.copies);
+pub(super) async fn load(serving: &NodeState) {
+    let (saves, copies) = (&serving.saves, &serving.engine.replicas);
     while !copies.loading().is_empty() {
         let index = &mut *saves.files.lock().await;
         let wanted: BTreeSet<PartitionId> = copies.loading().into_iter().collect();

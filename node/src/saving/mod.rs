@@ -13,14 +13,15 @@ mod report;
 mod write;
 
 pub use load::begin_loading;
+pub use predis_server::snapshots::{SAVE, ensure_allowed, period_s};
 pub use report::report;
 pub use write::{at_stop, snapshot};
 
-use crate::serving::Serving;
-use crate::shards::Saved;
+use crate::state::NodeState;
 use files::Index;
-use predis_meta::ClusterState;
-use predis_raft::Disk;
+use predis_engine::Saved;
+use predis_raft::{Disk, Pending};
+use predis_server::snapshots::{SnapshotStatus, Snapshots};
 use predis_types::{
     Incarnation, PartitionId, lock,
     planted::{self, Bug},
@@ -35,9 +36,6 @@ use std::sync::{
 };
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
-
-/// The setting that says when nodes save: `no`, `stop`, or also every so many seconds.
-pub const SAVE: &str = "save";
 
 /// A retained replica is kept this long for the supervisor to assign it to its node again, in microseconds.
 const REASSIGNED_US: u64 = 5_000_000;
@@ -77,20 +75,6 @@ struct Start {
     /// The replicas that this clean stop saved. Nothing was written to them since.
     current: Vec<(PartitionId, Saved)>,
     has_snapshots: bool,
-}
-
-/// Every how many seconds nodes take a snapshot, if they do.
-pub fn period_s(state: &ClusterState) -> Option<u64> {
-    state.config().get(SAVE)?.parse().ok()
-}
-
-/// Refuses where no key may be written to a disk.
-pub fn ensure_allowed(state: &ClusterState) -> Result<(), &'static str> {
-    if state.config().get(SAVE).is_some_and(|value| value == "no") {
-        Err("the cluster's setting save is no")
-    } else {
-        Ok(())
-    }
 }
 
 impl Saves {
@@ -151,40 +135,33 @@ impl Saves {
     fn note_index(&self, index: &Index) {
         lock(&self.on_disk).clone_from(&index.copies);
     }
+}
 
-    /// When the last snapshot was done, or else the process started, in seconds since the Unix epoch.
-    pub fn last_s(&self) -> u64 {
-        self.last_s.load(Relaxed)
+impl Snapshots for NodeState {
+    fn take(&self) -> Pending<'_, io::Result<()>> {
+        Box::pin(snapshot(self))
     }
 
-    /// Has a snapshot taken soon.
-    pub fn want(&self) {
-        self.asked.fetch_add(1, Relaxed);
-        self.is_wanted.store(true, Relaxed);
-        self.wanted.notify_one();
+    fn schedule(&self) {
+        self.saves.asked.fetch_add(1, Relaxed);
+        self.saves.is_wanted.store(true, Relaxed);
+        self.saves.wanted.notify_one();
     }
 
-    /// Whether a snapshot is wanted or under way, and whether the last has failed.
-    pub fn progress(&self) -> [bool; 2] {
-        [self.answered.load(Acquire) < self.asked.load(Relaxed), self.has_failed.load(Relaxed)]
-    }
-
-    /// For INFO, after so many effects.
-    pub fn facts(&self, effects: Option<u64>) -> impl Iterator<Item = (&'static str, String)> {
-        let changes = effects.map(|effects| effects.saturating_sub(self.effects.load(Relaxed)));
-        [
-            ("loading", u8::from(self.is_loading.load(Relaxed)).to_string()),
-            ("rdb_bgsave_in_progress", u8::from(self.progress()[0]).to_string()),
-            ("rdb_last_save_time", self.last_s().to_string()),
-            ("rdb_last_bgsave_status", if self.has_failed.load(Relaxed) { "err" } else { "ok" }.to_owned()),
-        ]
-        .into_iter()
-        .chain(changes.map(|count| ("rdb_changes_since_last_save", count.to_string())))
+    fn status(&self) -> SnapshotStatus {
+        let saves = &self.saves;
+        SnapshotStatus {
+            is_loading: saves.is_loading.load(Relaxed),
+            is_in_progress: saves.answered.load(Acquire) < saves.asked.load(Relaxed),
+            has_failed: saves.has_failed.load(Relaxed),
+            last_save_s: saves.last_s.load(Relaxed),
+            effects_at_last_save: saves.effects.load(Relaxed),
+        }
     }
 }
 
 /// Loads saved replicas, frees retained ones that are no longer needed, and takes snapshots. Never ends.
-pub async fn keep(serving: Arc<Serving>) -> String {
+pub async fn keep(serving: Arc<NodeState>) -> String {
     let mut tried_us = serving.clock.mono_us();
     loop {
         load::load(&serving).await;
@@ -201,11 +178,11 @@ pub async fn keep(serving: Arc<Serving>) -> String {
 }
 
 /// Frees the retained replicas of partitions that have restarted elsewhere, or that other nodes replicate without this one.
-fn prune(serving: &Serving) {
+fn prune(serving: &NodeState) {
     let state = serving.meta.published().state;
     let may_be_reassigned = serving.clock.mono_us() < serving.booted_us + REASSIGNED_US;
     let enough = state.cluster().map_or(1, |cluster| usize::from(cluster.copies.min(2)));
-    serving.shards.copies.prune_retained(|id, saved| {
+    serving.engine.replicas.prune_retained(|id, saved| {
         state.partition(id).is_some_and(|partition| {
             let is_served_elsewhere = partition.primary.is_some_and(|primary| primary != serving.identity);
             let is_wanted = may_be_reassigned

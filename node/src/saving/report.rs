@@ -1,7 +1,8 @@
 //! Tells the supervisor which replicas this node could resume partitions from.
 
 use super::load;
-use crate::{serving::Serving, shards::Saved};
+use crate::state::NodeState;
+use predis_engine::Saved;
 use predis_meta::{Ack, ClusterState};
 use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest};
 use predis_types::{PartitionId, lock};
@@ -14,14 +15,14 @@ const EXPECTED_US: u64 = 60_000_000;
 const CATCH_UP: Duration = Duration::from_millis(200);
 
 /// Starts to load the partitions that the request names, and lists the replicas in memory and on disk.
-pub async fn report(serving: &Serving, request: &SavedRequest) -> SavedReply {
-    let mut applied = serving.shards.copies.watch_metadata_index();
+pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
+    let mut applied = serving.engine.replicas.watch_metadata_index();
     let caught_up = applied.wait_for(|index| *index >= request.metadata_index);
     let is_behind = tokio::time::timeout(CATCH_UP, caught_up).await.is_err();
     load::request(serving, request.load.iter().filter_map(|id| u16::try_from(*id).ok()).map(PartitionId));
 
     let (copies, start, state) =
-        (&serving.shards.copies, &serving.saves.start, serving.meta.published().state);
+        (&serving.engine.replicas, &serving.saves.start, serving.meta.published().state);
     // Read before the lists, so that a replica that has just been loaded is in one of the two.
     let is_loading = is_behind || !copies.loading().is_empty();
     let mut in_memory: BTreeMap<PartitionId, Saved> = copies.retained().into_iter().collect();

@@ -7,11 +7,9 @@ use super::{
     files::{Index, Writer},
     load::load,
 };
-use crate::{
-    serving::Serving,
-    shards::{Piece, Saved},
-    supervisor::{Replies, rank_of},
-};
+use crate::state::NodeState;
+use crate::supervisor::{Replies, rank_of};
+use predis_engine::{Piece, Saved};
 use predis_meta::{ClusterState, PartitionState};
 use predis_replica::Cursor;
 use predis_types::{
@@ -29,11 +27,11 @@ use std::{
 const ASK: Duration = Duration::from_millis(250);
 
 /// Writes the partitions that this node serves, each as of a moment of its own.
-pub async fn snapshot(serving: &Serving) -> io::Result<()> {
+pub async fn snapshot(serving: &NodeState) -> io::Result<()> {
     let (saves, state) = (&serving.saves, serving.meta.published().state);
     let index = &mut *saves.files.lock().await;
     let (asked, effects) =
-        (saves.asked.fetch_add(1, Relaxed) + 1, serving.shards.streams.effect_counts().total());
+        (saves.asked.fetch_add(1, Relaxed) + 1, serving.engine.replication.effect_counts().total());
     let mut writer = Writer::after(index, &*saves.disk);
     let written = async {
         if !serving.lease.is_valid() {
@@ -65,13 +63,13 @@ pub async fn snapshot(serving: &Serving) -> io::Result<()> {
 }
 
 async fn write_served(
-    serving: &Serving,
+    serving: &NodeState,
     writer: &mut Writer<'_>,
     id: PartitionId,
     lost: u64,
 ) -> io::Result<()> {
     let failed = |error| io::Error::other(format!("partition {id}: {error}"));
-    let mut reading = serving.shards.backup.read_partition(id).map_err(failed)?;
+    let mut reading = serving.engine.backup.read_partition(id).map_err(failed)?;
     let mut tenants = BTreeSet::new();
     while let Some(piece) = reading.next().await {
         let changes = match piece.map_err(failed)? {
@@ -101,7 +99,7 @@ async fn write_served(
 }
 
 /// Writes the replicas that may be the last of their partitions. The node must have retained them, and serve nothing any more.
-pub async fn at_stop(serving: &Serving) -> io::Result<()> {
+pub async fn at_stop(serving: &NodeState) -> io::Result<()> {
     let (saves, state) = (&serving.saves, serving.meta.published().state);
     if ensure_allowed(&state).is_err() {
         let index = &mut *saves.files.lock().await;
@@ -112,7 +110,7 @@ pub async fn at_stop(serving: &Serving) -> io::Result<()> {
     let may_be_last = |partition: &PartitionState| {
         partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
     };
-    let mut last = serving.shards.copies.retained();
+    let mut last = serving.engine.replicas.retained();
     last.retain(|(id, _)| {
         state.partition(*id).is_some_and(may_be_last) && !planted::active(Bug::StopWithoutSave)
     });
@@ -143,8 +141,8 @@ pub async fn at_stop(serving: &Serving) -> io::Result<()> {
     writer.finish(written, index).await
 }
 
-async fn write_retained(serving: &Serving, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
-    let copies = &serving.shards.copies;
+async fn write_retained(serving: &NodeState, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
+    let copies = &serving.engine.replicas;
     let Some(saved) = copies.begin_saving(id) else { return Ok(()) };
     let (mut from, mut unread) = (Some(Cursor::default()), Vec::new());
     while let Some(cursor) = from {

@@ -7,7 +7,8 @@ use super::{
     rounds::Rounds,
     unheard::{Silences, is_unheard},
 };
-use crate::{config::Profile, links};
+use crate::config::Profile;
+use crate::links;
 use predis_meta::ClusterState;
 use predis_proto::node::Wait;
 use predis_raft::MetaRaft;
@@ -122,7 +123,7 @@ impl Desk {
     /// Watches for moments in which this process, or its machine, stood still. Never ends.
     pub async fn watch_time(self: Arc<Self>) {
         loop {
-            crate::cadence::beat(&*self.clock, PULSE).await;
+            predis_server::cadence::beat(&*self.clock, PULSE).await;
             drop(self.lock());
         }
     }

@@ -32,11 +32,9 @@ pub use steer::steer;
 pub use survey::{Answered, Has, ask_all, most};
 pub use vacancy::{LOST_AFTER, Resumption, resumption};
 
-use crate::{
-    config::Profile,
-    io::{Io, Worker},
-    regions,
-};
+use crate::config::Profile;
+use crate::io::{Io, Worker};
+use crate::regions;
 use predis_meta::{Action, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND};
 use predis_raft::{Leadership, MetaRaft, Published};
 use predis_types::{Clock, Incarnation, NodeId};
@@ -129,7 +127,7 @@ impl Supervisor {
             }
             if leadership.is_me {
                 self.tend().await;
-                crate::cadence::beat(&*self.clock, self.profile.supervise).await;
+                predis_server::cadence::beat(&*self.clock, self.profile.supervise).await;
             } else {
                 // Nothing to do until leadership changes.
                 self.meta.leadership_changed(leadership).await;

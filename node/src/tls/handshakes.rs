@@ -1,7 +1,7 @@
 //! How handshakes ended, counted by port, and told to those who want to know.
 
 use super::Tls;
-use crate::access::{Reason, Refusal};
+use predis_access::{Reason, Refusal};
 use std::{
     net::SocketAddr,
     sync::atomic::{AtomicU64, Ordering::Relaxed},

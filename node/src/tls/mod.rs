@@ -25,10 +25,11 @@ mod words;
 pub use error::TlsError;
 pub(crate) use handshakes::{Outcome, Port};
 
-use crate::{access::Access, io::Listener};
+use crate::io::Listener;
 use arc_swap::ArcSwap;
 use configs::Configs;
 use handshakes::Handshakes;
+use predis_access::Access;
 use predis_raft::Connector;
 use predis_types::Clock;
 use std::{path::PathBuf, sync::Arc};

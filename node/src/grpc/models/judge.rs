@@ -1,9 +1,7 @@
 //! What one node tells a trainer: which models decide there, what its shadows say, and how well it serves.
 
-use crate::{
-    node::Running,
-    shards::{InForce, Judged, Known},
-};
+use crate::node::Running;
+use predis_engine::{InForce, Judged, Known};
 use predis_proto::admin::{JudgeModelsReply, Judgement, ModelsInForce, ShadowScore};
 use predis_resp::CommandId;
 use predis_shard::Shard;
@@ -13,7 +11,7 @@ const FAULTS: [&str; 4] = ["OOM", "AMBIGUOUS", "CLUSTERDOWN", "NOREPLICAS"];
 
 pub(super) fn reply(running: &Running) -> JudgeModelsReply {
     let (serving, stats) = (&running.serving, running.front.stats());
-    let (memory, state) = (&serving.shards.memory, serving.meta.published().state);
+    let (memory, state) = (&serving.engine.memory, serving.meta.published().state);
     let tenants = || state.tenants().values();
     let on_keys = CommandId::ALL.iter().filter(|id| Shard::executes(**id)).map(|id| stats.latency(*id));
     let (commands, command_ns) =

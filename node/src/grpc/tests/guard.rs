@@ -1,14 +1,12 @@
 //! Who may call what: every method of the descriptors, every role, tenants, tokens, and what is noted of refusals.
 
 use super::{Rig, START_MS, by, new_token, token};
-use crate::{
-    access::{Entry, Reason},
-    grpc::{
-        Caller,
-        guard::{Guarded, METHODS, Method, Scope},
-    },
-    io::Peer,
+use crate::grpc::{
+    Caller,
+    guard::{Guarded, METHODS, Method, Scope},
 };
+use crate::io::Peer;
+use predis_access::{Entry, Reason};
 use predis_meta::Action;
 use predis_proto::admin::{
     AddTokenRequest, ListAuditRequest, ListTenantsRequest, ListUsersRequest, SetWeightRequest, StatusRequest,

@@ -10,14 +10,11 @@ mod recover;
 mod replica;
 
 use super::{Shared, audit, backup::Backup, change::Admin, cluster, config, guard::Guarded, tenants, users};
-use crate::{
-    access::Access,
-    config::Profile,
-    node::Status as Running,
-    steady::SteadyTime,
-    supervisor::{Damping, Desk},
-    tunables::Tunables,
-};
+use crate::config::Profile;
+use crate::node::Status as Running;
+use crate::supervisor::{Damping, Desk};
+use predis_access::Access;
+use predis_engine::steady::SteadyTime;
 use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, ClusterState, MetaCommand, NewMember, NewTenant, TenantPlacement,
     TenantSettings, VERSION,
@@ -30,6 +27,7 @@ use predis_proto::admin::{
     users_client::UsersClient, users_server::UsersServer,
 };
 use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, Options, Pending, Timing};
+use predis_server::tunables::Tunables;
 use predis_types::{
     ClusterId, Incarnation, ManualClock, NodeId, PartitionCount, Secret, TenantId, probe::NoProbe,
 };
@@ -157,7 +155,7 @@ impl Rig {
         let access = Arc::new(Access::new(clock.clone(), false));
         access.update(&meta.published());
         let desk = Arc::new(Desk::new(meta.clone(), clock.clone(), Profile::lan()));
-        let tunables = Tunables::of(None, 100, 0);
+        let tunables = Tunables::new(None, 100, 0);
         let status = Arc::new(Running::new(meta.clone(), desk.clone(), None, tunables));
         let shared = Shared {
             node: NodeId(1),

@@ -85,7 +85,7 @@ impl Rig {
     fn refusal(&self) -> String {
         let refusals = self.access.refusals();
         let [entry] = refusals.as_slice() else { panic!("{refusals:?}") };
-        assert_eq!(entry.refusal.reason, crate::access::Reason::Certificate);
+        assert_eq!(entry.refusal.reason, predis_access::Reason::Certificate);
         assert_eq!(entry.refusal.context, "resp");
         assert!(entry.refusal.client.starts_with("127.0.0.1:"), "{entry:?}");
         entry.refusal.object.clone()

@@ -1,0 +1,94 @@
+//! Collections among members of two versions, and within a budget.
+
+use super::*;
+use predis_types::packed::{Unpack, pack};
+
+#[test]
+fn a_type_is_written_once_all_members_know_it() {
+    let rig = Rig::with_memory(1, 1 << 20);
+    rig.engine.executor.set_metadata_version(4);
+    assert!(
+        matches!(rig.call("HSET h a 1"), Came::Reply(Reply::Error(words)) if words.contains("all nodes are upgraded"))
+    );
+    assert!(matches!(rig.call("COPY h h DB 1"), Came::Reply(Reply::Error(_))));
+    assert_eq!(rig.call("HGET h a"), Came::Reply(Reply::Null));
+    rig.engine.executor.set_metadata_version(5);
+    assert_eq!(rig.call("HSET h a 1"), Came::Reply(Reply::Integer(1)));
+}
+
+#[test]
+fn a_collection_stops_growing_before_it_would_evict_itself() {
+    let rig = Rig::with_memory(1, 50_000);
+    rig.engine.executor.set_metadata_version(5);
+    let added = (0..5_000)
+        .filter(|name| rig.call(&format!("HSET h f{name} value")) == Came::Reply(Reply::Integer(1)));
+    let added = added.count() as i64;
+    assert!((1_000..2_000).contains(&added) && rig.used() <= 50_000, "{added}");
+    assert_eq!(rig.call("HLEN h"), Came::Reply(Reply::Integer(added)));
+}
+
+#[test]
+fn a_turn_that_went_over_a_large_collection_is_over() {
+    let rig = Rig::with_memory(1, 1 << 30);
+    rig.engine.executor.set_metadata_version(5);
+    rig.call(&(0..20_000).fold("SADD s".to_owned(), |line, member| line + " " + &member.to_string()));
+    for (line, is_over) in
+        [("SSCAN s 0", false), ("SINTER s none", false), ("SMEMBERS s", true), ("RENAME s t", true)]
+    {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let mut turn = rig.engine.executor.batch(Caller::new(TENANT, Protocol::Resp2), 0);
+        let request = Request {
+            command: predis_resp::lookup(&args).unwrap(),
+            args: &args,
+            owned: &[],
+            hash: turn.hash(b"s"),
+        };
+        let asked =
+            KeyCommand { partition: PartitionId(0), request, tracked_reader: None, may_use_replica: false };
+        turn.execute(&asked, (&mut Default::default(), &mut Vec::new(), &mut Default::default())).unwrap();
+        assert_eq!(turn.must_end(), is_over, "{line}");
+    }
+}
+
+/// Fills collections of each order that are many pages long.
+pub(super) fn fill_large(rig: &Rig) {
+    (0..1500).for_each(|number| (0..4).for_each(|kind| churn(rig, kind, number)));
+}
+
+/// Changes them in one of 100 ways.
+pub(super) fn churn(rig: &Rig, way: u64, number: u64) {
+    let long = format!("{number:0200}");
+    rig.ask(
+        0,
+        commands(&[&match (way, way % 12) {
+            (96, _) => "LTRIM list 700 703".to_owned(),
+            (97, _) => "ZREMRANGEBYRANK zset 3 -1".to_owned(),
+            (98, _) => "DEL hash".to_owned(),
+            (99, _) => "COPY list hash REPLACE".to_owned(),
+            (_, 0) => format!("RPUSH list {long}"),
+            (_, 1) => format!("HSET hash {number} {way}{long}"),
+            (_, 2) => format!("ZADD zset {way} {long}"),
+            (_, 3) => format!("XADD stream * f {long}"),
+            (_, 4) => format!("LPUSH list {long}"),
+            (_, 5) => format!("RPOP list {}", number / 4),
+            (_, 6) => format!("LSET list {number} other"),
+            (_, 7) => format!("HDEL hash {number}"),
+            (_, 8) => format!("ZREM zset {long}"),
+            (_, 9) => format!("XTRIM stream MAXLEN {}", 1000 + number),
+            _ => format!("EXPIRE list {}", 1 + number),
+        }]),
+    );
+}
+
+/// A shard's collections with their expiry, their fields sorted.
+pub(super) fn sorted(shard: &predis_shard::Shard) -> Vec<(bytes::Bytes, Option<u64>, Vec<u8>)> {
+    let entries = shard.iterate(TENANT, Default::default(), usize::MAX, u64::MAX).unwrap().entries;
+    let fields = |packed: &[u8]| pack(Unpack(packed).collect::<std::collections::BTreeSet<_>>());
+    entries.into_iter().map(|entry| (entry.key, entry.expire_at_ms, fields(entry.value.parts().1))).collect()
+}
+
+impl Rig {
+    pub(super) fn sorted(&self) -> Vec<(bytes::Bytes, Option<u64>, Vec<u8>)> {
+        sorted(&self.engine.partitions.all()[0].lock().replica.as_ref().unwrap().shard)
+    }
+}

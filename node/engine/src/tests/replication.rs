@@ -1,0 +1,294 @@
+//! Two nodes' shards, told by hand what one has for the other.
+
+use super::*;
+use crate::{Due, Heard, Queue};
+use predis_changes::{Changes, Laid};
+use predis_replica::{Entries, Run};
+use predis_resp::LONG_BYTES;
+use predis_types::Clock;
+use std::sync::atomic::Ordering::Relaxed;
+
+const PARTITION: PartitionId = PartitionId(0);
+
+/// Two rigs of one partition; the first is the primary.
+struct Pair {
+    first: Rig,
+    second: Rig,
+}
+
+impl Pair {
+    fn new() -> Pair {
+        let (first, second) = (Rig::with_hold(1, HOLD_US), Rig::of(OTHER));
+        let pair = Pair { first, second };
+        pair.agree(ME, 2, members(1, &[ME]));
+        pair
+    }
+
+    /// Both apply a state, in which both are seated.
+    fn agree(&self, primary: Replica, epoch: u64, members: Members) {
+        let members = Members { lost: 7, seated: [ME, OTHER].into(), ..members };
+        self.first.hold(0, Some(primary), epoch, members.clone());
+        self.second.hold(0, Some(primary), epoch, members);
+    }
+
+    fn queue(&self) -> Arc<Queue> {
+        self.first.engine.replication.queue_to(OTHER).unwrap()
+    }
+
+    /// Tells the second what is new until nothing is; `lost` says which calls do not arrive.
+    fn tell(&self, mut lost: impl FnMut() -> bool) -> usize {
+        let mut calls = 0;
+        loop {
+            let (told, _) = self.first.engine.replication.parts(&self.queue(), &[(PARTITION, false)], 1000);
+            let Some(told) = told.into_iter().next() else { return calls };
+            calls += 1;
+            assert!(calls < 10_000, "it never ends");
+            let epoch = told.part.epoch;
+            if lost() {
+                self.first.engine.replication.unheard(&self.queue(), PARTITION, epoch);
+                continue;
+            }
+            let heard = self.second.engine.replicas.receive(ME, [told], None)[0];
+            if lost() {
+                self.first.engine.replication.unheard(&self.queue(), PARTITION, epoch);
+                continue;
+            }
+            self.first.engine.replication.acknowledged(&self.queue(), [(PARTITION, epoch, heard)]);
+        }
+    }
+
+    /// The second is in sync and becomes the primary; the first is gone.
+    fn fail_over(&self) {
+        self.agree(ME, 2, members(2, &[ME, OTHER]));
+        let alone = |version| Members { lost: 7, ..members(version, &[OTHER]) };
+        self.second.hold(0, None, 3, alone(3));
+        self.second.hold(0, Some(OTHER), 4, alone(3));
+    }
+}
+
+#[test]
+fn what_one_did_the_other_has_when_it_takes_over() {
+    let pair = Pair::new();
+    pair.tell(|| false);
+    let line = ["SET a 1", "APPEND a 23", "SET b x PX 5000", "SET c gone", "DEL c", "INCR n"];
+    pair.first.ask(0, commands(&line));
+    pair.tell(|| false);
+    pair.fail_over();
+    let answers = pair.second.ask(0, commands(&["GET a", "GET b", "PTTL b", "EXISTS c", "GET n"]));
+    assert_eq!(answers, [text("123"), text("x"), number(5000), number(0), text("1")]);
+    assert_eq!(pair.second.used(), pair.first.used());
+}
+
+#[test]
+fn a_copy_is_made_page_by_page_while_writes_go_on_and_calls_are_lost() {
+    for seed in 0..20 {
+        let pair = Pair::new();
+        let mut rng = SplitMix64::new(seed);
+        // Whoever is late finds the log gone: it needs a copy.
+        pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+        let key = |n: u64| format!("key-{n}");
+        for n in 0..2000 {
+            pair.first.ask(0, commands(&[&format!("SET {} {n}", key(n))]));
+        }
+        pair.agree(ME, 2, members(2, &[ME]));
+        let mut step = 0u64;
+        let first = &pair.first;
+        let calls = pair.tell(|| {
+            step += 1;
+            if step < 200 {
+                let n = predis_types::Rng::below(&mut rng, 2000);
+                first.ask(
+                    0,
+                    commands(&[&format!("APPEND {} +{step}", key(n)), &format!("DEL {}", key(n / 2))]),
+                );
+            }
+            predis_types::Rng::below(&mut rng, 5) == 0
+        });
+        assert!(calls > 20, "it took pages: {calls}");
+        pair.fail_over();
+        for n in 0..2000 {
+            let line = format!("GET {}", key(n));
+            assert_eq!(
+                pair.second.ask(0, commands(&[&line])),
+                pair.first.ask(0, commands(&[&line])),
+                "{line}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_value_larger_than_all_that_is_kept_reaches_a_replica_in_sync() {
+    let pair = Pair::new();
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(2, &[ME, OTHER]));
+    let value = "v".repeat(65 << 20);
+    pair.first.ask(0, commands(&["SET a 1", &format!("SET b {value}"), "SET c 3"]));
+    pair.queue().excuse_until(2_000_000 + pair.first.clock.mono_us());
+    pair.first.clock.advance_ms(1999);
+    assert_eq!(pair.first.engine.replication.changes(&[PARTITION], None), [], "it is on its way");
+    pair.tell(|| false);
+    pair.first.clock.advance_ms(1);
+    assert_eq!(pair.first.engine.replication.changes(&[PARTITION], None), []);
+    pair.fail_over();
+    let answers = pair.second.ask(0, commands(&["GET a", "STRLEN b", "GET c"]));
+    assert_eq!(answers, [text("1"), number(65 << 20), text("3")]);
+}
+
+#[test]
+fn no_long_value_is_copied_while_its_partition_is_locked() {
+    let pair = Pair::new();
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(2, &[ME, OTHER]));
+    // Too long for a device, which would have a copy.
+    let value = Bytes::from(vec![b'v'; 5 * LONG_BYTES]);
+    let owned = [Bytes::from_static(b"SET"), Bytes::from_static(b"k"), value.clone()];
+    let args = owned.each_ref().map(|arg| &arg[..]);
+    let mut turn =
+        pair.first.engine.executor.batch(Caller::new(TENANT, Protocol::Resp2), pair.first.clock.mono_us());
+    let asked = asked(&turn, PARTITION, &args);
+    let asked = KeyCommand { request: Request { owned: &owned, ..asked.request }, ..asked };
+    assert!(matches!(
+        turn.execute(&asked, (&mut BytesMut::new(), &mut Vec::new(), &mut Default::default())),
+        Ok(())
+    ));
+    drop(turn);
+    let stored = |rig: &Rig| {
+        let calls = commands(&["GET k"]);
+        let replied =
+            rig.engine.executor.execute_all(Caller::new(TENANT, Protocol::Resp2), PARTITION, &calls);
+        let replied = replied.now_or_never().unwrap().remove(0).unwrap();
+        replied.long[0].bytes.clone()
+    };
+    assert_eq!(stored(&pair.first).as_ptr(), value.as_ptr());
+    // As a message brings it.
+    let mut told =
+        pair.first.engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+    let (runs, mut message) = (told.part.entries.runs().to_vec(), Vec::new());
+    told.part.entries.row().put_into(&mut message);
+    let (changes, _) = Changes::take_out(&message.into()).unwrap();
+    let Some(Laid::Apart(change)) = changes.iter().last() else { panic!("it is among others") };
+    told.part.entries = Entries::new(runs, changes).unwrap();
+    let heard = pair.second.engine.replicas.receive(ME, [told], None)[0];
+    pair.first.engine.replication.acknowledged(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
+    pair.tell(|| false);
+    pair.fail_over();
+    assert!(change.as_ptr_range().contains(&stored(&pair.second).as_ptr()));
+    assert_eq!(stored(&pair.second), value);
+}
+
+#[test]
+fn pages_wait_for_the_copy_rate_and_entries_do_not() {
+    let pair = Pair::new();
+    let Rig { engine, clock, .. } = &pair.first;
+    pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+    let value = "v".repeat(100);
+    for n in 0..2000 {
+        pair.first.ask(0, commands(&[&format!("SET key-{n} {value}")]));
+    }
+    engine.replication.set_copy_rate(Some(64 << 10));
+    pair.agree(ME, 2, members(2, &[ME]));
+    pair.tell(|| false);
+    let mut waited = 0;
+    while engine.replication.progress().copying > 0 {
+        pair.first.ask(0, commands(&[&format!("SET key-{waited} new")]));
+        let told = engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+        assert!(told.part.entries.len() == 1 && told.part.page.is_none());
+        let heard = pair.second.engine.replicas.receive(ME, [told], None).remove(0);
+        engine.replication.acknowledged(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
+        clock.advance_ms(100);
+        waited += 1;
+        pair.tell(|| false);
+    }
+    // Some 230 KiB.
+    assert!((30..45).contains(&waited), "{waited} times 100 ms");
+    pair.fail_over();
+    let answers = pair.second.ask(0, commands(&["GET key-3", "STRLEN key-1999"]));
+    assert_eq!(answers, [text("new"), number(100)]);
+}
+
+#[tokio::test]
+async fn under_quorum_replies_wait_for_everybody_in_sync_and_writes_for_enough_of_them() {
+    let pair = Pair::new();
+    pair.first.engine.memory.configure_tenant(TENANT, PolicyKind::Lru, None, true);
+    pair.first.engine.replication.set_min_in_sync(2);
+    let few = pair.first.ask(0, commands(&["SET k v", "GET k"]));
+    assert_eq!(few, [Came::Refused(Rejection::NoReplicas), nil()]);
+    assert_eq!(pair.first.ask(0, KeyspaceCommand::Flush), [Came::Refused(Rejection::NoReplicas)]);
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(2, &[ME, OTHER]));
+    let written = pair.first.submit(0, TENANT, commands(&["SET k v"]));
+    let read = pair.first.submit(0, TENANT, commands(&["GET k"]));
+    assert!(matches!((&written, &read), (Submitted::Waiting(_), Submitted::Waiting(_))));
+    let waiting = tokio::spawn(async { (written.answers().await, read.answers().await) });
+    pair.tell(|| false);
+    assert_eq!(waiting.await.unwrap(), (vec![ok()], vec![text("v")]));
+    assert_eq!(pair.first.ask(0, commands(&["GET k"])), [text("v")], "nothing is left to wait for");
+    // What the other one never got is on one copy, once that has left: nobody is told that it is safe.
+    let (alone, seen) = (commands(&["SET k alone"]), commands(&["GET k"]));
+    let alone = tokio::spawn(pair.first.submit(0, TENANT, alone).answers());
+    let seen = tokio::spawn(pair.first.submit(0, TENANT, seen).answers());
+    tokio::task::yield_now().await;
+    pair.agree(ME, 2, members(3, &[ME]));
+    assert_eq!(alone.await.unwrap(), [Came::Refused(Rejection::Suppressed)]);
+    assert_eq!(seen.await.unwrap(), [text("alone")]);
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(4, &[ME, OTHER]));
+    // One that is deposed meanwhile cannot say what came of it.
+    let lost = tokio::spawn(pair.first.submit(0, TENANT, commands(&["SET k w"])).answers());
+    pair.first.hold(0, Some(OTHER), 3, Members { lost: 7, ..members(5, &[OTHER]) });
+    assert_eq!(lost.await.unwrap(), [Came::Refused(Rejection::Suppressed)]);
+}
+
+#[test]
+fn who_is_not_the_primary_of_the_epoch_is_not_listened_to() {
+    let pair = Pair::new();
+    pair.first.ask(0, commands(&["SET k v"]));
+    let told = pair.first.engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+    pair.second.hold(0, None, 3, Members { lost: 7, ..members(3, &[OTHER]) });
+    assert_eq!(pair.second.engine.replicas.receive(ME, [told], None)[0], Heard::OtherEpoch(Epoch(3)));
+}
+
+#[test]
+fn a_copy_that_cannot_read_a_change_leaves_the_set_and_is_made_anew() {
+    let pair = Pair::new();
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(2, &[ME, OTHER]));
+    pair.first.ask(0, commands(&["SET a 1"]));
+    let (mut told, _) = pair.first.engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000);
+    let (damaged, _) = Changes::take_out(&Bytes::from_static(&[5 << 3 | 2, 1, 0xff])).unwrap();
+    told[0].part.entries = Entries::new([Run { epoch: Epoch(2), count: 1 }], damaged).unwrap();
+    let heard = pair.second.engine.replicas.receive(ME, told, None)[0];
+    pair.first.engine.replication.acknowledged(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
+    assert_eq!(pair.second.engine.replication.counts().spoiled.load(Relaxed), 0, "it is not committed yet");
+    pair.first.ask(0, commands(&["SET b 2"]));
+    pair.tell(|| false);
+    assert_eq!(pair.second.engine.replication.counts().spoiled.load(Relaxed), 1);
+    let due = pair.first.engine.replication.changes(&[PARTITION], None);
+    assert!(matches!(&due[0].1, Due::Change(change) if change.in_sync == [ME].into()), "{due:?}");
+    pair.agree(ME, 2, members(3, &[ME]));
+    pair.tell(|| false);
+    pair.fail_over();
+    assert_eq!(pair.second.ask(0, commands(&["GET a", "GET b"])), [text("1"), text("2")]);
+}
+
+#[test]
+fn large_collections_are_copied_in_pieces_while_they_change_and_calls_are_lost() {
+    for seed in 0..12 {
+        let (pair, mut rng, mut steps) = (Pair::new(), SplitMix64::new(seed), 0..80);
+        pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+        collections::fill_large(&pair.first);
+        pair.agree(ME, 2, members(2, &[ME]));
+        pair.tell(|| {
+            let mut below = |end| predis_types::Rng::below(&mut rng, end);
+            steps.next().inspect(|_| collections::churn(&pair.first, below(100), below(1500)));
+            below(5) == 0
+        });
+        assert!(
+            pair.first.engine.replication.counts().pages.load(std::sync::atomic::Ordering::Relaxed) > 9,
+            "seed {seed}"
+        );
+        pair.fail_over();
+        assert!(pair.second.sorted() == pair.first.sorted(), "seed {seed}");
+    }
+}

@@ -1,0 +1,63 @@
+//! Two nodes with different amounts of memory, each the primary of what the other has copies of.
+
+use super::*;
+
+const MUCH: u64 = 800_000;
+const LITTLE: u64 = 200_000;
+
+/// Who is the primary of which partition.
+const PRIMARIES: [(u16, Replica); 2] = [(0, ME), (1, OTHER)];
+
+fn node(identity: Replica, memory_bytes: u64) -> Rig {
+    let rig = Rig::made(identity, 2, Some(memory_bytes), HOLD_US, |_| None);
+    for (partition, primary) in PRIMARIES {
+        let members = Members { lost: 7, seated: [ME, OTHER].into(), ..members(1, &[primary]) };
+        rig.hold(partition, Some(primary), 2, members);
+    }
+    rig
+}
+
+/// Tells `to` what is new in a partition, until nothing is, and hears how full it is.
+fn tell(partition: u16, from: (&Rig, Replica), to: (&Rig, Replica)) {
+    let queue = from.0.engine.replication.queue_to(to.1).unwrap();
+    while let Some(told) =
+        from.0.engine.replication.parts(&queue, &[(PartitionId(partition), false)], 100_000).0.pop()
+    {
+        let epoch = told.part.epoch;
+        let heard = to.0.engine.replicas.receive(from.1, [told], None).remove(0);
+        from.0.engine.replication.acknowledged(&queue, [(PartitionId(partition), epoch, heard)]);
+    }
+    from.0.engine.memory.told_full(&queue, to.0.engine.memory.copies_full().into_iter().collect());
+}
+
+fn all_used(rig: &Rig) -> u64 {
+    let budget = rig.engine.memory.budget(TENANT).unwrap();
+    budget.used_bytes + budget.replica_bytes
+}
+
+#[test]
+fn both_keep_to_their_memory_while_both_are_written_to() {
+    let (big, small) = (node(ME, MUCH), node(OTHER, LITTLE));
+    let mut least_used = u64::MAX;
+    for round in 0..120 {
+        for n in 0..60 {
+            for (partition, rig) in [(0, &big), (1, &small)] {
+                let line = format!("SET key-{round}-{n} {}", "v".repeat(200));
+                assert_eq!(rig.ask(partition, commands(&[&line])), [ok()]);
+            }
+        }
+        tell(0, (&big, ME), (&small, OTHER));
+        tell(1, (&small, OTHER), (&big, ME));
+        if round >= 60 {
+            assert!(
+                all_used(&big) <= MUCH && all_used(&small) <= LITTLE,
+                "round {round}: {}",
+                all_used(&small)
+            );
+            least_used = least_used.min(all_used(&small));
+        }
+        big.engine.memory.leave_room();
+        small.engine.memory.leave_room();
+    }
+    assert!(least_used > LITTLE * 8 / 10, "what there is is used: {least_used}");
+}

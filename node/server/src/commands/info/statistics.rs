@@ -1,0 +1,106 @@
+//! INFO on what was counted: stats, commandstats, errorstats, latencystats, keyspace.
+
+use super::{Fields, Request};
+use predis_resp::CommandId;
+
+pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
+    let keys = request.server.context.engine.memory.stats(request.session.tenant()).counters;
+    if request.is_of_cluster() {
+        traffic(request, fields);
+    }
+    fields.put("expired_keys", keys.expired);
+    fields.put("evicted_keys", keys.evicted);
+    fields.put("keyspace_hits", keys.hits);
+    fields.put("keyspace_misses", keys.misses);
+    for (name, source) in ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"]
+        .into_iter()
+        .zip(crate::channels::Source::ALL)
+    {
+        fields.put(name, request.server.context.channels.names(request.session.tenant(), source).len());
+    }
+}
+
+/// What was counted of all tenants together.
+fn traffic(request: &Request<'_>, fields: &mut Fields) {
+    let stats = request.server.stats();
+    let rates = stats.per_second();
+    let kilobits = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
+    fields.put("total_connections_received", stats.connections_received());
+    fields.put("total_commands_processed", stats.commands_processed());
+    fields.put("instantaneous_ops_per_sec", rates.commands);
+    fields.put("total_net_input_bytes", stats.net_in_bytes());
+    fields.put("total_net_output_bytes", stats.net_out_bytes());
+    // Redis's name says kilobits; its value, and so this one, is in kibibytes.
+    fields.put("instantaneous_input_kbps", kilobits(rates.net_in_bytes));
+    fields.put("instantaneous_output_kbps", kilobits(rates.net_out_bytes));
+    fields.put("rejected_connections", stats.connections_refused());
+    fields.put("client_query_buffer_limit_disconnections", stats.clients_cut_off());
+    fields.put("migrate_cached_sockets", 0);
+    for (name, total) in
+        ["keys", "items", "prefixes"].into_iter().zip(request.server.context.tracking.totals())
+    {
+        fields.put(&format!("tracking_total_{name}"), total);
+    }
+    fields.put("total_error_replies", stats.error_replies());
+    fields.put("total_reads_processed", stats.reads());
+    fields.put("total_writes_processed", stats.writes());
+}
+
+pub(super) fn commands(request: &Request<'_>, fields: &mut Fields) {
+    for id in CommandId::ALL {
+        let totals = request.server.stats().command(*id);
+        if totals.calls + totals.rejected == 0 {
+            continue;
+        }
+        let per_call = totals.usec as f64 / totals.calls.max(1) as f64;
+        fields.put(
+            &format!("cmdstat_{}", id.name()),
+            format_args!(
+                "calls={},usec={},usec_per_call={per_call:.2},rejected_calls={},failed_calls={}",
+                totals.calls, totals.usec, totals.rejected, totals.failed
+            ),
+        );
+    }
+}
+
+pub(super) fn errors(request: &Request<'_>, fields: &mut Fields) {
+    for (code, count) in request.server.stats().errors_by_name() {
+        fields.put(&format!("errorstat_{code}"), format_args!("count={count}"));
+    }
+}
+
+pub(super) fn latency(request: &Request<'_>, fields: &mut Fields) {
+    for id in CommandId::ALL {
+        let latency = request.server.stats().latency(*id);
+        if latency.count == 0 {
+            continue;
+        }
+        let [p50, p95, p99, p999] = [50.0, 95.0, 99.0, 99.9].map(|percent| latency.percentile_us(percent));
+        fields.put(
+            &format!("latency_percentiles_usec_{}", id.name()),
+            format_args!("p50={p50}.000,p99={p99}.000,p99.9={p999}.000,p95={p95}.000"),
+        );
+    }
+}
+
+pub(super) fn keyspace(request: &Request<'_>, fields: &mut Fields) {
+    let context = &request.server.context;
+    let stats = context.engine.memory.stats(request.session.tenant());
+    if stats.keys == 0 {
+        return;
+    }
+    let ttl_ms = stats.mean_expire_at_ms.map_or(0, |at| at.saturating_sub(context.time.now_ms()));
+    // Expiry is counted for all databases together, and told with the first that has keys.
+    let mut expiry = Some((stats.expiring, ttl_ms));
+    for (number, keys) in context
+        .engine
+        .memory
+        .database_sizes(request.session.tenant())
+        .into_iter()
+        .enumerate()
+        .filter(|(_, keys)| *keys > 0)
+    {
+        let (expiring, ttl_ms) = expiry.take().unwrap_or_default();
+        fields.put(&format!("db{number}"), format_args!("keys={keys},expires={expiring},avg_ttl={ttl_ms}"));
+    }
+}

@@ -1,0 +1,106 @@
+//! The parts of a node that the server and the node's background tasks share during one incarnation.
+//!
+//! Every part is immutable, atomic, or replaced as a whole, so a request takes no lock here.
+
+use crate::{channels::Channels, tracking::Tracking, tunables::Tunables};
+use arc_swap::ArcSwap;
+use predis_access::Access;
+use predis_device::Rings;
+use predis_engine::{Engine, Lease, steady::SteadyTime};
+use predis_meta::{Action, MetaCommand};
+use predis_raft::{Agreed, Connector, MetaRaft, ProposeError};
+use predis_router::Topology;
+use predis_types::{Clock, NodeId, Replica, Rng, lock};
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+/// The shared parts of one incarnation of a node.
+pub struct NodeContext {
+    /// The node's id and incarnation.
+    pub identity: Replica,
+    /// The node's name.
+    pub name: String,
+    /// The node's clock.
+    pub clock: Arc<dyn Clock>,
+    /// The clock by which keys expire.
+    pub time: Arc<SteadyTime>,
+    /// When this incarnation started, in microseconds of the monotonic clock.
+    pub booted_us: u64,
+    /// The lease that allows the node to serve its partitions.
+    pub lease: Arc<Lease>,
+    /// Which node serves which partition, according to the metadata that was last applied here.
+    pub topology: ArcSwap<Topology>,
+    /// The value of [`Topology::epochs`] when this node last became the primary of a partition.
+    pub config_epoch: AtomicU64,
+    /// The storage engine, which holds the keys.
+    pub engine: Arc<Engine>,
+    /// The shared-memory rings of consumers on this machine.
+    pub rings: Arc<Rings>,
+    /// The keys that clients cache through CLIENT TRACKING.
+    pub tracking: Arc<Tracking>,
+    /// The Pub/Sub subscriptions on this node.
+    pub channels: Arc<Channels>,
+    /// Opens connections to other members.
+    pub connector: Arc<dyn Connector>,
+    /// The cluster metadata, replicated by Raft.
+    pub meta: MetaRaft,
+    /// Users, tokens and quotas.
+    pub access: Arc<Access>,
+    /// The node's settings that can change at run time.
+    pub tunables: Arc<Tunables>,
+    /// The timeout for one attempt to change the cluster metadata.
+    pub propose_limit: Duration,
+    /// The longest round trip between members that timeouts allow for.
+    pub round_trip: Duration,
+    /// The address at which clients reach this node, as `host:port`.
+    pub resp_addr: String,
+    /// The source of random numbers. It is not suitable for secrets.
+    pub rng: Mutex<Box<dyn Rng>>,
+}
+
+impl NodeContext {
+    /// Returns the node's id.
+    pub fn node(&self) -> NodeId {
+        self.identity.node
+    }
+
+    /// Replaces the topology by which requests are routed.
+    pub fn set_topology(&self, topology: Topology) {
+        if topology.brings(self.node(), &self.topology.load()) {
+            self.config_epoch.store(topology.epochs(), Relaxed);
+        }
+        self.topology.store(Arc::new(topology));
+    }
+
+    /// Returns 64 random bits.
+    pub fn random(&self) -> u64 {
+        lock(&self.rng).next_u64()
+    }
+
+    /// Proposes a change to the cluster metadata, without retrying. The audit log records `actor` as its author.
+    ///
+    /// # Errors
+    /// As [`MetaRaft::propose`].
+    pub async fn propose(&self, actor: &str, action: Action) -> Result<Agreed, ProposeError> {
+        self.propose_within(self.propose_limit, actor, action).await
+    }
+
+    /// Like [`NodeContext::propose`], with the given timeout.
+    ///
+    /// # Errors
+    /// As [`MetaRaft::propose`].
+    pub async fn propose_within(
+        &self,
+        timeout: Duration,
+        actor: &str,
+        action: Action,
+    ) -> Result<Agreed, ProposeError> {
+        let command = MetaCommand { at_ms: self.clock.wall_ms(), actor: actor.to_owned(), action };
+        self.meta.propose(&command, timeout).await
+    }
+}

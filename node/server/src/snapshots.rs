@@ -1,0 +1,52 @@
+//! What SAVE, BGSAVE, LASTSAVE and INFO need to know about snapshots. The node, which owns the disk, implements it.
+
+use predis_meta::ClusterState;
+use predis_raft::Pending;
+use std::io;
+
+/// The cluster setting that says when nodes save their keys: `no`, `stop`, or a period in seconds.
+pub const SAVE: &str = "save";
+
+/// Takes snapshots of this node's keys.
+pub trait Snapshots: Send + Sync + 'static {
+    /// Takes a snapshot, and resolves when it is on disk.
+    fn take(&self) -> Pending<'_, io::Result<()>>;
+
+    /// Schedules a snapshot in the background.
+    fn schedule(&self);
+
+    /// Returns the current state of snapshots.
+    fn status(&self) -> SnapshotStatus;
+}
+
+/// The state of a node's snapshots.
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotStatus {
+    /// Whether saved keys are still being loaded.
+    pub is_loading: bool,
+    /// Whether a snapshot is scheduled or running.
+    pub is_in_progress: bool,
+    /// Whether the last snapshot failed.
+    pub has_failed: bool,
+    /// When the last snapshot finished, or else when the process started, in seconds since the Unix epoch.
+    pub last_save_s: u64,
+    /// The node's count of effects when the last successful snapshot began.
+    pub effects_at_last_save: u64,
+}
+
+/// Returns the period of automatic snapshots in seconds, if one is set.
+pub fn period_s(state: &ClusterState) -> Option<u64> {
+    state.config().get(SAVE)?.parse().ok()
+}
+
+/// Checks that the cluster allows keys to be written to disk.
+///
+/// # Errors
+/// The reason, if it does not.
+pub fn ensure_allowed(state: &ClusterState) -> Result<(), &'static str> {
+    if state.config().get(SAVE).is_some_and(|value| value == "no") {
+        Err("the cluster's setting save is no")
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! Commands that wait, and numbered databases.
+
+use super::routing::partition_of;
+use super::*;
+
+/// A client that waits with a command.
+async fn waiting(rig: &Rig, line: &str) -> Client {
+    let blocked = || rig.front.sessions().iter().filter(|session| session.is_blocked()).count();
+    let (mut client, before) = (rig.client(), blocked());
+    client.send(line).await;
+    while blocked() == before {
+        tokio::task::yield_now().await;
+    }
+    client
+}
+
+#[tokio::test]
+async fn those_who_wait_are_served_in_order_within_the_step_that_brings_something() {
+    let rig = Rig::new().await;
+    let (mut mover, mut second) =
+        (waiting(&rig, "BLMOVE {k}a {k}b LEFT LEFT 0").await, waiting(&rig, "BLPOP {k}a 0").await);
+    let (mut behind, mut client) = (waiting(&rig, "BLPOP {k}b 0").await, rig.client());
+    client.raw(b"RPUSH {k}a 1 2 3\r\nLRANGE {k}a 0 -1\r\n").await;
+    assert_eq!((client.reply().await, items(client.reply().await)), (Reply::Integer(3), vec![bulk("3")]));
+    assert_eq!(mover.reply().await, bulk("1"));
+    assert_eq!(items(second.reply().await), [bulk("{k}a"), bulk("2")]);
+    assert_eq!(items(behind.reply().await), [bulk("{k}b"), bulk("1")]);
+}
+
+#[tokio::test]
+async fn waiting_ends_with_its_time_its_client_an_operators_word_or_its_partition() {
+    let rig = Rig::new().await;
+    let mut unblocked = waiting(&rig, "BLPOP k 0").await;
+    drop(waiting(&rig, "BLPOP k 0").await);
+    let mut client = rig.client();
+    assert_eq!(client.call("BLPOP k 0.02").await, Reply::NullArray);
+    assert_eq!(client.call("CLIENT UNBLOCK 1 ERROR").await, Reply::Integer(1));
+    assert!(text_of(&unblocked.reply().await).starts_with("UNBLOCKED"));
+    client.call("RPUSH k kept").await;
+    assert_eq!(client.call("LPOP k").await, bulk("kept"));
+    let mut moved = waiting(&rig, "XREAD BLOCK 0 STREAMS k $").await;
+    rig.give_away(&[partition_of("k")]).await;
+    assert!(text_of(&moved.reply().await).starts_with("MOVED"));
+}
+
+#[tokio::test]
+async fn databases_keep_apart() {
+    let rig = Rig::new().await;
+    let (mut first, mut ninth) = (waiting(&rig, "BLPOP k 0").await, rig.client());
+    for line in ["SELECT 9", "RPUSH k a b", "SET other 1"] {
+        ninth.call(line).await;
+    }
+    assert_eq!(items(ninth.call("KEYS k*").await), [bulk("k")]);
+    assert_eq!(ninth.call("MOVE k 0").await, Reply::Integer(1));
+    assert_eq!(items(first.reply().await), [bulk("k"), bulk("a")]);
+    ninth.call("FLUSHDB").await;
+    assert_eq!([first.call("DBSIZE").await, ninth.call("DBSIZE").await], [1, 0].map(Reply::Integer));
+}

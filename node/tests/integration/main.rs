@@ -1,0 +1,8 @@
+//! Integration tests of a node. They share one binary, which is linked once.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod changes;
+mod lives;
+mod tls;
+mod ways_in;

@@ -1,0 +1,97 @@
+//! Holds what was released against files: what was ever written must be read the same for ever.
+//!
+//! ```text
+//! encoding/vN/log.jsonl    what a cluster of the first program of version N agreed on, one command a line
+//! ```
+//! Nothing writes a log anew.
+
+use crate::files;
+use crate::files::read;
+use predis_meta::{Action, ClusterState, DecodeError, MetaCommand, decode_command, decode_state};
+use std::fs;
+
+fn log(version: &str) -> Vec<(String, MetaCommand)> {
+    let text = String::from_utf8(read(&format!("{version}/log.jsonl"))).unwrap();
+    text.lines().map(|line| (line.to_owned(), decode_command(line.as_bytes()).unwrap())).collect()
+}
+
+/// A third node came and left, the second one died and came back; a tenant and its user had a short life.
+#[test]
+fn the_log_of_version_4_comes_to_what_its_cluster_came_to() {
+    let mut state = ClusterState::new();
+    for (index, (_, command)) in (1..).zip(&log("v4")) {
+        // One primary of them was late, and refused.
+        let _ = state.apply(index, command);
+        state.check().unwrap();
+    }
+    // As `predis ctl cluster status` said then.
+    let members = state.nodes().values().map(|member| {
+        let (id, incarnation, metrics) = (member.id.0, member.incarnation.0, member.addrs.metrics.as_str());
+        (id, incarnation, metrics, member.weight, member.metadata_version)
+    });
+    let said = [(1, 1, "127.0.0.1:28671", 100, 4), (2, 2, "127.0.0.1:28672", 200, 4)];
+    assert_eq!(members.collect::<Vec<_>>(), said);
+    let partitions = state.partitions().iter().map(|partition| {
+        (partition.epoch.0, partition.primary.unwrap().node.0, partition.in_sync.len(), partition.lost)
+    });
+    assert_eq!(partitions.collect::<Vec<_>>(), [(5, 1, 2, 0), (7, 2, 2, 0), (4, 2, 2, 0), (5, 1, 2, 0)]);
+    assert_eq!((state.tenants().len(), state.users().len(), state.level()), (1, 1, 4));
+}
+
+/// The first release took nobody to read version 4 as long as there was no cluster, and wrote accordingly.
+#[test]
+fn the_log_of_version_4_is_written_the_same_again_but_for_its_first_command() {
+    for (number, (line, command)) in log("v4").into_iter().enumerate() {
+        let written = String::from_utf8(command.encode_at(4).unwrap()).unwrap();
+        if number > 0 {
+            assert_eq!(written, line);
+            continue;
+        }
+        assert!(matches!(command.action, Action::CreateCluster { .. }));
+        assert!(line.starts_with(r#"{"version":3,"#) && written.starts_with(r#"{"version":4,"#));
+        assert_eq!(decode_command(written.as_bytes()).unwrap(), command);
+    }
+}
+
+/// What releases wrote of every kind is read, and written the same for members that read no newer version.
+#[test]
+fn everything_of_earlier_versions_is_read_and_written_again() {
+    for level in [4, 5, 6] {
+        for file in fs::read_dir(files::path(&format!("v{level}/commands"))).unwrap() {
+            let text = fs::read_to_string(file.unwrap().path()).unwrap();
+            let command = decode_command(text.as_bytes()).unwrap();
+            assert_eq!(String::from_utf8(command.encode_at(level).unwrap()).unwrap() + "\n", text);
+        }
+        let text = String::from_utf8(read(&format!("v{level}/state.json"))).unwrap();
+        let state = decode_state(text.as_bytes()).unwrap();
+        assert_eq!(state.models().is_empty(), level == 4);
+        assert_eq!(String::from_utf8(state.encode_at(level).unwrap()).unwrap() + "\n", text);
+        let libraries = decode_command(&read("v6/commands/change_libraries.json")).unwrap();
+        let unsayable = libraries.encode_at(level).err().map(|not_yet| not_yet.what);
+        assert_eq!(unsayable, (level < 6).then_some("which functions there are"));
+        let stopping = decode_command(&read("v7/commands/stopping.json")).unwrap();
+        assert_eq!(stopping.encode_at(level).unwrap_err().what, "that a node is stopping");
+    }
+}
+
+#[test]
+fn models_wait_until_all_members_know_of_them() {
+    let action = Action::PromoteModel { id: "0a".repeat(32), reason: "it is better".into() };
+    let command = MetaCommand { at_ms: 1, actor: "cli".into(), action };
+    let not_yet = command.encode_at(4).unwrap_err().to_string();
+    assert!(not_yet.contains("cannot say what becomes of models"), "{not_yet}");
+    assert_eq!(decode_command(&command.encode_at(5).unwrap()).unwrap(), command);
+}
+
+#[test]
+fn what_was_never_released_is_refused_by_name() {
+    let state = String::from_utf8(read("v4/state.json")).unwrap();
+    for version in 0..4 {
+        let older = state.replacen("\"version\":4", &format!("\"version\":{version}"), 1);
+        let error = decode_state(older.as_bytes()).unwrap_err();
+        assert_eq!(error.to_string(), format!("no release wrote version {version} of the metadata"));
+    }
+    let boot = String::from_utf8(read("v4/commands/boot.json")).unwrap();
+    let error = decode_command(boot.replacen("\"version\":4", "\"version\":3", 1).as_bytes()).unwrap_err();
+    assert!(matches!(error, DecodeError::Malformed { version: 3, .. }), "{error}");
+}
