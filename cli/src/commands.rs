@@ -2,10 +2,21 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::failure::Failure;
-use crate::{
-    bench, certs, completions, config, ctl, demo, deploy, doctor, federate, logging, ops, replay, server, up,
-};
+use crate::certs;
+use crate::completions;
+use crate::config;
+use crate::demo;
+use crate::deploy;
+use crate::ops;
+use crate::server;
+use crate::up;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::logging;
+use predis_ctl as ctl;
+use predis_ctl::doctor;
+use predis_ctl::federate;
+use predis_load::bench;
+use predis_replay as replay;
 
 /// A Redis-compatible cache cluster.
 #[derive(Debug, Parser)]
@@ -41,8 +52,8 @@ enum Command {
     Evidence(ctl::evidence::EvidenceArgs),
     Replay(replay::ReplayArgs),
     Train(replay::TrainArgs),
-    Trainer(ctl::trainer::TrainerArgs),
-    Collect(ctl::collect::CollectArgs),
+    Trainer(crate::trainer::TrainerArgs),
+    Collect(crate::collect::CollectArgs),
     Federate(federate::FederateArgs),
     Certs(certs::CertsArgs),
     Bench(bench::BenchArgs),
@@ -69,8 +80,8 @@ impl Cli {
             Command::Config(args) => config::run(args),
             Command::Replay(args) => logging::init(logging::Format::Text).and_then(|()| replay::run(&args)),
             Command::Train(args) => logging::init(logging::Format::Text).and_then(|()| replay::train(&args)),
-            Command::Trainer(args) => ctl::trainer::run(&args),
-            Command::Collect(args) => ctl::collect::run(&args),
+            Command::Trainer(args) => crate::trainer::run(&args),
+            Command::Collect(args) => crate::collect::run(&args),
             Command::Federate(args) => federate::run(&args),
             Command::Bench(args) => bench::run(&args),
             Command::Demo(args) => demo::run(&args),

@@ -1,10 +1,10 @@
 //! `predis completions`: what a shell needs to complete commands and flags. Made from the tree of subcommands, so it
 //! knows all of them.
 
-use crate::failure::Failure;
 use anyhow::Context;
 use clap::{Args, Command};
 use clap_complete::Shell;
+use predis_cli_common::failure::Failure;
 use std::io::{ErrorKind, Write, stdout};
 
 /// Print completions for a shell, as `predis completions bash > /etc/bash_completion.d/predis`.

@@ -2,12 +2,10 @@
 //!
 //! Does not know what they are for.
 
-use crate::{
-    failure::Failure,
-    server::{boot_failure, profile},
-    threads,
-};
+use crate::server::{boot_failure, profile};
+use crate::threads;
 use anyhow::anyhow;
+use predis_cli_common::failure::Failure;
 use predis_node::{Io, Node, NodeConfig, Start, config::QUERY_BUFFER_BYTES, is_settled, system::SystemClock};
 use predis_types::Clock;
 use std::time::Duration;

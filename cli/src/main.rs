@@ -2,40 +2,24 @@
 //! status. Does not know what any subcommand does.
 
 mod allocator;
-mod bench;
-mod cache;
 mod certs;
+mod collect;
 mod commands;
 mod completions;
 mod config;
-mod ctl;
 mod demo;
 mod deploy;
-mod doctor;
-mod failure;
-mod federate;
-mod footprint;
-mod home;
-mod key_file;
-mod latencies;
 mod local;
-mod logging;
-mod model_file;
 mod ops;
-mod output;
-mod replay;
 mod server;
-mod stop;
 mod threads;
-mod token;
-mod trace;
+mod trainer;
 mod up;
-mod wire;
-mod zipf;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use predis_cli_common::output;
 
 fn main() -> ExitCode {
     let cli = commands::Cli::parse();

@@ -7,7 +7,6 @@
 
 mod watch;
 
-use crate::failure::Failure;
 use anyhow::Context;
 use std::{env, future::pending, sync::Arc, thread, time::Duration};
 use tokio::runtime::{Builder, Runtime};
@@ -58,17 +57,6 @@ impl Drop for EndsWatch {
     fn drop(&mut self) {
         self.0.end();
     }
-}
-
-/// A runtime on this thread alone.
-pub(crate) fn local_runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start").map_err(Failure::failed)
-}
-
-/// Runs a command's few calls on this thread.
-pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
-    Ok(local_runtime()?.block_on(work))
 }
 
 #[cfg(test)]

@@ -2,17 +2,16 @@
 //!
 //! Does not know how nodes share a process.
 
-use crate::{
-    ctl::trainer,
-    failure::Failure,
-    key_file,
-    local::{self, LocalNode, Ports},
-    logging, output,
-    server::{data_dir_failure, parse_size},
-    stop::Signals,
-};
+use crate::local::{self, LocalNode, Ports};
+use crate::server::{data_dir_failure, parse_size};
+use crate::trainer;
 use anyhow::Context;
 use clap::Args;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::key_file;
+use predis_cli_common::logging;
+use predis_cli_common::output;
+use predis_cli_common::stop::Signals;
 use predis_learn::{Terms, Trainer};
 use predis_node::{Founding, Start, system::SystemClock};
 use std::{
@@ -92,7 +91,7 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
 /// Has the cluster learn from its traffic, where a tenant's policy is `learned`.
 fn begin_training(args: &UpArgs, main: &Runtime, root: &Path) -> Result<(), Failure> {
     let key = key_file::signing(&root.join("signing.key"))?;
-    let members = trainer::open_members(grpc(args, 1))?;
+    let members = predis_ctl::members::open_members(grpc(args, 1))?;
     main.spawn(
         Trainer::new(members, key.to_vec(), Arc::new(SystemClock), Terms::default()).run(trainer::EVERY),
     );

@@ -23,7 +23,7 @@ Commands:
   tidy [--json]                   Check crate directions, purity, sizes, module docs, links, leftovers, whitespace
   tidy --bless [--allow-growth]   Rewrite xtask/sizes.txt: lower and drop entries; with --allow-growth also
                                   raise and add them
-  docs                            Rewrite the table of methods in docs/ctl.md from the comments of admin.proto
+  docs                            Rewrite the table of methods in docs/reference/ctl.md from the comments of admin.proto
   kernels [--check]               Compile kernels/cuda to the PTX that is checked in, or check that it is current
   licences [--json] [--offline]   Check every dependency's licence and registry against deny.toml
   long [--seeds N] [--long-seeds M] [--planted-seeds K] [--jobs J] [--json]

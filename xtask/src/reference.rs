@@ -9,7 +9,7 @@ use anyhow::Context;
 
 /// The file that is read, and the page that has the table, relative to the root.
 const PROTO: &str = "proto/proto/predis/admin/v1/admin.proto";
-const PAGE: &str = "docs/ctl.md";
+const PAGE: &str = "docs/reference/ctl.md";
 
 /// The lines around the table.
 const BEGIN: &str = "<!-- methods -->\n";

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! index.json               what cluster, when, tenants, settings; size, SHA-256 and cut of each file
-//! partition-00000.pbk ...  frames: header, pages, changes, trailer        (docs/backup.md)
+//! partition-00000.pbk ...  frames: header, pages, changes, trailer        (docs/guides/backup.md)
 //! ```
 //! `frame`, `contents`, `fate` and `index` work on bytes alone; `create` and `open` touch the disk. Does not know how a
 //! cluster is reached, nor what becomes of keys that are read.

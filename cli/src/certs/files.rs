@@ -1,18 +1,16 @@
 //! Files of certificates and keys: a key is never readable by others, not even for a moment, and nothing is
 //! overwritten without being asked for.
 
-use crate::failure::Failure;
 use anyhow::{Context, anyhow};
+use predis_cli_common::failure::Failure;
+pub(super) use predis_cli_common::pem_file::{read_certificates, read_key};
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
+    fs::{self, OpenOptions},
+    io::{self, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 use zeroize::Zeroizing;
-
-/// The largest file that is read.
-const MAX_BYTES: u64 = 1 << 20;
 
 /// A certificate and its key, as PEM.
 pub(super) struct Pair {
@@ -93,42 +91,6 @@ fn replace(path: &Path, content: &str, mode: u32) -> io::Result<()> {
         let _ = fs::remove_file(&beside);
     }
     replaced
-}
-
-/// Reads a file with a private key, unless others may.
-pub(crate) fn read_key(path: &Path) -> Result<Zeroizing<String>, Failure> {
-    let file = open(path)?;
-    let metadata = file.metadata().with_context(|| cannot_read(path)).map_err(Failure::failed)?;
-    let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(Failure::usage(anyhow!(
-            "{}: its mode is {mode:03o}, and nobody but its owner may have access to a private key: chmod 600 it",
-            path.display()
-        )));
-    }
-    read(file, path)
-}
-
-/// Reads a file with certificates.
-pub(super) fn read_certificates(path: &Path) -> Result<Zeroizing<String>, Failure> {
-    read(open(path)?, path)
-}
-
-fn open(path: &Path) -> Result<File, Failure> {
-    File::open(path).with_context(|| cannot_read(path)).map_err(Failure::failed)
-}
-
-fn read(file: File, path: &Path) -> Result<Zeroizing<String>, Failure> {
-    let mut text = Zeroizing::new(String::new());
-    file.take(MAX_BYTES)
-        .read_to_string(&mut text)
-        .with_context(|| cannot_read(path))
-        .map_err(Failure::failed)?;
-    Ok(text)
-}
-
-fn cannot_read(path: &Path) -> String {
-    format!("cannot read {}", path.display())
 }
 
 /// A path as it is typed into a shell.

@@ -4,9 +4,10 @@ use super::{
     files::{Outputs, typed},
     make::{Authority, Purpose, host},
 };
-use crate::{failure::Failure, output};
 use anyhow::anyhow;
 use clap::Args;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
 use std::path::PathBuf;
 
 /// The names of the files, without their ends.

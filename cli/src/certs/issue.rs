@@ -6,9 +6,10 @@ use super::{
     make::{Authority, Purpose, host, validity},
     parsed::{Parsed, moment},
 };
-use crate::{failure::Failure, output};
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
 use predis_types::limits::MAX_NAME_BYTES;
 use std::path::PathBuf;
 

@@ -19,8 +19,8 @@ fn made(pair: Result<files::Pair, rcgen::Error>) -> Result<Pair, Error> {
 
 impl Mint for SystemMint {
     fn token(&self) -> Result<String, Error> {
-        let token =
-            crate::token::draw().map_err(|error| Error::Failed(format!("no token can be drawn: {error}")))?;
+        let token = predis_cli_common::token::draw()
+            .map_err(|error| Error::Failed(format!("no token can be drawn: {error}")))?;
         Ok(token.expose().to_owned())
     }
 

@@ -14,10 +14,9 @@ mod show;
 pub(crate) use make::host;
 pub(crate) use mint::SystemMint;
 
-pub(crate) use files::read_key;
-
-use crate::{failure::Failure, logging};
 use clap::{Args, Subcommand};
+use predis_cli_common::failure::Failure;
+use predis_cli_common::logging;
 
 /// Make and look at certificates for TLS.
 #[derive(Debug, Args)]

@@ -5,9 +5,10 @@ use super::{
     make::now_s,
     parsed::{Parsed, moment},
 };
-use crate::{failure::Failure, output};
 use anyhow::anyhow;
 use clap::Args;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

@@ -4,7 +4,10 @@ use super::{
     problem::{Problem, Problems},
     resolved::{Resolved, Setting, Sources},
 };
-use crate::{ctl::table, failure::Failure, output, server};
+use crate::server;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
+use predis_ctl::table;
 use predis_node::system::SystemClock;
 use serde_json::{Value, json};
 use std::sync::Arc;

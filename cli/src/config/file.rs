@@ -5,7 +5,7 @@
 //! says in `x-value` how its value is called in help, in `x-rule` what it must be, where the schema cannot say it in
 //! words, and in `x-change` what it takes to change it. Does not know where values come from.
 
-use crate::logging;
+use predis_cli_common::logging;
 use predis_kernels::Layout;
 use predis_node::{
     Founding,

@@ -31,8 +31,10 @@ pub(crate) use flags::Flags;
 pub(crate) use problem::{Origin, Problem, Problems};
 pub(crate) use resolved::{Resolved, Setting, Sources, Variables};
 
-use crate::{failure::Failure, output, server::ServerArgs};
+use crate::server::ServerArgs;
 use clap::{Args, Subcommand};
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
 use std::path::PathBuf;
 
 /// Look at the configuration of a node.

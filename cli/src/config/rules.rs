@@ -5,14 +5,12 @@ use super::{
     problem::{Origin, Problem},
     resolved::Resolved,
 };
-use crate::{
-    logging,
-    server::{
-        bind::{self, Guard},
-        device::Choice,
-        parse_size,
-    },
+use crate::server::{
+    bind::{self, Guard},
+    device::Choice,
+    parse_size,
 };
+use predis_cli_common::logging;
 use predis_kernels::Layout;
 use predis_node::config::LEAST_QUERY_BUFFER_BYTES;
 use predis_types::{PartitionCount, limits::MAX_NAME_BYTES};

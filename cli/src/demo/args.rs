@@ -1,13 +1,15 @@
 //! The arguments of `predis demo`. Does not know what is done with them.
 
 use super::{cluster::NODES, workload::Workload};
-use crate::{failure::Failure, server::parse_size, trace::is_standard_input};
 use anyhow::anyhow;
 use clap::{
     Args,
     builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
 };
+use predis_cli_common::failure::Failure;
 use predis_policy::PolicyKind;
+use predis_trace::is_standard_input;
+use predis_types::parse_size;
 use std::{
     io::{IsTerminal, stdin, stdout},
     path::PathBuf,

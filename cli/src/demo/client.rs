@@ -2,12 +2,10 @@
 //!
 //! A request that nobody can serve at the moment is sent again until somebody can. Does not know why a node is gone.
 
-use crate::{
-    trace::Request,
-    wire::{SlotMap, WireError, Wires, is_passing},
-};
 use bytes::{Bytes, BytesMut};
+use predis_load::wire::{SlotMap, WireError, Wires, is_passing};
 use predis_resp::{Reply, encode_command};
+use predis_trace::Request;
 use predis_types::{Slot, key_slot};
 use std::time::{Duration, Instant};
 

@@ -8,12 +8,10 @@
 //! alike. Does not know what is asked of the nodes.
 
 use super::clock::DistinctTicks;
-use crate::{
-    failure::Failure,
-    local::{self, LocalNode, Ports},
-    server::data_dir_failure,
-};
+use crate::local::{self, LocalNode, Ports};
+use crate::server::data_dir_failure;
 use anyhow::Context;
+use predis_cli_common::failure::Failure;
 use predis_node::{Founding, Running, Start, Status};
 use predis_policy::PolicyKind;
 use predis_proto::admin::{SetConfigRequest, config_client::ConfigClient};

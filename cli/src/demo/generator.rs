@@ -7,11 +7,9 @@
 //! ```
 //! What it asks depends on the seed and the number of requests alone. Does not know caches, clusters or the clock.
 
-use crate::{
-    trace::Request,
-    zipf::{Zipf, unit},
-};
 use bytes::Bytes;
+use predis_load::zipf::{Zipf, unit};
+use predis_trace::Request;
 use predis_types::{Rng, SplitMix64, mix64};
 use std::f64::consts::TAU;
 

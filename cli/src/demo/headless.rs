@@ -16,7 +16,8 @@ use super::{
     shadows::Shadows,
     workload::{MAX_VALUE_BYTES, Source},
 };
-use crate::{failure::Failure, latencies::Latencies};
+use predis_cli_common::failure::Failure;
+use predis_load::latencies::Latencies;
 use std::{
     sync::{Arc, mpsc::Receiver},
     time::Instant,

@@ -7,7 +7,7 @@
 //! ```
 //! Nodes' log lines come through here, so that they cannot tear the screen. Does not know the view.
 
-use crate::output;
+use predis_cli_common::output;
 use predis_types::lock;
 use std::{
     collections::VecDeque,

@@ -10,8 +10,9 @@ use super::{
     cluster::Watch,
     journal::{Journal, Weight},
 };
-use crate::{ctl::trainer::open_members, failure::Failure};
+use predis_cli_common::failure::Failure;
 use predis_client::connect_admin;
+use predis_ctl::members::open_members;
 use predis_learn::{Step, Terms, Trainer};
 use predis_model::document::{Draft, key_of_seed, short, sign};
 use predis_policy::Model;

@@ -28,13 +28,16 @@ mod workload;
 
 pub(crate) use args::DemoArgs;
 
-use crate::{failure::Failure, logging, output, stop::Signals};
 use anyhow::anyhow;
 use cluster::{Cluster, NODES, Settings};
 use headless::{Headless, Kill};
 use journal::{Capture, Journal, Weight};
 use learning::Driven;
 use live::Live;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::logging;
+use predis_cli_common::output;
+use predis_cli_common::stop::Signals;
 use predis_policy::PolicyKind;
 use report::{Outcome, Report, Run};
 use shadows::Shadows;
@@ -77,7 +80,7 @@ pub(crate) fn run(args: &DemoArgs) -> Result<(), Failure> {
 impl Demo {
     /// Without a live view. A run that the machine disturbed is not what its seed promises: it begins anew.
     fn headless(&self) -> Result<Report, Failure> {
-        let runtime = crate::threads::local_runtime()?;
+        let runtime = predis_cli_common::runtime::local_runtime()?;
         let mut attempt = 1;
         loop {
             let report = self.attempt(&runtime)?;
@@ -91,7 +94,7 @@ impl Demo {
 
     /// With a live view.
     fn live(&self) -> Result<Report, Failure> {
-        let runtime = crate::threads::local_runtime()?;
+        let runtime = predis_cli_common::runtime::local_runtime()?;
         let seconds = self.args.seconds as f64;
         // Before there are nodes: a signal that killed the process would leave their directory behind.
         let signals = runtime.block_on(async { Signals::install() }).map_err(Failure::failed)?;

@@ -10,7 +10,7 @@ use super::{
     score::{Dip, Hits, POLICIES, SHADOWS, Score},
     workload::Survey,
 };
-use crate::latencies::Latencies;
+use predis_load::latencies::Latencies;
 use predis_policy::PolicyKind;
 use serde::Serialize;
 use std::fmt;

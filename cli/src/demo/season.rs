@@ -7,8 +7,8 @@
 //! ```
 //! Tickets teach a cache to wait for new keys: it then keeps searches in the room that reports need. Does not know the catalogue.
 
-use crate::trace::Request;
 use bytes::Bytes;
+use predis_trace::Request;
 
 /// The part of the run after which the workload changes.
 const CHANGES_AFTER: (u64, u64) = (3, 8);

@@ -4,8 +4,9 @@
 //! cluster.
 
 use super::score::SHADOWS;
-use crate::{cache::Cache, trace::Request};
+use predis_replay::cache::Cache;
 use predis_shard::Cost;
+use predis_trace::Request;
 use predis_types::PartitionCount;
 
 /// One cache a policy.

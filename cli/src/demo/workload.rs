@@ -8,12 +8,10 @@ use super::{
     journal::{Journal, Weight},
     season::Season,
 };
-use crate::{
-    footprint::Footprint,
-    trace::{Request, Trace, TraceError},
-};
 use indicatif::ProgressBar;
+use predis_replay::footprint::Footprint;
 use predis_shard::Cost;
+use predis_trace::{Request, Trace, TraceError};
 use std::path::{Path, PathBuf};
 
 /// Larger objects of a trace are stored as if they had this size.

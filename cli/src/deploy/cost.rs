@@ -1,11 +1,9 @@
 //! `predis deploy plan` and `advise`.
 
-use crate::{
-    ctl::{AskArgs, answer::Answer, show, table::render, words::percent},
-    failure::Failure,
-};
 use clap::Args;
+use predis_cli_common::failure::Failure;
 use predis_client::Metrics;
+use predis_ctl::{AskArgs, answer::Answer, show, table::render, words::percent};
 use predis_deploy::{
     advice,
     plan::Demand,

@@ -1,8 +1,10 @@
 //! `predis deploy finish`: runs wherever a node can be reached, as in its own container.
 
-use crate::{ctl::time::parse_duration, failure::Failure, output, threads};
 use clap::Args;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
 use predis_client::Tls;
+use predis_ctl::time::parse_duration;
 use predis_deploy::{Tokens, finish::Target};
 use std::{
     io::{Read, read_to_string, stdin},
@@ -50,5 +52,5 @@ pub(super) fn run(args: &FinishArgs) -> Result<(), Failure> {
         nodes: args.nodes,
         gpu: args.gpu,
     };
-    output::print(threads::block_on(target.finish(args.timeout))??.join("\n"))
+    output::print(predis_cli_common::runtime::block_on(target.finish(args.timeout))??.join("\n"))
 }

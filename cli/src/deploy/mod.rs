@@ -3,14 +3,12 @@
 mod cost;
 mod finish;
 
-use crate::{
-    certs::{self, SystemMint},
-    ctl::{answer::Answer, rollouts::Pace, show, time::parse_duration, words::variant},
-    failure::Failure,
-    output,
-};
+use crate::certs::{self, SystemMint};
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
+use predis_ctl::{answer::Answer, rollouts::Pace, show, time::parse_duration, words::variant};
 use predis_deploy::{CustomerId, Deployment, Folder, Kind, Monitoring, Options, Secrets, Spec, Word, render};
 use predis_types::parse_size;
 use serde_json::json;

@@ -2,16 +2,14 @@
 
 mod series;
 
-use crate::{
-    ctl::{time::parse_duration, trainer::ClusterArgs},
-    failure::Failure,
-    logging, output,
-    server::bind,
-    stop::Signals,
-    threads,
-};
+use crate::server::bind;
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
+use predis_cli_common::failure::Failure;
+use predis_cli_common::logging;
+use predis_cli_common::output;
+use predis_cli_common::stop::Signals;
+use predis_ctl::{members::ClusterArgs, time::parse_duration};
 use predis_ops::{Config, Ops};
 use std::{
     path::{Path, PathBuf},
@@ -81,7 +79,7 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
     }
     let ops = Ops::new(args.cluster.watched()?, config(args.config.as_deref())?, args.state.clone())
         .map_err(|why| Failure::usage(anyhow!(why)))?;
-    threads::block_on(async {
+    predis_cli_common::runtime::block_on(async {
         let mut signals = Signals::install()?;
         let listener = TcpListener::bind(&args.listen)
             .await

@@ -1,12 +1,10 @@
 //! `predis ops detect` and `forecast`: what the console does to a cluster's series, done to one in a file.
 
-use crate::{
-    ctl::{answer::Answer, show, table::render, time::utc},
-    failure::Failure,
-    trace::dates::milliseconds,
-};
 use anyhow::{Context, ensure};
 use clap::Args;
+use predis_cli_common::failure::Failure;
+use predis_ctl::{answer::Answer, show, table::render, time::utc};
+use predis_trace::dates::milliseconds;
 use serde_json::json;
 use std::path::PathBuf;
 

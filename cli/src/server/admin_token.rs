@@ -3,7 +3,7 @@
 //! It is on disk, for its owner alone, before the cluster knows its digest: a founding that was cut short anywhere
 //! finds it again. Knows nothing of who the user is.
 
-use crate::token;
+use predis_cli_common::token;
 use predis_node::system::ADMIN_TOKEN_FILE;
 use predis_types::{Secret, TokenDigest};
 use std::{

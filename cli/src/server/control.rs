@@ -1,8 +1,9 @@
 //! `predis health` and `predis reload`: what curl and kill do for a node, in an image that has neither.
 
 use super::ServerArgs;
-use crate::{failure::Failure, output, threads};
 use anyhow::{Context, anyhow};
+use predis_cli_common::failure::Failure;
+use predis_cli_common::output;
 use predis_client::{Tls, http_get};
 use rustix::process::{Pid, Signal, kill_process};
 use std::time::Duration;
@@ -17,7 +18,12 @@ pub(crate) fn health(args: ServerArgs) -> Result<(), Failure> {
         Some(("[::]", port)) => format!("[::1]:{port}"),
         _ => file.metrics,
     };
-    let said = threads::block_on(http_get(&addr, tls.as_ref(), "/readyz", Duration::from_secs(3)))?;
+    let said = predis_cli_common::runtime::block_on(http_get(
+        &addr,
+        tls.as_ref(),
+        "/readyz",
+        Duration::from_secs(3),
+    ))?;
     output::print(said.context(addr).map_err(Failure::failed)?.trim())
 }
 

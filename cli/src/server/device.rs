@@ -1,8 +1,9 @@
 //! The device that a node is to keep strings on, and the way in for programs beside it.
 
 use super::settings::memory_bytes;
-use crate::{config::File, failure::Failure};
+use crate::config::File;
 use anyhow::{Context, anyhow};
+use predis_cli_common::failure::Failure;
 use predis_device::{DeviceQueue, Rings};
 use predis_kernels::{Cuda, Device, Layout};
 use predis_node::{Io, system::listen_locally};

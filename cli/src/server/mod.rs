@@ -15,15 +15,15 @@ mod settings;
 pub(crate) use predis_types::parse_size;
 pub(crate) use settings::{profile, tls};
 
-use crate::{
-    config::{Flags, Resolved, Sources, Variables},
-    failure::Failure,
-    logging, stop, threads,
-};
+use crate::config::{Flags, Resolved, Sources, Variables};
+use crate::threads;
 use admin_token::AdminTokenError;
 use anyhow::anyhow;
 use clap::Args;
 use futures_util::FutureExt;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::logging;
+use predis_cli_common::stop;
 use predis_node::{BootError, Ending, IDENTITY_FILE, Node, NodeConfig, Start, system::DataDirError};
 use reload::Reload;
 use std::path::{Path, PathBuf};

@@ -4,10 +4,8 @@
 //! what differs from the last reading is changed, so that what clients set meanwhile stays.
 
 use super::{affordable_clients, settings};
-use crate::{
-    config::{Change, Origin, Problem, Problems, Resolved, Setting, Sources, Variables},
-    logging::{self, Refilter},
-};
+use crate::config::{Change, Origin, Problem, Problems, Resolved, Setting, Sources, Variables};
+use predis_cli_common::logging::{self, Refilter};
 use predis_node::{Node, Tunables, tls::TlsError};
 use std::fmt::Display;
 

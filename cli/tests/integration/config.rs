@@ -112,7 +112,7 @@ fn schema_and_reference_are_what_is_published() {
     assert_eq!((status, schema), (0, published("predis.schema.json")));
     let (status, reference, _) = run(&["config", "reference"], &[]);
     assert_eq!(status, 0);
-    assert!(published("configuration.md").contains(&reference));
+    assert!(published("reference/configuration.md").contains(&reference));
 }
 
 #[test]

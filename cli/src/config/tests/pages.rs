@@ -32,11 +32,11 @@ fn the_published_schema_is_current() {
 
 #[test]
 fn the_reference_is_current() {
-    let text = std::fs::read_to_string(page("configuration.md")).unwrap();
+    let text = std::fs::read_to_string(page("reference/configuration.md")).unwrap();
     let (before, rest) = text.split_once(BEGIN).expect("the first marker");
     let (_, after) = rest.split_once(END).expect("the second marker");
     let table = reference::render(fields());
-    hold("configuration.md", &format!("{before}{BEGIN}\n{table}\n\n{END}{after}"));
+    hold("reference/configuration.md", &format!("{before}{BEGIN}\n{table}\n\n{END}{after}"));
 }
 
 #[test]

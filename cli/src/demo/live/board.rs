@@ -1,9 +1,7 @@
 //! What the load has come to so far, as those who send it and those who look at it share it. Does not know either.
 
-use crate::{
-    demo::score::{Hits, POLICIES},
-    latencies::Latencies,
-};
+use crate::demo::score::{Hits, POLICIES};
+use predis_load::latencies::Latencies;
 use predis_types::lock;
 use std::sync::{Mutex, MutexGuard};
 

@@ -8,20 +8,18 @@
 //! then. Does not know the view.
 
 use super::board::{Board, Served};
-use crate::{
-    demo::{
-        journal::{Journal, Weight},
-        score::POLICIES,
-        shadows::Shadows,
-        workload::{MAX_VALUE_BYTES, Source},
-    },
-    failure::Failure,
-    trace::{Request, TraceError},
-    wire::{SlotMap, Wires, is_passing},
+use crate::demo::{
+    journal::{Journal, Weight},
+    score::POLICIES,
+    shadows::Shadows,
+    workload::{MAX_VALUE_BYTES, Source},
 };
 use anyhow::Context;
 use bytes::{Bytes, BytesMut};
+use predis_cli_common::failure::Failure;
+use predis_load::wire::{SlotMap, Wires, is_passing};
 use predis_resp::{Reply, encode_command};
+use predis_trace::{Request, TraceError};
 use predis_types::{key_slot, lock};
 use std::{
     collections::BTreeMap,

@@ -23,10 +23,11 @@ use super::{
     view::{Moment, Scene, Screen, Wish},
     workload::Source,
 };
-use crate::{failure::Failure, stop::Signals};
 use anyhow::Context;
 use board::Sample;
 use load::Load;
+use predis_cli_common::failure::Failure;
+use predis_cli_common::stop::Signals;
 use predis_node::system::SystemClock;
 use predis_policy::PolicyKind;
 use std::{

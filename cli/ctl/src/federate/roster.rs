@@ -1,0 +1,41 @@
+//! A roster as TOML. Does not know its rules.
+
+use anyhow::Context;
+use predis_cli_common::key_file::from_hex;
+use predis_federation::{Privacy, Roster};
+use serde::Deserialize;
+use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
+
+/// No roster is longer.
+const MAX_BYTES: u64 = 1 << 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    threshold: usize,
+    participants: BTreeMap<String, String>,
+    privacy: Option<WrittenPrivacy>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenPrivacy {
+    noise: f64,
+    epsilon: f64,
+    delta: f64,
+}
+
+pub(super) fn read(path: &Path) -> anyhow::Result<Roster> {
+    let Written { threshold, participants, privacy } =
+        toml::from_str(&std::io::read_to_string(File::open(path)?.take(MAX_BYTES))?)?;
+    let participants = participants.into_iter().map(|(name, key)| {
+        let rule = || {
+            format!(
+                "participants.{name}: must be 64 hexadecimal digits, as `predis federate key` prints them"
+            )
+        };
+        from_hex(&key).with_context(rule).map(|key| (name, key))
+    });
+    let privacy = privacy.map(|WrittenPrivacy { noise, epsilon, delta }| Privacy { noise, epsilon, delta });
+    Ok(Roster { participants: participants.collect::<anyhow::Result<_>>()?, threshold, privacy })
+}

@@ -1,0 +1,253 @@
+//! Carries out a source's commands: those of one slot in order, slots side by side.
+//!
+//! A key whose command cannot be replayed is copied from the source. The copy may be ahead of the commands, so from then on
+//! none that names the key is replayed: all its keys are copied. That ends when a command deletes the key.
+
+use super::{
+    Key,
+    deadlines::{Deadline, option},
+    feed::strings,
+    plan::{Plan, Step, plan},
+    report::named,
+    sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
+    source::Link,
+};
+use crate::time::now_ms;
+use anyhow::{Result, bail};
+use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use predis_resp::{Reply, encode_command};
+use predis_types::{Database, Slot};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
+
+/// How many keys the source is asked for at a time; it holds their payloads until they are read.
+const DUMPS: usize = 32;
+
+/// Keys that are copied instead of replayed.
+#[derive(Default)]
+struct Copies {
+    all: BTreeSet<Key>,
+    /// Those that changed since their last copy.
+    stale: BTreeSet<Key>,
+    /// Those with a write of unknown outcome, which may take effect after their copy.
+    doubted: BTreeSet<Key>,
+}
+
+impl Copies {
+    fn add(&mut self, keys: impl IntoIterator<Item = Key>) {
+        for key in keys {
+            self.all.insert(key.clone());
+            self.stale.insert(key);
+        }
+    }
+}
+
+/// What replaying has to remember.
+pub(super) struct Replay<'a> {
+    sink: &'a Sink,
+    /// A second connection to the source, for questions.
+    pub(super) link: Link,
+    selected: i64,
+    lanes: BTreeMap<Option<Slot>, Vec<Step>>,
+    copies: RefCell<Copies>,
+}
+
+impl<'a> Replay<'a> {
+    pub(super) fn new(sink: &'a Sink, link: Link, selected: i64) -> Replay<'a> {
+        Replay { sink, link, selected, lanes: BTreeMap::new(), copies: RefCell::default() }
+    }
+
+    /// When it returns, the cluster has what these commands did.
+    pub(super) async fn apply(&mut self, commands: Vec<Vec<Bytes>>) -> Result<()> {
+        for args in commands {
+            self.command(&args).await?;
+        }
+        self.run_lanes().await?;
+        self.copy_stale().await
+    }
+
+    /// Copies once more what a late write may have changed.
+    pub(super) async fn settle(&mut self) -> Result<()> {
+        let copies = self.copies.get_mut();
+        let doubted = take(&mut copies.doubted);
+        copies.add(doubted);
+        self.copy_stale().await
+    }
+
+    async fn command(&mut self, args: &[Bytes]) -> Result<()> {
+        let sink = self.sink;
+        match plan(self.selected, args) {
+            Plan::Nothing => {}
+            Plan::Note(words) => sink.report.borrow_mut().note(words),
+            Plan::Select(number) => self.selected = number,
+            Plan::Steps(steps) => self.queue(steps),
+            Plan::Unknown(database) => self.ask_keys(database, args).await?,
+            Plan::Script(database) => {
+                sink.report
+                    .borrow_mut()
+                    .note("the source sends whole scripts: only keys that they declare are copied");
+                self.ask_keys(database, args).await?;
+            }
+            Plan::Flush(only) => {
+                self.run_lanes().await?;
+                sink.flush(only).await?;
+                let Copies { all, stale, .. } = self.copies.get_mut();
+                for keys in [all, stale] {
+                    keys.retain(|(database, _)| only.is_some_and(|only| only != *database));
+                }
+            }
+            Plan::Load(code) => sink.load(code).await?,
+            Plan::Function => {
+                sink.write(Database::FIRST, args, || "a change of functions".to_owned()).await?;
+            }
+            Plan::Outside => {
+                sink.report.borrow_mut().skip(format!("writes to databases from {} on", Database::COUNT))
+            }
+            Plan::Swap => {
+                bail!("the source ran SWAPDB, which cannot be replayed: empty the tenant and begin again")
+            }
+        }
+        Ok(())
+    }
+
+    fn queue(&mut self, steps: impl IntoIterator<Item = Step>) {
+        for step in steps {
+            self.lanes.entry(step.slot()).or_default().push(step);
+        }
+    }
+
+    /// Has the keys copied that the source finds in a command.
+    async fn ask_keys(&mut self, database: Database, args: &[Bytes]) -> Result<()> {
+        let mut question = vec![Bytes::from("COMMAND"), Bytes::from("GETKEYS")];
+        question.extend_from_slice(args);
+        match strings(self.link.ask(&question).await?) {
+            Some(keys) => self.queue(keys.iter().map(|key| Step::Copy((database, key.to_vec())))),
+            None => {
+                let words = format!("command {}: COMMAND GETKEYS names no keys", args[0].escape_ascii());
+                self.sink.report.borrow_mut().skip(words);
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_lanes(&mut self) -> Result<()> {
+        let lanes = take(&mut self.lanes);
+        let this = &*self;
+        let running = stream::iter(lanes.into_values()).map(|steps| this.run_lane(steps));
+        running.buffer_unordered(FLIGHT_CALLS).try_collect::<()>().await
+    }
+
+    async fn run_lane(&self, steps: Vec<Step>) -> Result<()> {
+        for step in steps {
+            match step {
+                Step::Copy(key) => self.copies.borrow_mut().add([key]),
+                Step::Send { database, name, args, keys } => {
+                    if self.send(database, name, &args, &keys).await? {
+                        self.sink.report.borrow_mut().replayed += 1;
+                    } else {
+                        self.copies.borrow_mut().add(keys);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Replays a command; whether it did in the cluster what it had done at the source.
+    async fn send(&self, database: Database, name: &str, args: &[Bytes], keys: &[Key]) -> Result<bool> {
+        let Some(first) = keys.first() else { return Ok(false) };
+        if name == "del" {
+            self.copies.borrow_mut().all.remove(first);
+            self.copies.borrow_mut().stale.remove(first);
+        } else if keys.iter().any(|key| self.copies.borrow().all.contains(key)) {
+            return Ok(false);
+        }
+        let sent_ms = now_ms();
+        let Some(reply) = self.sink.once(database, args).await? else {
+            self.copies.borrow_mut().doubted.extend(keys.iter().cloned());
+            return Ok(false);
+        };
+        let refused = reply.is_error() || (name == "set" && matches!(reply, Reply::Null));
+        let overwrites = name == "del" || (name == "set" && option(args, "keepttl").is_none());
+        let mut deadlines = self.sink.deadlines.borrow_mut();
+        let late = !overwrites && keys.iter().any(|(_, key)| deadlines.get(database, key).is_due(now_ms()));
+        let before = deadlines.get(database, &first.1);
+        if let ("rename" | "renamenx", [_, (_, to)]) = (name, keys) {
+            deadlines.set(database, &first.1, Deadline::NONE);
+            deadlines.set(database, to, before);
+        } else {
+            deadlines.set(database, &first.1, before.after(name, args, sent_ms));
+        }
+        Ok(!refused && !late)
+    }
+
+    async fn copy_stale(&mut self) -> Result<()> {
+        let stale: Vec<Key> = take(&mut self.copies.get_mut().stale).into_iter().collect();
+        for keys in stale.chunk_by(|a, b| a.0 == b.0).flat_map(|keys| keys.chunks(DUMPS)) {
+            self.copy(keys[0].0, keys).await?;
+        }
+        Ok(())
+    }
+
+    /// A key that changes between the questions has a command on its way, and is copied again.
+    async fn copy(&mut self, database: Database, keys: &[Key]) -> Result<()> {
+        let sink = self.sink;
+        let mut questions = BytesMut::new();
+        encode_command(&["SELECT", database.number().to_string().as_str()], &mut questions);
+        for (_, key) in keys {
+            for name in ["DUMP", "PEXPIRETIME", "PTTL"] {
+                encode_command(&[name.as_bytes(), key.as_slice()], &mut questions);
+            }
+        }
+        self.link.send(&questions).await?;
+        if let Reply::Error(line) = self.link.reply().await? {
+            bail!("the source refuses SELECT: {line}");
+        }
+        let (mut writes, mut bytes, asked_ms) = (Vec::new(), 0, now_ms());
+        for key in keys {
+            let value = self.fetch(key, asked_ms).await?;
+            bytes += value.as_ref().map_or(0, |value| value.payload.len());
+            writes.push(sink.put(key.clone(), value));
+            if bytes >= FLIGHT_BYTES {
+                try_join_all(take(&mut writes)).await?;
+                bytes = 0;
+            }
+        }
+        try_join_all(writes).await?;
+        sink.report.borrow_mut().copied_again += keys.len() as u64;
+        Ok(())
+    }
+
+    /// Reads the three replies about a key; `None` if the cluster is not to have it.
+    async fn fetch(&mut self, key: &Key, asked_ms: u64) -> Result<Option<Value>> {
+        let name = || named(key.0.number(), &key.1);
+        let replies = (self.link.reply().await?, self.link.reply().await?, self.link.reply().await?);
+        let (payload, at) = match replies {
+            (Reply::Error(line), _, _) => bail!("the source refuses DUMP of {}: {line}", name()),
+            (Reply::Null, _, _) | (_, _, Reply::Integer(-2)) => return Ok(None),
+            (Reply::Bulk(payload), Reply::Integer(at), _) => (payload, u64::try_from(at).ok()),
+            // PEXPIRETIME came with Redis 7.
+            (Reply::Bulk(payload), _, Reply::Integer(left)) => {
+                (payload, u64::try_from(left).ok().map(|left| asked_ms + left))
+            }
+            _ => bail!("the source does not tell value and expiry of {}", name()),
+        };
+        let mut report = self.sink.report.borrow_mut();
+        match predis_rdb::undump_noting(&payload) {
+            Ok((object, left_out)) => {
+                if let Some(what) = left_out {
+                    report.note(format!("{} comes without {what}", name()));
+                }
+                Ok(Some(Value::new(&object, at)))
+            }
+            Err(why) => {
+                report.skip(format!("{}: {why}", name()));
+                Ok(None)
+            }
+        }
+    }
+}

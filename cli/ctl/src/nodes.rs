@@ -1,0 +1,111 @@
+//! `predis ctl nodes`: the members.
+
+use super::{answer::Answer, partitions::known, session::Session, table, time::now_ms};
+use clap::Args;
+use predis_cli_common::failure::Failure;
+use predis_proto::admin::Node;
+use serde_json::{Value, json};
+
+/// The members, or one of them.
+#[derive(Debug, Args)]
+pub(super) struct NodesArgs {
+    /// A member's id or name.
+    node: Option<String>,
+}
+
+/// Asks.
+pub(super) async fn run(session: &Session, args: &NodesArgs) -> Result<Answer, Failure> {
+    match &args.node {
+        None => {
+            let nodes = session.status(false).await?.nodes;
+            Ok(Answer::new(table(&nodes), json!({ "nodes": nodes.iter().map(json).collect::<Vec<_>>() })))
+        }
+        Some(wanted) => {
+            let (node, _) = session.node(wanted).await?;
+            Ok(Answer::new(details(&node), json(&node)))
+        }
+    }
+}
+
+/// A line a member.
+pub(super) fn table(nodes: &[Node]) -> String {
+    let head = [
+        "ID",
+        "NAME",
+        "STATUS",
+        "MODE",
+        "ROLE",
+        "RESP",
+        "GRPC",
+        "ZONE",
+        "BOOT",
+        "PRIMARIES",
+        "SEATS",
+        "GROUP",
+    ];
+    let row = |node: &Node| {
+        vec![
+            node.id.to_string(),
+            node.name.clone(),
+            node.status.clone(),
+            mode(node),
+            node.role.clone(),
+            node.resp_addr.clone(),
+            node.grpc_addr.clone(),
+            or_dash(&node.zone),
+            node.incarnation.to_string(),
+            node.primaries.to_string(),
+            node.seats.to_string(),
+            or_dash(&node.group),
+        ]
+    };
+    table::render(&head, &nodes.iter().map(row).collect::<Vec<_>>())
+}
+
+fn details(node: &Node) -> String {
+    format!(
+        "node       {} {}\nstatus     {}, {}, {}\nresp       {}\ngrpc       {}\nmetrics    {}\n\
+         zone       {}\nregion     {}\nweight     {}\nboot       {}\nmetadata   reads up to version {}\n\
+         clock      {}\npartitions {} as primary, {} seats",
+        node.id,
+        node.name,
+        node.status,
+        mode(node),
+        node.role,
+        node.resp_addr,
+        node.grpc_addr,
+        node.metrics_addr,
+        or_dash(&node.zone),
+        or_dash(&node.region),
+        node.weight,
+        node.incarnation,
+        node.metadata_version,
+        node.clock_offset_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ahead of the others'")),
+        node.primaries,
+        node.seats,
+    )
+}
+
+/// What is wanted of a member, or that it is given nothing for now.
+fn mode(node: &Node) -> String {
+    let left_s = |until_ms: u64| until_ms.saturating_sub(now_ms()).div_ceil(1000);
+    node.left_out_until_ms
+        .map_or_else(|| node.mode.clone(), |until_ms| format!("left out for {}s", left_s(until_ms)))
+}
+
+fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-".to_owned() } else { text.to_owned() }
+}
+
+/// A member for programs.
+pub(super) fn json(node: &Node) -> Value {
+    json!({
+        "id": node.id, "name": node.name, "status": node.status, "mode": node.mode, "role": node.role,
+        "resp_addr": node.resp_addr, "grpc_addr": node.grpc_addr, "metrics_addr": node.metrics_addr,
+        "zone": node.zone, "region": node.region, "weight": node.weight,
+        "incarnation": node.incarnation, "primaries": node.primaries, "seats": node.seats,
+        "metadata_version": node.metadata_version, "clock_offset_ms": node.clock_offset_ms,
+        "judges_by_ms": node.judges_by_ms, "furthest": known(node.furthest), "furthest_us": known(node.furthest_us),
+        "left_out_until_ms": node.left_out_until_ms, "group": node.group,
+    })
+}

@@ -1,0 +1,158 @@
+//! `predis ctl cluster status`.
+
+use super::{
+    answer::Answer,
+    blocked, nodes,
+    partitions::{self, id, known},
+    session::Session,
+    tenants,
+};
+use clap::Args;
+use indicatif::HumanBytes;
+use predis_cli_common::failure::Failure;
+use predis_client::Metrics;
+use predis_proto::admin::{Node, StatusReply, StatusRequest};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// What to show.
+#[derive(Debug, Args)]
+pub(super) struct StatusArgs {
+    /// Take the node's own copy, even when no majority can be reached.
+    #[arg(long)]
+    stale: bool,
+    /// Show every partition too.
+    #[arg(long)]
+    partitions: bool,
+}
+
+/// Asks.
+pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, Failure> {
+    let request = StatusRequest { stale: args.stale, copying: args.partitions };
+    let mut reply = session.ask_status(request).await?;
+    // Only the primaries know whether a sync that is due does not fit.
+    if reply.copies_due > 0 && !args.partitions && !args.stale {
+        reply = session.ask_status(StatusRequest { copying: true, ..request }).await?;
+    }
+    let memory = if args.stale { None } else { memory(session, &reply).await };
+    let mut answer = Answer::new(text(&reply, memory, args.partitions), json(&reply));
+    if let Some(Memory { keys, used_bytes, copies_bytes }) = memory {
+        answer.json["memory"] = json!({"keys": keys, "used_bytes": used_bytes, "copies_bytes": copies_bytes});
+    }
+    Ok(answer)
+}
+
+/// What the nodes that are up hold together.
+#[derive(Clone, Copy)]
+struct Memory {
+    keys: u64,
+    used_bytes: u64,
+    copies_bytes: u64,
+}
+
+/// `None` unless all answer: the status does not wait for a node that is slow, or too old to say.
+async fn memory(session: &Session, reply: &StatusReply) -> Option<Memory> {
+    let asked = Metrics::of_cluster(session.channel.clone());
+    let nodes = tokio::time::timeout(Duration::from_millis(300), asked).await.ok()?.ok()?;
+    let up = reply.nodes.iter().filter(|node| node.status == "up").count();
+    let sum = |name| nodes.values().filter_map(|node| node.sum(name)).sum::<f64>() as u64;
+    (nodes.len() == up).then(|| Memory {
+        keys: sum("predis_keys"),
+        used_bytes: sum("predis_memory_used_bytes"),
+        copies_bytes: sum("predis_replica_memory_used_bytes"),
+    })
+}
+
+fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String {
+    let keys = memory.map_or_else(String::new, |Memory { keys, used_bytes, copies_bytes }| {
+        format!(
+            "keys        {keys} in {}, and {} of copies\n",
+            HumanBytes(used_bytes),
+            HumanBytes(copies_bytes)
+        )
+    });
+    let mut out = format!(
+        "cluster     {}\nslots       {} of 16384 served\npartitions  {} of {} served, {} copies, {} lost so far{}\n\
+         {keys}leader      {} (term {}, applied {}, as of node {})\nmetadata    version {}\n",
+        reply.cluster,
+        reply.slots_served,
+        reply.partitions_served,
+        reply.partition_count,
+        reply.copies,
+        reply.partitions_lost,
+        on_their_way(reply),
+        id(reply.leader),
+        reply.term,
+        reply.applied_index,
+        reply.answered_by,
+        reply.metadata_version,
+    );
+    let waits = reply.waits.iter().map(|wait| ("waiting", blocked::wait(reply, wait)));
+    for (label, [what, remedy]) in waits.chain(blocked::moves(reply).map(|lines| ("blocked", lines))) {
+        out += &format!("{label:12}{what}\n{:12}{remedy}\n", "");
+    }
+    out += &round_trips(reply);
+    out += &clocks(&reply.nodes);
+    for tenant in &reply.tenants {
+        let (name, placement) = (&tenant.name, &tenant.placement);
+        out += &format!("tenant      {name} ({placement}, {}, {})\n", tenant.ack, tenant.policy);
+    }
+    out += &format!("\n{}", nodes::table(&reply.nodes));
+    if partitions {
+        out += &format!("\n\n{}", partitions::table(&reply.partitions));
+    }
+    out
+}
+
+/// By which round trip members judge, which one was measured, and what to do when they do not fit.
+fn round_trips(reply: &StatusReply) -> String {
+    let mut out = format!("round trip  judged by {} ms", reply.round_trip_ms);
+    if let Some(node) =
+        reply.nodes.iter().filter(|node| node.furthest != 0).max_by_key(|node| node.furthest_us)
+    {
+        let ms = node.furthest_us as f64 / 1000.0;
+        out += &format!(", {ms:.1} ms measured (node {} to {})", node.id, node.furthest);
+    }
+    if reply.advised_round_trip_ms > 0 {
+        out += &format!(": predis ctl config set round-trip-ms {}", reply.advised_round_trip_ms);
+    }
+    let behind = |node: &&Node| node.judges_by_ms.is_some_and(|ms| ms < reply.round_trip_ms);
+    let behind: Vec<String> = reply.nodes.iter().filter(behind).map(|node| node.name.clone()).collect();
+    if !behind.is_empty() {
+        out += &format!("\n            not yet by {}: restart them one after the other", behind.join(", "));
+    }
+    out + "\n"
+}
+
+/// Whose clock is the furthest from the others', as far as the leader knows.
+fn clocks(nodes: &[Node]) -> String {
+    let known = nodes.iter().filter_map(|node| Some((node.clock_offset_ms?, node)));
+    known.max_by_key(|(offset_ms, _)| offset_ms.abs()).map_or_else(String::new, |(offset_ms, node)| {
+        format!("clocks      off by {} ms at most ({} {})\n", offset_ms.abs(), node.id, node.name)
+    })
+}
+
+/// How many partitions are not where they should be, or lack a copy, if any do and the node can tell.
+fn on_their_way(reply: &StatusReply) -> String {
+    match reply.partitions_in_place.map(|in_place| reply.partition_count - in_place) {
+        None | Some(0) => String::new(),
+        Some(count) => format!(", {count} not in place yet"),
+    }
+}
+
+/// The reply with its own field names; an unknown leader or primary is null.
+fn json(reply: &StatusReply) -> Value {
+    json!({
+        "cluster": reply.cluster, "created_at_ms": reply.created_at_ms, "answered_by": reply.answered_by,
+        "leader": known(reply.leader), "term": reply.term, "applied_index": reply.applied_index,
+        "copies": reply.copies, "partition_count": reply.partition_count,
+        "partitions_served": reply.partitions_served, "slots_served": reply.slots_served,
+        "partitions_lost": reply.partitions_lost, "metadata_version": reply.metadata_version,
+        "round_trip_ms": reply.round_trip_ms, "advised_round_trip_ms": known(reply.advised_round_trip_ms.into()),
+        "partitions_in_place": reply.partitions_in_place, "copies_due": reply.copies_due,
+        "waits": reply.waits.iter().map(blocked::wait_json).collect::<Vec<_>>(),
+        "nodes": reply.nodes.iter().map(nodes::json).collect::<Vec<_>>(),
+        "partitions": reply.partitions.iter().map(partitions::json).collect::<Vec<_>>(),
+        "tenants": reply.tenants.iter().map(tenants::json).collect::<Vec<_>>(),
+    })
+}

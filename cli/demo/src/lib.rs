@@ -1,0 +1,1 @@
+//! The workload, scoring and screen of `predis demo`.

@@ -1,0 +1,1 @@
+//! Imports keys from a Redis server or an RDB file.

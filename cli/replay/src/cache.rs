@@ -1,0 +1,348 @@
+//! A cache under one policy, made of the shards and the pool that a node has, and what it did with the
+//! requests.
+//!
+//! ```text
+//!   request --> GET --hit--> done
+//!                |miss
+//!                v
+//!      while pool.over_with(cost): pool.victim() --> shard.evict
+//!                v
+//!               SET
+//! ```
+//! Does not know traces, files or time.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use predis_model::shadows::Shadows;
+use predis_policy::{Lesson, Model, PolicyKind, Pool};
+use predis_resp::{CommandSpec, Protocol, find};
+use predis_shard::{Context, Cost, Effect, Evicted, Journal, KeyHasher, Out, Shard};
+use predis_types::limits::MAX_BULK_BYTES;
+use predis_types::{PartitionCount, TenantId, key_slot};
+
+use predis_trace::Request;
+
+/// What became of the requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// All of them.
+    pub requests: u64,
+    /// Those that found their key.
+    pub hits: u64,
+    /// The summed sizes of all.
+    pub bytes: u128,
+    /// The summed sizes of those that found their key.
+    pub hit_bytes: u128,
+    /// Objects that had to go.
+    pub evictions: u64,
+    /// Misses whose object was not stored: it is larger than the whole cache or than a value can be, or the policy lets nothing
+    /// go for it.
+    pub refused: u64,
+}
+
+impl Tally {
+    /// The share of requests that found their key; 0 without requests.
+    pub fn hit_ratio(&self) -> f64 {
+        if self.requests == 0 { 0.0 } else { self.hits as f64 / self.requests as f64 }
+    }
+
+    /// The same weighed by size; 0 when nothing has a size.
+    pub fn byte_hit_ratio(&self) -> f64 {
+        if self.bytes == 0 { 0.0 } else { self.hit_bytes as f64 / self.bytes as f64 }
+    }
+}
+
+/// Nobody is told what happens here.
+struct Unheard;
+
+impl Journal for Unheard {
+    fn record(&mut self, _: &Effect<&[u8]>, _: Option<&Bytes>) {}
+}
+
+/// The cache.
+pub struct Cache {
+    hasher: KeyHasher,
+    pool: Pool,
+    partitions: PartitionCount,
+    shards: Vec<Shard>,
+    cost: Cost,
+    get: &'static CommandSpec,
+    set: &'static CommandSpec,
+    answer: BytesMut,
+    tally: Tally,
+    shadows: Option<Shadowed>,
+}
+
+/// The shadows beside a cache, and after how many requests they noticed a drift, or had another policy take over.
+pub struct Shadowed {
+    pub shadows: Shadows,
+    pub drifts: Vec<u64>,
+    pub takeovers: Vec<u64>,
+}
+
+impl Cache {
+    /// An empty cache with room for entries that cost `size` together.
+    pub fn new(kind: PolicyKind, cost: Cost, size: u64, partitions: PartitionCount) -> Self {
+        let command = |name: &[u8]| find(name).expect("the command table has GET and SET");
+        // The key of the hash is a constant, so that every run is the same.
+        let hasher = KeyHasher::new([0, 0]);
+        let shard = |partition| Shard::new(partition, hasher).with_cost(cost).with_declared_sizes();
+        Cache {
+            hasher,
+            pool: Pool::new(kind, usize::from(partitions.get()), size),
+            partitions,
+            shards: partitions.iter().map(shard).collect(),
+            cost,
+            get: command(b"get"),
+            set: command(b"set"),
+            answer: BytesMut::new(),
+            tally: Tally::default(),
+            shadows: None,
+        }
+    }
+
+    /// Has its policy begin with a model, and go by that alone if it is `fixed`.
+    pub fn begin_with(&self, model: Arc<Model>, fixed: bool) {
+        self.pool.begin_with(model, fixed);
+    }
+
+    /// Has shadow caches run beside it, and their guard change its policy, as on a node.
+    pub fn add_shadows(&mut self) {
+        self.shadows = Some(Shadowed {
+            shadows: Shadows::new(self.pool.kind(), &self.pool),
+            drifts: Vec::new(),
+            takeovers: Vec::new(),
+        });
+    }
+
+    /// Its shadows, if it has any.
+    pub fn shadows(&self) -> Option<&Shadowed> {
+        self.shadows.as_ref()
+    }
+
+    fn learn(&mut self, now_ms: u64) {
+        let Some(Shadowed { shadows, drifts, takeovers }) = &mut self.shadows else {
+            return self.pool.learn();
+        };
+        shadows.follow(&self.pool, usize::MAX, now_ms);
+        drifts.resize(shadows.drift().1 as usize, self.tally.requests);
+        let kind = shadows.stand_in().unwrap_or(shadows.policy());
+        if kind != self.pool.kind() {
+            let next = Pool::new(kind, self.shards.len(), self.pool.budget());
+            if let Some(model) = shadows.pool().lesson().model {
+                next.lean_on(Arc::new(model));
+            }
+            let before = std::mem::replace(&mut self.pool, next);
+            let cx = context(&self.pool, now_ms, self.tally.requests);
+            self.shards.iter_mut().for_each(|shard| shard.set_policy(&cx, &before));
+            takeovers.push(self.tally.requests);
+        }
+    }
+
+    /// Has its policy count everything that comes, for [`Cache::lesson`].
+    pub fn study(&self) {
+        self.pool.study();
+    }
+
+    /// What the requests have taught.
+    pub fn lesson(&self) -> Lesson {
+        self.pool.lesson()
+    }
+
+    /// What became of the requests until now.
+    pub fn tally(&self) -> Tally {
+        self.tally
+    }
+
+    /// One request: reads the key and, when it is not there, stores it. The policy's tick is its number.
+    pub fn request(&mut self, request: &Request) {
+        self.learn(request.time_ms);
+        let tick = self.tally.requests;
+        self.tally.requests += 1;
+        self.tally.bytes += u128::from(request.size_bytes);
+        let home = usize::from(self.partitions.partition_of(key_slot(&request.key)).0);
+        let cx = context(&self.pool, request.time_ms, tick);
+        self.answer.clear();
+        let args: [&[u8]; 2] = [b"GET", &request.key];
+        let hash = self.hasher.hash(&request.key);
+        answer(&mut self.shards[home], &cx, (self.get, hash), &args, &mut self.answer);
+        if self.answer.first() == Some(&b'$') {
+            self.tally.hits += 1;
+            self.tally.hit_bytes += u128::from(request.size_bytes);
+            return;
+        }
+        self.store(home, request, tick);
+    }
+
+    /// Makes room for an object and stores it; one that never fits leaves the cache as it is.
+    fn store(&mut self, home: usize, request: &Request, tick: u64) {
+        let key = &request.key;
+        let length_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
+        let cost = self.cost.of(key.len(), length_bytes, false);
+        if length_bytes > MAX_BULK_BYTES || cost > self.pool.budget() {
+            self.tally.refused += 1;
+            return;
+        }
+        let cx = context(&self.pool, request.time_ms, tick);
+        while self.pool.over_with(cost)
+            && let Some((partition, class)) = self.pool.victim()
+        {
+            if let Evicted::Key { .. } = self.shards[partition].evict(&cx, class, &mut Unheard) {
+                self.tally.evictions += 1;
+            }
+        }
+        if self.pool.over_with(cost) {
+            self.tally.refused += 1;
+            return;
+        }
+        let length = request.size_bytes.to_le_bytes();
+        let args: [&[u8]; 3] = [b"SET", key, &length];
+        let hash = self.hasher.hash(key);
+        answer(&mut self.shards[home], &cx, (self.set, hash), &args, &mut self.answer);
+    }
+}
+
+/// Has a command carried out on a key with this hash.
+fn answer(
+    shard: &mut Shard,
+    cx: &Context<'_>,
+    (command, hash): (&'static CommandSpec, u64),
+    args: &[&[u8]],
+    answer: &mut BytesMut,
+) {
+    let out =
+        &mut Out { protocol: Protocol::Resp3, bytes: answer, long: &mut Vec::new(), gaps: &mut Vec::new() };
+    shard.answer(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut Unheard, out);
+}
+
+/// The circumstances of a call. Chance plays no part in GET and SET.
+fn context(pool: &Pool, now_ms: u64, tick: u64) -> Context<'_> {
+    Context { tenant: TenantId(0), now_ms, wall_ahead_ms: 0, tick, rng: 0, pool }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use bytes::Bytes;
+
+    fn request(key: &str, size_bytes: u64) -> Request {
+        Request { time_ms: 0, key: Bytes::copy_from_slice(key.as_bytes()), size_bytes }
+    }
+
+    fn replay(kind: PolicyKind, cost: Cost, size: u64, partitions: u16, requests: &[Request]) -> Tally {
+        let partitions = PartitionCount::new(partitions).expect("a power of two");
+        let mut cache = Cache::new(kind, cost, size, partitions);
+        requests.iter().for_each(|request| cache.request(request));
+        cache.tally()
+    }
+
+    /// `a b c a d a b c` with sizes 10, 20, 30, 40.
+    fn golden() -> Vec<Request> {
+        let size = |key| 10 * (u64::from(key) - u64::from('a') + 1);
+        "abcadabc".chars().map(|key| request(&key.to_string(), size(key))).collect()
+    }
+
+    #[test]
+    fn lru_and_fifo_by_objects_are_as_computed_by_hand() {
+        let all = Tally { requests: 8, bytes: 170, ..Tally::default() };
+        for partitions in [1, 16] {
+            // The cache from old to new: abc, hit a: bca, cad, hit a: cda, dab, abc.
+            let lru = replay(PolicyKind::Lru, Cost::Object, 3, partitions, &golden());
+            assert_eq!(lru, Tally { hits: 2, hit_bytes: 20, evictions: 3, ..all });
+            // abc, hit a, bcd, cda, dab, abc.
+            let fifo = replay(PolicyKind::Fifo, Cost::Object, 3, partitions, &golden());
+            assert_eq!(fifo, Tally { hits: 1, hit_bytes: 10, evictions: 4, ..all });
+        }
+    }
+
+    #[test]
+    fn lru_and_fifo_by_bytes_are_as_computed_by_hand() {
+        let all = Tally { requests: 8, bytes: 170, ..Tally::default() };
+        // abc, hit a: bca; d pushes b and c out: ad, hit a: da; b pushes d out: ab, abc.
+        let lru = replay(PolicyKind::Lru, Cost::Value, 60, 1, &golden());
+        assert_eq!(lru, Tally { hits: 2, hit_bytes: 20, evictions: 3, ..all });
+        // abc, hit a; d pushes a, b and c out: d, da; b pushes d out: ab, abc.
+        let fifo = replay(PolicyKind::Fifo, Cost::Value, 60, 1, &golden());
+        assert_eq!(fifo, Tally { hits: 1, hit_bytes: 10, evictions: 4, ..all });
+    }
+
+    #[test]
+    fn what_never_fits_is_refused_and_pushes_nothing_out() {
+        for kind in PolicyKind::ALL {
+            let requests = [request("a", 60), request("b", 61), request("c", u64::MAX), request("a", 60)];
+            let tally = replay(kind, Cost::Value, 60, 1, &requests);
+            assert_eq!((tally.hits, tally.refused, tally.evictions), (1, 2, 0), "{kind}");
+            let long = request("l", MAX_BULK_BYTES as u64 + 1);
+            let tally = replay(kind, Cost::Object, 60, 1, &[long.clone(), long]);
+            assert_eq!((tally.hits, tally.refused), (0, 2), "{kind}: no value is that long");
+        }
+    }
+
+    #[test]
+    fn where_nothing_may_go_what_came_first_stays() {
+        for kind in [PolicyKind::Noeviction, PolicyKind::VolatileLru] {
+            let tally = replay(kind, Cost::Object, 3, 4, &golden());
+            // abc fills it, and d is refused; a, a, b and c are found.
+            assert_eq!((tally.hits, tally.refused, tally.evictions), (4, 1, 0), "{kind}");
+        }
+    }
+
+    #[test]
+    fn ratios_without_requests_or_sizes_are_zero() {
+        assert_eq!((Tally::default().hit_ratio(), Tally::default().byte_hit_ratio()), (0.0, 0.0));
+        let sizeless = replay(PolicyKind::Lru, Cost::Value, 1, 1, &[request("a", 0), request("a", 0)]);
+        assert_eq!((sizeless.hit_ratio(), sizeless.byte_hit_ratio()), (0.5, 0.0));
+    }
+
+    /// How many requests hit a queue of `size` keys, of which a hit renews its key or not.
+    fn model_hits(keys: &[u8], size: usize, renews: bool) -> u64 {
+        let (mut queue, mut hits) = (VecDeque::new(), 0);
+        for key in keys {
+            let at = queue.iter().position(|held| held == key);
+            hits += u64::from(at.is_some());
+            if let Some(at) = at.filter(|_| renews) {
+                queue.remove(at);
+            } else if at.is_some() {
+                continue;
+            } else if queue.len() == size {
+                queue.pop_front();
+            }
+            queue.push_back(*key);
+        }
+        hits
+    }
+
+    proptest! {
+        #[test]
+        fn lru_and_fifo_agree_with_a_queue_in_any_number_of_partitions(
+            keys in prop::collection::vec(0..30u8, 0..300), size in 1..20usize, bits in 0..9u32,
+        ) {
+            let requests: Vec<Request> = keys.iter().map(|key| request(&format!("key {key}"), 1)).collect();
+            for (kind, renews) in [(PolicyKind::Lru, true), (PolicyKind::Fifo, false)] {
+                let tally = replay(kind, Cost::Object, size as u64, 1 << bits, &requests);
+                prop_assert_eq!(tally.hits, model_hits(&keys, size, renews));
+            }
+        }
+
+        #[test]
+        fn a_cache_keeps_its_size_whatever_the_sizes(
+            asked in prop::collection::vec((0..30u8, 0..50u64), 0..200), size in 1..100u64,
+        ) {
+            for kind in PolicyKind::every() {
+                let mut cache = Cache::new(kind, Cost::Value, size, PartitionCount::new(4).unwrap());
+                for (key, size_bytes) in &asked {
+                    cache.request(&request(&key.to_string(), *size_bytes));
+                    prop_assert!(cache.pool.used() <= size);
+                }
+                let tally = cache.tally();
+                let held = cache.shards.iter().map(|shard| shard.len(TenantId(0)) as u64).sum::<u64>();
+                prop_assert_eq!(tally.requests, tally.hits + tally.refused + tally.evictions + held);
+            }
+        }
+    }
+}

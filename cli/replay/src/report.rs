@@ -1,0 +1,184 @@
+//! What a replay found, as JSON or as a table. The order and the names of the JSON's fields are stable.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::args::SizeUnit;
+use crate::cache::{Shadowed, Tally};
+
+/// The whole result.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Report {
+    /// The trace as it was named.
+    pub trace: String,
+    /// How many requests it has.
+    pub requests: u64,
+    /// How much fitted, in the unit of `by`.
+    pub cache_size: u64,
+    /// One entry a policy, in the order asked for.
+    pub policies: Vec<PolicyReport>,
+    /// What the cache size counts.
+    pub by: SizeUnit,
+    /// How many partitions shared the cache.
+    pub partitions: u16,
+    /// All that the trace asks for, in the unit of `by`, where it was read before.
+    pub footprint: Option<u64>,
+}
+
+/// What one policy achieved.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct PolicyReport {
+    policy: &'static str,
+    hit_ratio: f64,
+    byte_hit_ratio: f64,
+    miss_ratio: f64,
+    requests: u64,
+    hits: u64,
+    evictions: u64,
+    refused: u64,
+    seconds: f64,
+    requests_per_second: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shadows: Option<ShadowReport>,
+}
+
+/// What the shadow caches beside a policy said.
+#[derive(Clone, Debug, Serialize)]
+struct ShadowReport {
+    share_of_keys: f64,
+    entries: usize,
+    hit_ratios: BTreeMap<&'static str, f64>,
+    /// After how many requests.
+    drifts: Vec<u64>,
+    takeovers: Vec<u64>,
+}
+
+impl PolicyReport {
+    /// From what became of the requests and the time that took.
+    pub(crate) fn new(policy: &'static str, tally: &Tally, took: Duration) -> Self {
+        let seconds = took.as_secs_f64();
+        PolicyReport {
+            policy,
+            hit_ratio: tally.hit_ratio(),
+            byte_hit_ratio: tally.byte_hit_ratio(),
+            miss_ratio: 1.0 - tally.hit_ratio(),
+            requests: tally.requests,
+            hits: tally.hits,
+            evictions: tally.evictions,
+            refused: tally.refused,
+            seconds,
+            requests_per_second: if seconds > 0.0 { tally.requests as f64 / seconds } else { 0.0 },
+            shadows: None,
+        }
+    }
+
+    /// The same with what its shadows say.
+    pub(crate) fn with(self, shadows: Option<&Shadowed>) -> Self {
+        let ratio =
+            |more_hits: f64| (self.hit_ratio + more_hits / self.requests.max(1) as f64).clamp(0.0, 1.0);
+        let shadows = shadows.map(|Shadowed { shadows, drifts, takeovers }| ShadowReport {
+            share_of_keys: shadows.share(),
+            entries: shadows.entries(),
+            hit_ratios: shadows
+                .scores()
+                .iter()
+                .map(|score| (score.who.name(), ratio(score.more_hits)))
+                .collect(),
+            drifts: drifts.clone(),
+            takeovers: takeovers.clone(),
+        });
+        PolicyReport { shadows, ..self }
+    }
+}
+
+impl fmt::Display for Report {
+    /// A heading, then a table with one line a policy.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Report { trace, requests, cache_size, by, partitions, .. } = self;
+        write!(f, "{trace}: {requests} requests, cache of {cache_size} {}", by.name())?;
+        if let Some(footprint) = self.footprint {
+            write!(f, " of {footprint}")?;
+        }
+        let plural = if *partitions == 1 { "" } else { "s" };
+        writeln!(f, ", {partitions} partition{plural}")?;
+        writeln!(
+            f,
+            "{:<8}{:>11}{:>12}{:>16}{:>12}{:>12}{:>10}{:>12}",
+            "policy",
+            "hit ratio",
+            "miss ratio",
+            "byte hit ratio",
+            "requests",
+            "evictions",
+            "seconds",
+            "requests/s"
+        )?;
+        for row in &self.policies {
+            writeln!(
+                f,
+                "{:<8}{:>11.4}{:>12.4}{:>16.4}{:>12}{:>12}{:>10.2}{:>12.0}",
+                row.policy,
+                row.hit_ratio,
+                row.miss_ratio,
+                row.byte_hit_ratio,
+                row.requests,
+                row.evictions,
+                row.seconds,
+                row.requests_per_second,
+            )?;
+            if let Some(ShadowReport { entries, hit_ratios, drifts, takeovers, .. }) = &row.shadows {
+                let (drifts, takeovers) = (drifts.len(), takeovers.len());
+                let ratios: Vec<String> =
+                    hit_ratios.iter().map(|(name, ratio)| format!("{name} {ratio:.4}")).collect();
+                writeln!(
+                    f,
+                    "  shadows of {entries} entries: {}; drifts: {drifts}, takeovers: {takeovers}",
+                    ratios.join(", ")
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report() -> Report {
+        let tally = Tally { requests: 8, hits: 2, bytes: 170, hit_bytes: 17, evictions: 3, refused: 1 };
+        Report {
+            trace: "t.csv".to_owned(),
+            requests: 8,
+            cache_size: 3,
+            policies: vec![PolicyReport::new("lru", &tally, Duration::from_secs(2))],
+            by: SizeUnit::Objects,
+            partitions: 1,
+            footprint: Some(4),
+        }
+    }
+
+    #[test]
+    fn the_json_has_its_fields_in_their_order() {
+        let expected = concat!(
+            r#"{"trace":"t.csv","requests":8,"cache_size":3,"policies":["#,
+            r#"{"policy":"lru","hit_ratio":0.25,"byte_hit_ratio":0.1,"miss_ratio":0.75,"requests":8,"hits":2,"#,
+            r#""evictions":3,"refused":1,"seconds":2.0,"requests_per_second":4.0}"#,
+            r#"],"by":"objects","partitions":1,"footprint":4}"#,
+        );
+        assert_eq!(serde_json::to_string(&report()).unwrap(), expected);
+    }
+
+    #[test]
+    fn the_table_has_a_line_a_policy() {
+        let expected = "\
+t.csv: 8 requests, cache of 3 objects of 4, 1 partition
+policy    hit ratio  miss ratio  byte hit ratio    requests   evictions   seconds  requests/s
+lru          0.2500      0.7500          0.1000           8           3      2.00           4
+";
+        assert_eq!(report().to_string(), expected);
+    }
+}
