@@ -1,12 +1,15 @@
-//! The .proto files and the code generated from them, which is checked in so that building needs no compiler for them.
+//! The gRPC messages and services, generated from the .proto files, and a typed view of the admin API.
 //!
-//! Owns the wire form of gRPC messages. Knows no domain type: conversions live with the crates whose types
-//! they convert.
+//! The generated code is checked in, so building needs no protobuf compiler. This crate depends on no domain type:
+//! conversions belong to the crates that own those types.
 
 // Generated code is documented in the .proto files.
 #![allow(missing_docs, unreachable_pub, clippy::pedantic)]
 
-/// Raft between members.
+#[warn(missing_docs)]
+mod view;
+
+/// Raft messages between members.
 pub mod raft {
     include!("generated/predis.raft.v1.rs");
 }
@@ -21,10 +24,14 @@ pub mod replica {
     include!("generated/predis.replica.v1.rs");
 }
 
-/// The admin API.
+/// The admin API, with enums for the fields that are strings on the wire.
 pub mod admin {
     include!("generated/predis.admin.v1.rs");
+
+    pub use crate::view::{
+        Ack, Mode, ModelStatus, NodeStatus, Placement, RaftRole, RolloutPhase, UserRole, WaitReason,
+    };
 }
 
-/// The encoded `FileDescriptorSet` of every service, for reflection.
+/// The encoded `FileDescriptorSet` of every service, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
