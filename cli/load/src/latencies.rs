@@ -1,5 +1,4 @@
-//! Many latencies as few numbers: a histogram with bounded relative error (Tene's HdrHistogram). Does not know what
-//! took so long.
+//! A latency histogram with bounded relative error (Gil Tene's HdrHistogram).
 
 use hdrhistogram::Histogram;
 use std::time::Duration;
@@ -13,7 +12,7 @@ const LONGEST_NS: u64 = 3_600_000_000_000;
 /// Significant decimal digits that are kept of a latency.
 const DIGITS: u8 = 3;
 
-/// Latencies in nanoseconds.
+/// A histogram of latencies from 100 ns to one hour, with three significant digits.
 #[derive(Clone, Debug)]
 pub struct Latencies(Histogram<u64>);
 
@@ -25,33 +24,33 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Counts one.
+    /// Records one latency. A latency beyond the histogram's range counts as its maximum.
     pub fn record(&mut self, latency: Duration) {
         self.0.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(LONGEST_NS));
     }
 
-    /// Counts all of the others.
+    /// Merges `other` into this histogram.
     pub fn add(&mut self, other: &Latencies) {
         self.0.add(&other.0).expect("all have the same bounds");
     }
 
-    /// How many there are.
+    /// Returns the number of recorded latencies.
     pub fn count(&self) -> u64 {
         self.0.len()
     }
 
-    /// The latency that so many percent do not exceed, in microseconds.
+    /// Returns the latency at the percentile `percent` (0 to 100), in microseconds.
     pub fn percentile_us(&self, percent: f64) -> f64 {
         self.0.value_at_quantile(percent / 100.0) as f64 / 1000.0
     }
 
-    /// The longest, in microseconds.
+    /// Returns the highest recorded latency, in microseconds.
     pub fn longest_us(&self) -> f64 {
         self.0.max() as f64 / 1000.0
     }
 
-    /// The mean, in microseconds.
-    pub fn mean_us(&self) -> f64 {
+    /// Returns the mean latency, in microseconds.
+    pub(crate) fn mean_us(&self) -> f64 {
         self.0.mean() / 1000.0
     }
 }

@@ -1,12 +1,11 @@
-//! Ranks by Zipf's law: rank `k` of `1..=n` with a probability in proportion to `1 / k^exponent`.
+//! Samples from a Zipf distribution: rank `k` of `1..=n` has a probability proportional to `1 / k^exponent`.
 //!
-//! Rejection-inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from monotone discrete
-//! distributions", ACM TOMACS 6(3), 1996): constant time and no table, however many ranks there are. Does not know
-//! what a rank stands for.
+//! Uses rejection-inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from monotone discrete
+//! distributions", ACM TOMACS 6(3), 1996), which takes constant time and needs no table for any `n`.
 
 use predis_types::Rng;
 
-/// The law for some number of ranks.
+/// A Zipf distribution over a fixed number of ranks.
 #[derive(Clone, Copy, Debug)]
 pub struct Zipf {
     ranks: f64,
@@ -17,7 +16,8 @@ pub struct Zipf {
 }
 
 impl Zipf {
-    /// The law for ranks `1..=ranks`, at least one. An exponent of 0 makes all ranks alike.
+    /// Creates a distribution over `1..=ranks`; 0 ranks are treated as 1. An exponent of 0 gives a uniform
+    /// distribution.
     pub fn new(ranks: u64, exponent: f64) -> Zipf {
         let ranks = ranks.max(1) as f64;
         let mut zipf = Zipf { ranks, exponent, integral_first: 0.0, integral_last: 0.0, accept: 0.0 };
@@ -27,7 +27,7 @@ impl Zipf {
         zipf
     }
 
-    /// The next rank.
+    /// Draws a rank. Rank 1 is the most frequent.
     pub fn sample(&self, rng: &mut dyn Rng) -> u64 {
         loop {
             let span = self.integral_first - self.integral_last;
@@ -58,7 +58,7 @@ impl Zipf {
     }
 }
 
-/// A number from 0 up to but not including 1.
+/// Draws a uniformly distributed number from `[0, 1)`.
 pub fn unit(rng: &mut dyn Rng) -> f64 {
     (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64
 }

@@ -1,4 +1,4 @@
-//! The arguments of `predis replay`. Does not know what is done with them.
+//! Command-line arguments of `predis replay`.
 
 use std::path::PathBuf;
 
@@ -11,66 +11,81 @@ use serde::Serialize;
 
 use super::cache_size::CacheSize;
 
-/// Run a trace through the eviction policies and print their hit ratios.
+const EXAMPLES: &str = "\
+Examples:
+  Compare the default policies on a cache that holds 10% of the trace's objects:
+    predis replay trace.csv --cache-size 10%
+
+  Compare two policies with the optimum on a 64 MB cache:
+    predis replay trace.csv.zst --cache-size 64000000 --by bytes --policy lru,s3fifo,belady
+
+  Plot miss ratio curves:
+    predis replay trace.csv --policy lru,learned --plot curves.svg";
+
+/// Replay a trace against eviction policies and compare their hit ratios.
 ///
-/// Each request reads its key and, on a miss, stores an object of the declared size, with the code that a node
-/// runs. `belady` is the best that can be had, by knowing what will be asked for: the object that is asked for again
-/// last goes first. With --by bytes it looks at no size, and something better may be possible.
+/// Each request reads its key and, on a miss, stores an object of the size given in the trace. The replay uses the same
+/// code as a node, but needs no server.
+///
+/// `belady` is the offline optimum: it looks ahead in the trace and evicts the object whose next request is furthest
+/// away. It ignores object sizes, so with --by bytes another policy may beat it.
 #[derive(Args, Clone, Debug)]
+#[command(after_help = EXAMPLES)]
 pub struct ReplayArgs {
-    /// The trace: CSV with columns such as time,key,size, or a public trace as published; - for standard input.
+    /// Trace file, or - for standard input.
     ///
-    /// The time is in seconds, the size in bytes. Twitter's, Meta's kvcache and oracleGeneral traces are known. All may be
-    /// compressed with zstd or gzip.
-    pub trace: PathBuf,
+    /// Accepts CSV with a header such as time,key,size (time in seconds, size in bytes), and the published Twitter,
+    /// Meta kvcache and oracleGeneral formats. The file may be compressed with zstd or gzip.
+    pub(crate) trace: PathBuf,
 
-    /// How much fits: a number of objects or bytes, or a percentage of all that the trace asks for.
+    /// Cache capacity: a number of objects or bytes (see --by), or a percentage of the trace's footprint (all of its
+    /// distinct objects).
     #[arg(long, value_name = "N|N%", required_unless_present = "plot")]
-    pub cache_size: Option<CacheSize>,
+    pub(crate) cache_size: Option<CacheSize>,
 
-    /// What the cache size counts.
+    /// Unit of --cache-size.
     #[arg(long, value_enum, default_value_t)]
-    pub by: SizeUnit,
+    pub(crate) by: SizeUnit,
 
-    /// The policies to compare; when none is named, lru to learned, which choose among all entries by their use.
+    /// Eviction policies to compare [default: lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, lirs, wtinylfu, learned].
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', ignore_case = true, value_parser = contender())]
-    pub policy: Vec<Contender>,
+    pub(crate) policy: Vec<Contender>,
 
-    /// How many partitions share the cache: a power of two.
+    /// Number of partitions that share the cache; must be a power of two.
     #[arg(long, value_name = "N", default_value = "1", value_parser = partition_count)]
-    pub partitions: PartitionCount,
+    pub(crate) partitions: PartitionCount,
 
-    /// Have the policy learned go by this model alone, as `predis train` writes it.
+    /// Model file from `predis train` for the `learned` policy. The model stays fixed unless --online is given.
     #[arg(long, value_name = "FILE")]
-    pub model: Option<PathBuf>,
+    pub(crate) model: Option<PathBuf>,
 
-    /// Have it only begin with the model, and go on learning from the trace, as a node does.
+    /// Start from --model and keep learning from the trace, as a node does.
     #[arg(long, requires = "model")]
-    pub online: bool,
+    pub(crate) online: bool,
 
-    /// Run shadow caches beside each policy, as a node does, and print what they say. Their guard may have a plain policy stand in
-    /// for learned.
+    /// Run shadow caches (small simulations of other policies) alongside each policy, as a node does, and print their
+    /// hit ratios. As on a node, `learned` may be replaced by a fallback policy that performs better.
     #[arg(long, requires = "cache_size", conflicts_with = "model")]
-    pub shadows: bool,
+    pub(crate) shadows: bool,
 
-    /// Draw the hit ratio of each policy over the course of the trace into this SVG file.
+    /// Plot each policy's hit ratio over the course of the trace to this SVG file.
     #[arg(long, value_name = "FILE", requires = "cache_size")]
-    pub timeline: Option<PathBuf>,
+    pub(crate) timeline: Option<PathBuf>,
 
     /// Print JSON instead of a table.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 
-    /// Draw miss ratios over cache sizes, from 0.1% to 100% of all that the trace asks for, into this SVG file.
+    /// Plot miss ratio curves to this SVG file, for cache sizes from 0.1% to 100% of the trace's footprint.
     ///
-    /// Reads the trace once for each of 13 sizes.
+    /// Reads the trace once for each of 13 cache sizes.
     #[arg(long, value_name = "FILE")]
-    pub plot: Option<PathBuf>,
+    pub(crate) plot: Option<PathBuf>,
 }
 
 impl ReplayArgs {
     /// The policies asked for, each once, in the order given; all of them when none was named.
-    pub fn contenders(&self) -> Vec<Contender> {
+    pub(crate) fn contenders(&self) -> Vec<Contender> {
         if self.policy.is_empty() {
             return PolicyKind::ALL.map(Contender::Policy).into();
         }
@@ -86,7 +101,7 @@ impl ReplayArgs {
 
 /// Who can be named by `--policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Contender {
+pub(crate) enum Contender {
     /// A policy that a node has.
     Policy(PolicyKind),
     /// The optimum.
@@ -95,7 +110,7 @@ pub enum Contender {
 
 impl Contender {
     /// The name on the command line and in reports.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Contender::Policy(kind) => kind.name(),
             Contender::Belady => "belady",
@@ -106,17 +121,17 @@ impl Contender {
 /// What a cache size counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum SizeUnit {
-    /// Every object counts as one.
+pub(crate) enum SizeUnit {
+    /// Count objects, regardless of their size.
     #[default]
     Objects,
-    /// An object counts as its declared size.
+    /// Count bytes, using the object sizes in the trace.
     Bytes,
 }
 
 impl SizeUnit {
     /// How a shard counts costs in this unit.
-    pub fn cost(self) -> Cost {
+    pub(crate) fn cost(self) -> Cost {
         match self {
             SizeUnit::Objects => Cost::Object,
             SizeUnit::Bytes => Cost::Value,
@@ -124,7 +139,7 @@ impl SizeUnit {
     }
 
     /// The word for a number of these.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             SizeUnit::Objects => "objects",
             SizeUnit::Bytes => "bytes",

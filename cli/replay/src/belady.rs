@@ -1,7 +1,8 @@
-//! The optimum (Belady: "A study of replacement algorithms for a virtual-storage computer", 1966): the object that is
-//! asked for again last goes first. It knows the future, so no node can offer it.
+//! Belady's optimal policy ("A study of replacement algorithms for a virtual-storage computer", 1966): evicts the
+//! object whose next request is furthest in the future.
 //!
-//! Does not know files: who reads the trace before says when each request's key comes again.
+//! It needs a first pass over the trace to find each key's next request, so it is a baseline only and no node can run
+//! it.
 
 use std::collections::{BTreeMap, HashMap};
 

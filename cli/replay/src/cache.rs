@@ -1,5 +1,4 @@
-//! A cache under one policy, made of the shards and the pool that a node has, and what it did with the
-//! requests.
+//! A single-threaded cache under one eviction policy, built from the same shards and memory pool as a node's.
 //!
 //! ```text
 //!   request --> GET --hit--> done
@@ -9,7 +8,8 @@
 //!                v
 //!               SET
 //! ```
-//! Does not know traces, files or time.
+//!
+//! The cache does no I/O and reads no clock: the time comes from each request.
 
 use std::sync::Arc;
 
@@ -23,32 +23,32 @@ use predis_types::{PartitionCount, TenantId, key_slot};
 
 use predis_trace::Request;
 
-/// What became of the requests.
+/// Counters for the requests that a cache has served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// All of them.
+    /// The number of requests.
     pub requests: u64,
-    /// Those that found their key.
+    /// The number of hits.
     pub hits: u64,
-    /// The summed sizes of all.
+    /// The total size of all requested objects, in bytes.
     pub bytes: u128,
-    /// The summed sizes of those that found their key.
+    /// The total size of the objects that were hits, in bytes.
     pub hit_bytes: u128,
-    /// Objects that had to go.
+    /// The number of evicted objects.
     pub evictions: u64,
-    /// Misses whose object was not stored: it is larger than the whole cache or than a value can be, or the policy lets nothing
-    /// go for it.
+    /// The number of misses whose object was not stored, because it exceeds the cache's capacity or the maximum value
+    /// size, or because the policy would not evict anything for it.
     pub refused: u64,
 }
 
 impl Tally {
     /// The share of requests that found their key; 0 without requests.
-    pub fn hit_ratio(&self) -> f64 {
+    pub(crate) fn hit_ratio(&self) -> f64 {
         if self.requests == 0 { 0.0 } else { self.hits as f64 / self.requests as f64 }
     }
 
     /// The same weighed by size; 0 when nothing has a size.
-    pub fn byte_hit_ratio(&self) -> f64 {
+    pub(crate) fn byte_hit_ratio(&self) -> f64 {
         if self.bytes == 0 { 0.0 } else { self.hit_bytes as f64 / self.bytes as f64 }
     }
 }
@@ -60,7 +60,7 @@ impl Journal for Unheard {
     fn record(&mut self, _: &Effect<&[u8]>, _: Option<&Bytes>) {}
 }
 
-/// The cache.
+/// A simulated cache-aside cache: each request is a GET, followed by a SET on a miss.
 pub struct Cache {
     hasher: KeyHasher,
     pool: Pool,
@@ -75,14 +75,15 @@ pub struct Cache {
 }
 
 /// The shadows beside a cache, and after how many requests they noticed a drift, or had another policy take over.
-pub struct Shadowed {
-    pub shadows: Shadows,
-    pub drifts: Vec<u64>,
-    pub takeovers: Vec<u64>,
+pub(crate) struct Shadowed {
+    pub(crate) shadows: Shadows,
+    pub(crate) drifts: Vec<u64>,
+    pub(crate) takeovers: Vec<u64>,
 }
 
 impl Cache {
-    /// An empty cache with room for entries that cost `size` together.
+    /// Creates an empty cache with the eviction policy `kind`. `size` is the capacity shared by all partitions, in the
+    /// unit that `cost` measures.
     pub fn new(kind: PolicyKind, cost: Cost, size: u64, partitions: PartitionCount) -> Self {
         let command = |name: &[u8]| find(name).expect("the command table has GET and SET");
         // The key of the hash is a constant, so that every run is the same.
@@ -103,12 +104,12 @@ impl Cache {
     }
 
     /// Has its policy begin with a model, and go by that alone if it is `fixed`.
-    pub fn begin_with(&self, model: Arc<Model>, fixed: bool) {
+    pub(crate) fn begin_with(&self, model: Arc<Model>, fixed: bool) {
         self.pool.begin_with(model, fixed);
     }
 
     /// Has shadow caches run beside it, and their guard change its policy, as on a node.
-    pub fn add_shadows(&mut self) {
+    pub(crate) fn add_shadows(&mut self) {
         self.shadows = Some(Shadowed {
             shadows: Shadows::new(self.pool.kind(), &self.pool),
             drifts: Vec::new(),
@@ -117,7 +118,7 @@ impl Cache {
     }
 
     /// Its shadows, if it has any.
-    pub fn shadows(&self) -> Option<&Shadowed> {
+    pub(crate) fn shadows(&self) -> Option<&Shadowed> {
         self.shadows.as_ref()
     }
 
@@ -141,21 +142,22 @@ impl Cache {
     }
 
     /// Has its policy count everything that comes, for [`Cache::lesson`].
-    pub fn study(&self) {
+    pub(crate) fn study(&self) {
         self.pool.study();
     }
 
     /// What the requests have taught.
-    pub fn lesson(&self) -> Lesson {
+    pub(crate) fn lesson(&self) -> Lesson {
         self.pool.lesson()
     }
 
-    /// What became of the requests until now.
+    /// Returns the counters for all requests so far.
     pub fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// One request: reads the key and, when it is not there, stores it. The policy's tick is its number.
+    /// Serves one request: reads the key and stores the object on a miss. The request's sequence number is the policy's
+    /// logical clock.
     pub fn request(&mut self, request: &Request) {
         self.learn(request.time_ms);
         let tick = self.tally.requests;

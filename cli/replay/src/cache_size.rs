@@ -1,4 +1,4 @@
-//! `--cache-size`: an absolute size, or a share of the footprint. Does not know the unit nor the trace.
+//! Parses `--cache-size`: an absolute size, or a percentage of the trace's footprint.
 
 use std::str::FromStr;
 
@@ -9,7 +9,7 @@ const DECIMALS: usize = 6;
 
 /// How large the cache is to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CacheSize {
+pub(crate) enum CacheSize {
     /// This many objects or bytes; at least 1.
     Absolute(u64),
     /// A share of the footprint.
@@ -18,22 +18,22 @@ pub enum CacheSize {
 
 /// A share above 0 % and up to 100 %, in millionths of a percent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share(u64);
+pub(crate) struct Share(u64);
 
 /// The text is no size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadCacheSize {
+pub(crate) enum BadCacheSize {
     /// Without a percent sign.
-    #[error("a cache size must be a whole number from 1, or a percentage such as 10% or 0.1%")]
+    #[error("the cache size must be a positive whole number, or a percentage such as 10% or 0.1%")]
     Absolute,
     /// With a percent sign.
-    #[error("a percentage must be above 0% and up to 100%, with at most {DECIMALS} digits after the point")]
+    #[error("a percentage must be above 0% and at most 100%, with at most {DECIMALS} decimal places")]
     Share,
 }
 
 impl Share {
     /// This share of `whole`, rounded down.
-    pub fn of(self, whole: u64) -> u64 {
+    pub(crate) fn of(self, whole: u64) -> u64 {
         let parts = u128::from(whole) * u128::from(self.0) / u128::from(100 * PER_PERCENT);
         u64::try_from(parts).unwrap_or(whole)
     }

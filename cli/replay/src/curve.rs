@@ -1,4 +1,4 @@
-//! Miss ratios over cache sizes, one pass over the trace for each size. Does not know how they are drawn.
+//! Computes miss ratio curves, with one pass over the trace for each cache size.
 
 use super::args::ReplayArgs;
 use super::error::ReplayError;

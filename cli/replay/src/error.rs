@@ -1,4 +1,4 @@
-//! Why a replay gave no result. Each message names what was wrong, and where.
+//! Errors of `predis replay` and `predis train`, and which of them are usage errors.
 
 use super::args::SizeUnit;
 use predis_cli_common::failure::Failure;
@@ -6,15 +6,16 @@ use predis_trace::TraceError;
 
 /// What went wrong.
 #[derive(Debug, thiserror::Error)]
-pub enum ReplayError {
+pub(crate) enum ReplayError {
     /// The trace cannot be read.
     #[error(transparent)]
     Trace(#[from] TraceError),
     /// What was asked for, named first, needs more than one pass over the trace.
-    #[error("{0} reads the trace more than once, and standard input cannot be: give a file")]
+    #[error("{0} reads the trace more than once, which is not possible with standard input: pass a file")]
     StandardInputOnce(&'static str),
     /// The percentage comes to nothing.
-    #[error("--cache-size is less than 1 of the trace's {footprint} {}: give a larger percentage", unit.name())]
+    #[error("--cache-size rounds down to 0 of the trace's {footprint} {}: use a \
+        larger percentage", unit.name())]
     NothingFits {
         /// All that the trace asks for.
         footprint: u64,
@@ -22,13 +23,13 @@ pub enum ReplayError {
         unit: SizeUnit,
     },
     /// Nobody would go by the model.
-    #[error("--model is for the policy learned, which --policy does not name")]
+    #[error("--model applies only to the learned policy: add learned to --policy")]
     NobodyLearns,
     /// The trace asks for nothing again.
-    #[error("{0} teaches nothing: too few keys are asked for again")]
+    #[error("cannot train a model on {0}: too few keys are requested more than once")]
     TeachesNothing(String),
     /// The curves cannot be drawn.
-    #[error("cannot draw the curves: {0}")]
+    #[error("cannot draw the plot: {0}")]
     Undrawn(String),
     /// The file, named first, cannot be written.
     #[error("cannot write {0}")]

@@ -1,6 +1,6 @@
-//! How much a workload asks for altogether: what it would cost to keep every object that it names.
+//! Measures a workload's footprint: the cache capacity needed to hold every distinct object that it requests.
 //!
-//! Remembers 16 bytes a key. Does not know percentages.
+//! Stores 16 bytes per distinct key.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -9,15 +9,15 @@ use predis_shard::Cost;
 
 use predis_trace::Request;
 
-/// By which a key is known.
-pub fn key_hash(request: &Request) -> u64 {
+/// Returns the 64-bit hash that identifies the request's key.
+pub(crate) fn key_hash(request: &Request) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(&request.key);
     hasher.finish()
 }
 
-/// What was asked for until now. Keys are told apart by 64-bit hashes, so of `n` keys about `n * n / 2^65` go
-/// missing.
+/// The footprint of the requests counted so far. Keys are identified by 64-bit hashes, so collisions hide about `n * n
+/// / 2^65` of `n` keys.
 #[derive(Debug)]
 pub struct Footprint {
     cost: Cost,
@@ -26,12 +26,12 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// Nothing yet; entries will be counted by this cost.
+    /// Creates an empty footprint that measures objects by `cost`.
     pub fn new(cost: Cost) -> Self {
         Footprint { cost, costs: HashMap::new(), total: 0 }
     }
 
-    /// Counts a request. An object whose size changes counts with its last.
+    /// Adds a request. An object whose size changes counts with its most recent size.
     pub fn count(&mut self, request: &Request) {
         let size_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
         let cost = self.cost.of(request.key.len(), size_bytes, false);
@@ -41,7 +41,7 @@ impl Footprint {
         *known = cost;
     }
 
-    /// The summed cost of all.
+    /// Returns the total cost of all distinct objects, saturating at `u64::MAX`.
     pub fn total(&self) -> u64 {
         self.total
     }

@@ -1,12 +1,16 @@
-//! `predis replay`: runs a trace through the policy and shard code of a node and says how much of it hits.
+//! `predis replay` and `predis train`: run a trace through a node's own shard and eviction code, without a server.
+//!
+//! [`run`] reports the hit ratio of each eviction policy. [`train`] writes a model for the `learned` policy.
+//! [`cache::Cache`] and [`footprint::Footprint`] are also used by `predis demo`.
 //!
 //! ```text
-//!   [survey: a first reading, for sizes in percent and for belady]
-//!   trace --batch--> cache under policy 1, cache under policy 2, ... --> report
-//!                                                 the same for each size --> curves --> plot
+//! [survey: an extra first pass, needed for percentage sizes, --plot and belady]
+//! trace --batch--> one cache per policy --> report
+//!                  repeated for each cache size --> miss ratio curves --> plot
 //! ```
-//! All policies see each batch in turn, so the trace is read once, and the time each takes is its own. Does not
-//! know how a policy decides.
+//!
+//! Each batch goes to every policy in turn, so one pass over the trace serves all policies, and each is timed
+//! separately.
 
 mod args;
 mod belady;
@@ -45,7 +49,10 @@ use predis_cli_common::model_file;
 use predis_trace::{Request, Trace};
 pub use train::{TrainArgs, train};
 
-/// Replays the trace and prints the result on standard output; draws the curves.
+/// Runs `predis replay`: replays the trace, prints the report to standard output, and writes any requested plots.
+///
+/// # Errors
+/// Fails if the arguments conflict, the trace or model cannot be read, or an output cannot be written.
 pub fn run(args: &ReplayArgs) -> Result<(), Failure> {
     let survey = Survey { model: model(args)?, ..survey(args)? };
     if let Some(size) = args.cache_size {

@@ -1,4 +1,4 @@
-//! Curves of policies as a picture. Does not know where they come from.
+//! Draws hit ratio and miss ratio curves as SVG files.
 
 use std::path::Path;
 
@@ -40,13 +40,8 @@ fn line(at: usize) -> ShapeStyle {
 /// Draws miss ratios over cache sizes into an SVG file.
 pub(super) fn over_sizes(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Result<(), ReplayError> {
     let smallest = points(curves).map(|point| point.0).fold(99.0, f64::min);
-    let x = format!("cache size, in percent of all {} that the trace asks for", args.by.name());
-    let words = Words {
-        title: "Miss ratios",
-        x: &x,
-        y: "share of requests that missed",
-        mark: |percent| format!("{percent}%"),
-    };
+    let x = format!("cache size (% of the trace's footprint in {})", args.by.name());
+    let words = Words { title: "Miss ratios", x: &x, y: "miss ratio", mark: |percent| format!("{percent}%") };
     draw(path, |area| draw_on(area, args, curves, (smallest..100.0).log_scale(), &words))
 }
 
@@ -54,7 +49,7 @@ pub(super) fn over_sizes(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Re
 pub(super) fn over_time(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Result<(), ReplayError> {
     let last = points(curves).map(|point| point.0).fold(1.0, f64::max);
     let mark = |requests: &f64| HumanCount(*requests as u64).to_string();
-    let words = Words { title: "Hit ratios", x: "requests", y: "share of requests that hit", mark };
+    let words = Words { title: "Hit ratios", x: "requests", y: "hit ratio", mark };
     draw(path, |area| draw_on(area, args, curves, 0.0..last, &words))
 }
 

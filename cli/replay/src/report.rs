@@ -1,4 +1,4 @@
-//! What a replay found, as JSON or as a table. The order and the names of the JSON's fields are stable.
+//! The result of a replay, as a table or as JSON. The names and order of the JSON fields are stable.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -100,7 +100,7 @@ impl fmt::Display for Report {
         let Report { trace, requests, cache_size, by, partitions, .. } = self;
         write!(f, "{trace}: {requests} requests, cache of {cache_size} {}", by.name())?;
         if let Some(footprint) = self.footprint {
-            write!(f, " of {footprint}")?;
+            write!(f, " (footprint {footprint})")?;
         }
         let plural = if *partitions == 1 { "" } else { "s" };
         writeln!(f, ", {partitions} partition{plural}")?;
@@ -135,7 +135,8 @@ impl fmt::Display for Report {
                     hit_ratios.iter().map(|(name, ratio)| format!("{name} {ratio:.4}")).collect();
                 writeln!(
                     f,
-                    "  shadows of {entries} entries: {}; drifts: {drifts}, takeovers: {takeovers}",
+                    "  shadow caches ({entries} entries): {}; drifts detected: {drifts}, policy \
+                     switches: {takeovers}",
                     ratios.join(", ")
                 )?;
             }
@@ -175,7 +176,7 @@ mod tests {
     #[test]
     fn the_table_has_a_line_a_policy() {
         let expected = "\
-t.csv: 8 requests, cache of 3 objects of 4, 1 partition
+t.csv: 8 requests, cache of 3 objects (footprint 4), 1 partition
 policy    hit ratio  miss ratio  byte hit ratio    requests   evictions   seconds  requests/s
 lru          0.2500      0.7500          0.1000           8           3      2.00           4
 ";

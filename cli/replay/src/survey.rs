@@ -1,4 +1,4 @@
-//! What is known beforehand: by a first reading of the trace what it asks for altogether, and what it asks for again.
+//! The optional first pass over a trace. It measures the footprint and, for `belady`, finds each key's next request.
 
 use super::args::{Contender, ReplayArgs};
 use super::belady::Future;
@@ -25,7 +25,7 @@ pub(super) struct Survey {
 pub(super) fn survey(args: &ReplayArgs) -> Result<Survey, ReplayError> {
     let knows_future = args.contenders().contains(&Contender::Belady);
     let reason = if matches!(args.cache_size, Some(CacheSize::Share(_))) {
-        "--cache-size in percent"
+        "--cache-size as a percentage"
     } else if args.plot.is_some() {
         "--plot"
     } else if knows_future {
@@ -37,7 +37,7 @@ pub(super) fn survey(args: &ReplayArgs) -> Result<Survey, ReplayError> {
         return Err(ReplayError::StandardInputOnce(reason));
     }
     let (mut footprint, mut future) = (Footprint::new(args.by.cost()), Future::default());
-    for_each_batch(args, "measuring", |batch| {
+    for_each_batch(args, "measuring footprint", |batch| {
         for request in batch {
             footprint.count(request);
             if knows_future {

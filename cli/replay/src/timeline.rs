@@ -1,4 +1,5 @@
-//! Hit ratios over the course of a trace whose length is not known before. Does not know how they are drawn.
+//! Records the hit ratio in consecutive windows of a trace. The trace's length is not known in advance, so adjacent
+//! windows are merged whenever there are too many.
 
 use super::curve::Curve;
 use crate::cache::Tally;

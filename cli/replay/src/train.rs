@@ -1,6 +1,4 @@
-//! `predis train`: has the policy `learned` study a trace, and writes down what that taught.
-//!
-//! Does not know how it learns.
+//! `predis train`: replays a trace under the `learned` policy and writes the resulting model to a signed file.
 
 use std::path::PathBuf;
 
@@ -22,32 +20,44 @@ use predis_cli_common::key_file::KeyArgs;
 use predis_cli_common::model_file;
 use predis_cli_common::output;
 
-/// Teach a model with a trace, for the eviction policy learned.
+const EXAMPLES: &str = "\
+Examples:
+  Train a model on yesterday's trace:
+    predis train yesterday.csv.zst --out model.json
+
+  Evaluate the model on today's trace:
+    predis replay today.csv.zst --cache-size 10% --policy s3fifo,learned --model model.json";
+
+/// Train a model for the `learned` eviction policy from a trace.
 ///
-/// A model says how long keys stay away, by how often and how regularly they were used before. It serves caches of any size.
-/// `predis replay --model` shows what it is worth.
+/// The model predicts the time until a key's next use from how often and how regularly the key was used before. One
+/// model works for any cache size. Evaluate it with `predis replay --model`.
 #[derive(Args, Clone, Debug)]
+#[command(after_help = EXAMPLES)]
 pub struct TrainArgs {
-    /// The trace, as `predis replay` reads it.
+    /// Trace file, in any format that `predis replay` accepts.
     trace: PathBuf,
-    /// Where the model is written.
+    /// File to write the model to.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// How much fits into the cache that studies the trace: a number of objects or bytes, or a percentage of all that the
-    /// trace asks for.
+    /// Capacity of the cache simulated during training: a number of objects or bytes (see --by), or a percentage of the
+    /// trace's footprint (all of its distinct objects).
     #[arg(long, value_name = "N|N%", default_value = "10%")]
     cache_size: CacheSize,
-    /// What the cache size counts.
+    /// Unit of --cache-size.
     #[arg(long, value_enum, default_value_t)]
     by: SizeUnit,
     #[command(flatten)]
     key: KeyArgs,
-    /// Print JSON instead of a sentence.
+    /// Print JSON instead of text.
     #[arg(long)]
     json: bool,
 }
 
-/// Studies the trace and writes the model.
+/// Runs `predis train`: trains a model on the trace, signs it, and writes it to the output file.
+///
+/// # Errors
+/// Fails if the trace or signing key cannot be read, too few keys repeat, or the model cannot be written.
 pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     let key = args.key.read()?;
     let replay = ReplayArgs {
@@ -66,7 +76,7 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     let size = absolute(&replay, args.cache_size, &survey(&replay)?)?;
     let mut cache = Cache::new(PolicyKind::Learned, args.by.cost(), size, replay.partitions);
     cache.study();
-    let requests = for_each_batch(&replay, "studying", |batch| {
+    let requests = for_each_batch(&replay, "training", |batch| {
         batch.iter().for_each(|request| cache.request(request));
     })?;
     let name = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy().into_owned();
@@ -85,7 +95,7 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     }
     let (requests, intervals) = (HumanCount(requests), HumanCount(draft.intervals));
     output::print(format_args!(
-        "{out} has model {}, taught by {requests} requests in {intervals} intervals between uses of a key",
+        "wrote model {} to {out}, trained on {requests} requests ({intervals} reuse intervals)",
         short(&id)
     ))
 }

@@ -1,10 +1,9 @@
-//! The `oracleGeneral` traces of libCacheSim (<https://github.com/1a1a11a/libCacheSim>): requests of 24 bytes, without
-//! anything before them or between them, little-endian.
+//! Reads the `oracleGeneral` format of libCacheSim (<https://github.com/1a1a11a/libCacheSim>): a sequence of
+//! little-endian 24-byte records, with no header and no separators.
 //!
 //! ```text
 //!   u32 time in seconds | u64 object | u32 size in bytes | i64 number of the next request for the object, or -1
 //! ```
-//! Does not know text.
 
 use std::fmt::Write;
 use std::io::{self, BufRead, Read};
@@ -63,7 +62,7 @@ impl PackedRequests {
             let mut request = [0; REQUEST_BYTES];
             self.bytes.read_exact(&mut request).map_err(|error| match error.kind() {
                 io::ErrorKind::UnexpectedEof => {
-                    io::Error::new(error.kind(), "it ends in the middle of a request")
+                    io::Error::new(error.kind(), "the file is truncated in the middle of a record")
                 }
                 _ => error,
             })?;
@@ -112,7 +111,7 @@ pub(super) mod tests {
         let expected = [(5000, "7".to_owned(), 512), (6000, u64::MAX.to_string(), 1)];
         assert_eq!(read(&bytes).unwrap(), expected);
         let cut = read(&bytes[..bytes.len() - 1]).unwrap_err();
-        assert_eq!(cut.to_string(), "it ends in the middle of a request");
+        assert_eq!(cut.to_string(), "the file is truncated in the middle of a record");
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! Which column of a text trace has what, by the names in its header. Pure.
+//! Maps the names in a text trace's header to the columns that hold the key, time, size and operation.
 //!
-//! Names are compared without regard to capitals, spaces, hyphens, underscores and brackets. `time`, `key` and `size`
-//! win over other names. Does not know where in the text the header is.
+//! Names are compared ignoring case, spaces, hyphens, underscores and brackets. The names `time`, `key` and `size` take
+//! precedence over their synonyms. Finding the header line is the job of `layout`.
 
 use super::numbers::{SECONDS, size};
 use super::operations::is_read;
@@ -66,7 +66,7 @@ impl Columns {
         let known = [Some(key), time.map(|(at, _)| at), operation, repeats];
         let is_unknown = |at: usize| !names[at].is_empty() && !known.contains(&Some(at));
         if size.is_none() && (0..names.len()).any(is_unknown) {
-            return Err("must have a column called size".to_owned());
+            return Err("must have a column named size".to_owned());
         }
         // A separator at the end of each row makes a column without a name.
         let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
@@ -112,7 +112,7 @@ fn only(names: &[&str], known: &str) -> Result<Option<usize>, String> {
     match found[..] {
         [] => Ok(None),
         [at] => Ok(Some(at)),
-        _ => Err(format!("has several columns that may be the {first}: call only the right one {first}")),
+        _ => Err(format!("has several columns that could be the {first}: name exactly one of them {first}")),
     }
 }
 
@@ -179,8 +179,8 @@ mod tests {
     fn a_size_may_be_missing_but_not_be_misunderstood() {
         assert_eq!(places("key"), (None, 0, None));
         assert_eq!(places("time,key"), (Some(0), 1, None));
-        assert_eq!(of_header("time,key,weight"), Err("must have a column called size".to_owned()));
-        let rule = "has several columns that may be the size: call only the right one size";
+        assert_eq!(of_header("time,key,weight"), Err("must have a column named size".to_owned()));
+        let rule = "has several columns that could be the size: name exactly one of them size";
         assert_eq!(of_header("time,key,bytes,value_size"), Err(rule.to_owned()));
         assert_eq!(of_header("time,key,size,Size"), Err(rule.to_owned()));
     }

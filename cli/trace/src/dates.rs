@@ -1,12 +1,14 @@
-//! Dates with a time of day, where year, month and day stand in the order that leaves no doubt. Pure; never panics,
-//! whatever the bytes.
+//! Parses timestamps in year-month-day order, the only order that is unambiguous. Never panics on any input.
 
 use std::ops::RangeInclusive;
 
 use super::numbers::{SECONDS, milliseconds as clock_ms, whole};
 
-/// Milliseconds since 1970 of a text such as `2024-01-31 12:00:00`. There may be slashes for the hyphens, a `T` for the
-/// space, no seconds or a fraction of them, and `Z` or an offset; without one the time is UTC.
+/// Parses a timestamp such as `2024-01-31 12:00:00` into milliseconds since the Unix epoch. Returns `None` if `text` is
+/// not such a timestamp.
+///
+/// The date may use slashes instead of hyphens, or be followed by `T` instead of a space. Seconds are optional and may
+/// have a fraction. A trailing `Z` or UTC offset is optional; the default is UTC.
 pub fn milliseconds(text: &[u8]) -> Option<u64> {
     let (minute, rest) = text.split_at_checked(16)?;
     let marks = [minute[4], minute[7], minute[10], minute[13]];

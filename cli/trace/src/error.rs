@@ -1,4 +1,4 @@
-//! Why a trace cannot be read. Each message names the trace, and where in it something is wrong.
+//! Errors from reading a trace. Each message names the trace and, for a parse error, the line.
 
 use std::borrow::Cow;
 use std::io;
@@ -6,20 +6,20 @@ use std::io;
 /// How much of a wrong value is quoted.
 const QUOTED_BYTES: usize = 64;
 
-/// What went wrong.
+/// An error from opening or reading a trace. The first field of each variant is the trace's name.
 #[derive(Debug, thiserror::Error)]
 pub enum TraceError {
-    /// The trace, named first, could not be opened or read to its end.
+    /// The trace could not be opened or read to its end.
     #[error("cannot read the trace {0}")]
     Unreadable(String, #[source] io::Error),
-    /// A line of the trace, counted from 1, is not as it must be.
+    /// A line is invalid. The second field is the line number, starting at 1.
     #[error("{0}:{1}")]
     BadLine(String, u64, #[source] BadLine),
     /// The trace has no requests.
-    #[error("the trace {0} is empty: no request follows its header")]
+    #[error("the trace {0} is empty: it contains no requests")]
     Empty(String),
-    /// All that the trace has is writes, and reads that found nothing.
-    #[error("the trace {0} has no request, only writes or reads of size 0, which found nothing")]
+    /// The trace contains only writes and reads of size 0 (misses), neither of which counts as a request.
+    #[error("the trace {0} has no requests to replay: it contains only writes or reads of size 0 (misses)")]
     NoReads(String),
 }
 
@@ -44,7 +44,7 @@ impl Fault {
     }
 }
 
-/// What is wrong with a line: the field, its value, and the rule that it breaks.
+/// Describes an invalid line: the field, its value, and the rule that the value violates.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} '{value}' {rule}")]
 pub struct BadLine {

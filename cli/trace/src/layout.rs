@@ -1,6 +1,4 @@
-//! How a text trace is laid out: what separates its fields, where its header is, and what the header says.
-//!
-//! Does not know rows.
+//! Detects the layout of a text trace: its field separator, line ending, header line and columns.
 
 use std::borrow::Cow;
 
@@ -11,9 +9,9 @@ use super::open::Input;
 /// What may stand between fields.
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// What a trace without a header is told.
-const NO_HEADER: &str = "must name the columns, one of them key, as time,key,size does";
+const NO_HEADER: &str = "must list the column names and include key, for example time,key,size";
 /// What bytes are told that are none.
-const NO_TEXT: &str = "must be text in UTF-8: of binary traces only oracleGeneral is read";
+const NO_TEXT: &str = "must be UTF-8 text: the only supported binary format is oracleGeneral";
 
 /// The layout of a text.
 pub(super) struct Layout {

@@ -1,10 +1,16 @@
-//! Reads traces as people save them, and as researchers publish them: batches of requests.
+//! Reads cache traces as batches of [`Request`]s, for `predis replay`, `predis train` and `predis demo`.
+//!
+//! Supported formats are delimited text with a header row (CSV and its variants), Twitter's and Meta's kvcache traces,
+//! and libCacheSim's binary `oracleGeneral` format. Any of them may be compressed with zstd or gzip. The format is
+//! detected from the content, never from the file name.
 //!
 //! ```text
-//!   file or standard input --progress--> [zstd, gzip] --+--> requests of 24 bytes ---------------> Vec<Request>
-//!                                                       +--> [UTF-16] --> lines --> records --> rows --^
+//! file or stdin --> [zstd, gzip] --+--> 24-byte binary records ------------------+--> Vec<Request>
+//!                                  +--> [UTF-16] --> lines --> records --> rows --+
 //! ```
-//! What a trace is, is known by what it says and not by its name. Does not know caches or policies.
+//!
+//! Call [`Trace::open`], then [`Trace::next_batch`] until the batch is empty. This crate only parses; it does not
+//! depend on any cache or eviction policy.
 
 mod binary;
 mod columns;
@@ -27,7 +33,7 @@ use indicatif::ProgressBar;
 
 use binary::PackedRequests;
 use error::Fault;
-pub use error::TraceError;
+pub use error::{BadLine, TraceError};
 use layout::Layout;
 use open::Input;
 use rows::Rows;
@@ -42,15 +48,15 @@ const KEYS_BYTES: usize = 64 * 1024;
 /// One request of a trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// When it was made, in milliseconds.
+    /// The time of the request, in milliseconds.
     pub time_ms: u64,
-    /// Its key; shares memory with those of other requests of its batch.
+    /// The key. Keys of one batch share their allocation.
     pub key: Bytes,
     /// The size of the object in bytes.
     pub size_bytes: u64,
 }
 
-/// A trace from its first request to its last.
+/// An open trace, read once from its first request to its last.
 pub struct Trace {
     name: String,
     source: Source,
@@ -62,13 +68,17 @@ enum Source {
     Binary(PackedRequests),
 }
 
-/// Whether the path stands for standard input, which can be read once only.
+/// Returns true if `path` is `-`, which means standard input. Standard input can be read only once.
 pub fn is_standard_input(path: &Path) -> bool {
     path.as_os_str() == STANDARD_INPUT
 }
 
 impl Trace {
-    /// Opens a file, or standard input. The bar is told the file's length and how much of it was read.
+    /// Opens a trace file, or standard input for `-`, and detects its format. Sets the length of `bar` to the file's
+    /// size and advances `bar` as bytes are read.
+    ///
+    /// # Errors
+    /// Fails if the input cannot be read, is blank, or has no valid header.
     pub fn open(path: &Path, bar: &ProgressBar) -> Result<Trace, TraceError> {
         let name = path.display().to_string();
         if is_standard_input(path) {
@@ -85,8 +95,8 @@ impl Trace {
         }
     }
 
-    /// A trace from its bytes, compressed or not. Errors call it `name`.
-    pub fn read(name: String, input: impl Read + Send + 'static) -> Result<Trace, TraceError> {
+    /// Opens a trace from a reader of plain or compressed bytes. `name` identifies the trace in errors.
+    pub(crate) fn read(name: String, input: impl Read + Send + 'static) -> Result<Trace, TraceError> {
         match Source::of(input) {
             Ok(Some(source)) => Ok(Trace { name, source }),
             Ok(None) => Err(TraceError::Empty(name)),
@@ -94,7 +104,10 @@ impl Trace {
         }
     }
 
-    /// Replaces `batch` by the next requests; it is empty at the end of the trace.
+    /// Replaces the contents of `batch` with the next requests. An empty batch marks the end of the trace.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or an invalid line.
     pub fn next_batch(&mut self, batch: &mut Vec<Request>) -> Result<(), TraceError> {
         batch.clear();
         let filled = match &mut self.source {
@@ -104,7 +117,7 @@ impl Trace {
         filled.map_err(|fault| fault.of(&self.name))
     }
 
-    /// The error for a trace in which no request was found.
+    /// Returns the error to report when the trace ended without yielding a request.
     pub fn empty(&self) -> TraceError {
         let has_others = match &self.source {
             Source::Text(rows) => rows.has_others,

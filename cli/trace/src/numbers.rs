@@ -1,4 +1,5 @@
-//! Numbers as programs, people and spreadsheets write them. Pure; never panics, whatever the bytes.
+//! Parses numbers in the notations that programs and spreadsheets write, such as `100.0` and `1e+05`. Never panics on
+//! any input.
 
 /// The power of ten that makes milliseconds of seconds.
 pub(super) const SECONDS: i64 = 3;

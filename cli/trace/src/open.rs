@@ -1,6 +1,4 @@
-//! The bytes of a trace, unpacked: compression is known by the first bytes and not by a name, and UTF-16 becomes UTF-8.
-//!
-//! Does not know what the bytes say.
+//! Decompresses a trace and converts UTF-16 to UTF-8. Both are detected from the first bytes, not from the file name.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
@@ -17,10 +15,10 @@ const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const GZIP: &[u8] = &[0x1f, 0x8b];
 /// What else traces are sent in: at which byte it says what, and what to do about it.
 const OTHERS: &[(usize, &[u8], &str)] = &[
-    (0, b"PK\x03\x04", "it is a ZIP archive or a workbook: unpack it, or save its table as CSV"),
-    (0, b"BZh", "it is packed by bzip2: unpack it first"),
-    (0, b"\xfd7zXZ\0", "it is packed by xz: unpack it first"),
-    (257, b"ustar", "it is a tar archive: unpack it first"),
+    (0, b"PK\x03\x04", "the file is a ZIP archive or a spreadsheet: extract it, or save its table as CSV"),
+    (0, b"BZh", "bzip2 compression is not supported: decompress the file first"),
+    (0, b"\xfd7zXZ\0", "xz compression is not supported: decompress the file first"),
+    (257, b"ustar", "the file is a tar archive: extract it first"),
 ];
 
 /// Bytes of which the beginning is known.
@@ -140,7 +138,7 @@ mod tests {
         assert!(error.contains("save its table as CSV"), "{error}");
         let tar = [&[b't'; 257][..], b"ustar\x0000time,key,size\n0,a,1\n"].concat();
         for packed in [tar.clone(), by_gzip(&tar), by_zstd(&tar)] {
-            assert_eq!(read(&packed).unwrap_err().to_string(), "it is a tar archive: unpack it first");
+            assert_eq!(read(&packed).unwrap_err().to_string(), "the file is a tar archive: extract it first");
         }
     }
 

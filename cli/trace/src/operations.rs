@@ -1,7 +1,7 @@
-//! Which operations of a cache read: only reads are requests.
+//! Classifies a trace's operations as reads or writes. Only reads are replayed.
 //!
-//! Where a read of a trace found nothing, its client stored the object, and the trace has that as well. Whoever counts
-//! both as requests finds a hit in every miss.
+//! After a miss the traced client usually stored the object, and that write is in the trace too. Replaying both would
+//! count a false hit after every miss.
 
 /// As memcached, Redis, CacheLib and block traces call them.
 const READS: &[&str] = &["get", "gets", "get_lease", "mget", "read", "r"];

@@ -1,7 +1,6 @@
-//! Text as records: the fields of a line, or of several where a quoted field has line breaks.
+//! Splits text into records and fields. A record is one line, or several if a quoted field contains line breaks.
 //!
-//! Nearly all lines have no quotation marks, and are split as they stand. csv-core undoes the marks of the others.
-//! Does not know what the fields are.
+//! Most lines contain no quotes and are split directly. The others are unquoted by `csv-core`.
 
 use std::io::{BufRead, Read};
 
@@ -178,7 +177,7 @@ impl Records {
 
     /// The fault of a record with a field that begins with a quotation mark and does not end with one, lines below.
     fn unclosed(&self, end: usize) -> Fault {
-        let rule = "must have a quotation mark at the end of a field that begins with one, within 1 MiB";
+        let rule = "has an unterminated quoted field: the closing quote must end the field, within 1 MiB";
         Fault::BadLine(self.first_line, BadLine::new("line", &self.unquoted[..end], rule))
     }
 }
@@ -237,10 +236,13 @@ mod tests {
     #[test]
     fn what_has_no_end_is_refused_where_it_begins() {
         let words = all(b"a\n\"b\nc\n", b',').unwrap_err();
-        assert!(words.starts_with("line 2: line 'b\\nc\\n' must have a quotation mark"), "{words}");
+        assert!(words.starts_with("line 2: line 'b\\nc\\n' has an unterminated quoted field"), "{words}");
         // The second mark begins another key. Without a word, three records would be one.
         let words = all(b"a,1\n\"b,2\nc,3\n\"d,4\n", b',').unwrap_err();
-        assert!(words.starts_with("line 2: line 'b,2\\nc,3\\nd' must have a quotation mark"), "{words}");
+        assert!(
+            words.starts_with("line 2: line 'b,2\\nc,3\\nd' has an unterminated quoted field"),
+            "{words}"
+        );
         let unclosed = [b"\"", &b"c\n".repeat(MAX_LINE_BYTES)[..]].concat();
         assert!(all(&unclosed, b',').unwrap_err().starts_with("line 1: line 'c\\nc"));
         let long = all(&vec![b'x'; 2 * MAX_LINE_BYTES], b',').unwrap_err();

@@ -1,6 +1,4 @@
-//! The requests of a text trace: what its rows say, field by field.
-//!
-//! Does not know how rows are told apart, nor how their columns were found.
+//! Converts the records of a text trace into requests, validating each field.
 
 use bytes::BytesMut;
 
@@ -94,7 +92,8 @@ impl Rows {
             return Err(BadLine::new("key", key, "must not be empty"));
         }
         if numbers::is_rounded(key) {
-            let rule = "must have all its digits: a spreadsheet has rounded it, and other keys to the same";
+            let rule = "must have all its digits: a spreadsheet appears to have rounded it, which \
+                merges distinct keys";
             return Err(BadLine::new("key", key, rule));
         }
         let size_bytes = match columns.size {
@@ -136,19 +135,19 @@ impl Rows {
         }
         let mut rule = format!("must have {columns} fields, one for each column");
         if width > columns {
-            rule.push_str(", and quotation marks around what has separators in it");
+            rule.push_str("; quote any field that contains the separator");
         }
         Err(BadLine::new("line", self.records.text(), rule))
     }
 }
 
 fn reads(operation: &[u8]) -> Result<bool, BadLine> {
-    let rule = "must be a read such as get or a write such as set: if all rows are requests, call the column otherwise";
+    let rule = "must be a read such as get or a write such as set: to replay every row, rename the column";
     is_read(operation).ok_or_else(|| BadLine::new("op", operation, rule))
 }
 
 fn time_ms(time: &[u8], tens: i64, has_commas: bool) -> Result<u64, BadLine> {
-    let rule = "must be a number of seconds such as 12 or 12.5, or a time such as 2024-01-31 12:00:00";
+    let rule = "must be a number of seconds such as 12 or 12.5, or a timestamp such as 2024-01-31 12:00:00";
     numbers::milliseconds(time, tens, has_commas)
         .or_else(|| dates::milliseconds(time))
         .ok_or_else(|| BadLine::new("time", time, rule))

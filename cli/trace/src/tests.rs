@@ -1,5 +1,4 @@
-//! Traces from their bytes to their requests: the spellings that are read alike, those of public traces, and what is
-//! said of what is wrong.
+//! End-to-end tests from bytes to requests: equivalent spellings, public trace formats, and error messages.
 
 use std::io::Cursor;
 
@@ -84,9 +83,9 @@ fn of_twitters_traces_reads_that_found_something_are_requests() {
     let resaved = all(b"0;k:1;3;0;1;get;0\r\n1;k,1;3;50;1;get;0\r\n");
     assert_eq!(resaved, Ok(vec![request(1, "k,1", 50)]));
     let misses = all(b"0,k:1,3,0,1,get,0\n0,k:1,3,50,1,set,60\n");
-    assert!(
-        misses.unwrap_err().starts_with("the trace t.csv has no request, only writes or reads of size 0")
-    );
+    assert!(misses.unwrap_err().starts_with(
+        "the trace t.csv has no requests to replay: it contains only writes or reads of size 0"
+    ));
 }
 
 #[test]
@@ -117,7 +116,7 @@ fn binary_traces_are_known_whatever_they_are_called() {
         assert_eq!(all(&bytes), expected);
         assert_eq!(all(&zstd::encode_all(&bytes[..], 3).unwrap()), expected);
         let cut = all(&bytes[..40]).unwrap_err();
-        assert_eq!(cut, "cannot read the trace t.csv: it ends in the middle of a request");
+        assert_eq!(cut, "cannot read the trace t.csv: the file is truncated in the middle of a record");
     }
     assert!(all(&packed(1, 7, 0, -1)).unwrap_err().contains("has no request"));
 }
@@ -142,7 +141,7 @@ fn what_is_wrong_is_said_with_its_line() {
     let said = |text: &str| all(text.as_bytes()).unwrap_err();
     assert_eq!(
         said("0,a,1\n"),
-        "t.csv:1: header '0,a,1' must name the columns, one of them key, as time,key,size does"
+        "t.csv:1: header '0,a,1' must list the column names and include key, for example time,key,size"
     );
     assert!(
         said("time,key,size\n01/02/2024,a,1")
@@ -151,11 +150,11 @@ fn what_is_wrong_is_said_with_its_line() {
     assert_eq!(said("time,key,size\n0,,1\n"), "t.csv:2: key '' must not be empty");
     let fields = "must have 3 fields, one for each column";
     assert_eq!(said("time,key,size\n0,a\n"), format!("t.csv:2: line '0,a' {fields}"));
-    let marks = "and quotation marks around what has separators in it";
-    assert_eq!(said("time,key,size\n0,a,b,1\n"), format!("t.csv:2: line '0,a,b,1' {fields}, {marks}"));
+    let marks = "quote any field that contains the separator";
+    assert_eq!(said("time,key,size\n0,a,b,1\n"), format!("t.csv:2: line '0,a,b,1' {fields}; {marks}"));
     assert!(said("time,key,size,op\n0,a,1,hit\n").starts_with("t.csv:2: op 'hit' must be a read"));
     for blank in ["", "\n \n", "time,key,size\n", "time,key,size\n\n,,\n"] {
-        assert_eq!(said(blank), "the trace t.csv is empty: no request follows its header");
+        assert_eq!(said(blank), "the trace t.csv is empty: it contains no requests");
     }
     let mut long = b"time,key,size\n0,".to_vec();
     long.resize(2 * MAX_LINE_BYTES, b'k');
@@ -170,7 +169,7 @@ fn what_would_be_misread_is_refused() {
     assert!(rounded.starts_with("t.csv:3: key '1.23457E+18' must have all its digits"), "{rounded}");
     // Keys that begin with a quotation mark, saved by a program that knows of none: the requests between them would go.
     let unquoted = said("time,key,size\n0,\"q,5\n1,a,1\n2,a,1\n3,\"r,7\n");
-    let mark = "must have a quotation mark at the end of a field that begins with one, within 1 MiB";
+    let mark = "has an unterminated quoted field: the closing quote must end the field, within 1 MiB";
     assert_eq!(unquoted, format!("t.csv:2: line '0,q,5\\n1,a,1\\n2,a,1\\n3,r' {mark}"));
 }
 

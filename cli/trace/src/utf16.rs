@@ -1,4 +1,4 @@
-//! UTF-16 as UTF-8, while it is read. Does not know which of the two byte orders a text has, nor its mark.
+//! A reader that converts UTF-16 to UTF-8. The caller detects the byte order and strips the byte order mark.
 
 use std::io::{self, Read};
 
@@ -33,7 +33,7 @@ impl<R: Read> Utf16<R> {
         }
         let (pairs, rest) = self.bytes.as_chunks::<2>();
         if !rest.is_empty() {
-            return Err(invalid("it ends in the middle of a UTF-16 character"));
+            return Err(invalid("the file is truncated in the middle of a UTF-16 character"));
         }
         let unit: fn([u8; 2]) -> u16 =
             if self.is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
@@ -44,7 +44,8 @@ impl<R: Read> Utf16<R> {
         self.text.clear();
         self.at = 0;
         for character in char::decode_utf16(self.units.drain(..)) {
-            let character = character.map_err(|_| invalid("it is marked as UTF-16 and is not"))?;
+            let character = character
+                .map_err(|_| invalid("the file has a UTF-16 byte order mark but is not valid UTF-16"))?;
             self.text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
         self.units.extend(half);

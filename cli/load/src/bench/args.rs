@@ -1,57 +1,73 @@
-//! The arguments of `predis bench`. Does not know what is done with them.
+//! Command-line arguments of `predis bench`.
 
 use super::plan::{Distribution, Mix, ValueType};
 use clap::Args;
 use predis_types::limits::MAX_BULK_BYTES;
 
-/// Drive a Redis-compatible server and print its throughput and latency.
+const EXAMPLES: &str = "\
+Examples:
+  Benchmark 127.0.0.1:6379 for 10 seconds:
+    predis bench
+
+  Benchmark a cluster, after writing every key once:
+    predis bench --addr 127.0.0.1:7001 --cluster --fill
+
+  Send a million pipelined requests, half of them writes:
+    predis bench --pipeline 16 --requests 1000000 --ratio 1:1
+
+  Measure latency at a fixed request rate:
+    predis bench --rate 20000 --seconds 60";
+
+/// Measure the throughput and latency of a Redis-compatible server.
 ///
-/// Without --rate each connection waits for the replies to its batch before it sends the next one.
+/// By default the load is closed-loop: each connection waits for the replies to one pipeline before it sends the next.
+/// With --rate it is open-loop: requests are scheduled at a fixed rate.
 #[derive(Args, Clone, Debug)]
+#[command(after_help = EXAMPLES)]
 pub struct BenchArgs {
-    /// The server, or any node of a cluster.
+    /// Address of the server, or of any node of a cluster.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
     pub(super) addr: String,
-    /// Ask for the slots of a cluster, and send each request to the node that serves its key.
+    /// Cluster mode: read the slot map with CLUSTER SLOTS and send each request to the primary for its key.
     #[arg(long)]
     pub(super) cluster: bool,
-    /// How many connections, to each node of a cluster.
+    /// Number of connections (per node with --cluster).
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(super) connections: u32,
-    /// How many requests a connection sends before it waits for their replies.
+    /// Pipeline depth: the number of requests that a connection sends before it waits for replies.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(super) pipeline: u32,
-    /// How many requests to send.
+    /// Total number of requests to send.
     #[arg(long, value_name = "N", conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) requests: Option<u64>,
-    /// How long to send requests [default: 10, unless --requests is given].
+    /// Duration of the run in seconds [default: 10, unless --requests is given].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(super) seconds: Option<u64>,
-    /// How many keys there are.
+    /// Number of distinct keys.
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000_000))]
     pub(super) keys: u32,
-    /// What the keys hold.
+    /// Data type of the keys, which selects the read and write commands.
     #[arg(long = "type", value_name = "TYPE", default_value = "string", ignore_case = true)]
     pub(super) value_type: ValueType,
-    /// How long each value is.
+    /// Size of each value in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = value_size)]
     pub(super) value_size: usize,
-    /// How many GETs come with how many SETs.
+    /// Ratio of reads to writes.
     #[arg(long, value_name = "GET:SET", default_value = "9:1")]
     pub(super) ratio: Mix,
-    /// How keys are chosen: uniform, or zipf with an exponent.
+    /// Key distribution: uniform, or zipf with an optional exponent.
     #[arg(long, value_name = "zipf[:THETA]|uniform", default_value = "zipf:0.99")]
     pub(super) distribution: Distribution,
-    /// What the choice of keys and of commands begins with.
+    /// Random seed for the sequence of keys and commands.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) seed: u64,
-    /// Set every key once before anything else, so that GETs find something.
+    /// Write every key once before the run, so that reads hit.
     #[arg(long)]
     pub(super) fill: bool,
-    /// How many requests to send before anything is measured.
+    /// Number of warm-up requests to send before measuring.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) warmup: u64,
-    /// Send so many requests a second, and measure each from when it was to be sent.
+    /// Target rate in requests per second. Latency is then measured from each request's scheduled send time.
     #[arg(long, value_name = "OPS", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub(super) rate: Option<u64>,
     #[command(flatten)]

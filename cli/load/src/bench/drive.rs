@@ -1,11 +1,12 @@
-//! Sends one phase's requests over all connections and counts what comes of them.
+//! Runs one phase of a benchmark: sends its requests over all connections and counts the replies.
 //!
 //! ```text
-//! Feed --up to a pipeline's depth, all that is due--> one write --> replies --> Tally
+//! Feed --due requests, up to the pipeline depth--> one write --> replies --> Tally
 //! ```
-//! Closed loop: a batch is sent when the one before it is answered, and measured from then. Open loop: each request
-//! has its time, is sent then or as soon as the connection is free, and is measured from its time. Does not know
-//! arguments or reports.
+//!
+//! In a closed loop, a pipeline is sent once the previous one has been answered, and latency is measured from the send.
+//! In an open loop, each request has a scheduled time. It is sent at that time, or as soon afterwards as the connection
+//! is free, and latency is measured from the scheduled time.
 
 use super::{
     pace::Pace,
@@ -35,11 +36,11 @@ const STALL_LIMIT: Duration = Duration::from_secs(10);
 pub(super) enum DriveError {
     #[error(transparent)]
     Wire(#[from] WireError),
-    #[error("no reply arrived for {} s", STALL_LIMIT.as_secs())]
+    #[error("timed out: no reply from the server for {} s", STALL_LIMIT.as_secs())]
     Stalled,
     #[error("cannot set a timer")]
     Timer(#[from] io::Error),
-    #[error("a connection's task failed")]
+    #[error("a connection task failed")]
     Task(#[from] tokio::task::JoinError),
 }
 

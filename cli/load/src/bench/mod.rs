@@ -1,10 +1,11 @@
-//! `predis bench`: drives a Redis-compatible server, or a cluster of them, and says how fast it answered.
+//! `predis bench`: generates load on a Redis-compatible server or cluster and reports throughput and latency.
 //!
 //! ```text
-//!   seed --> plan: requests drawn beforehand --> split by slot, shared among connections
-//!   connect --> [fill] --> [warm-up] --> measured run --> report
+//! seed --> plan: pregenerated requests --> split by slot, then among connections
+//! connect --> [fill] --> [warm-up] --> measured run --> report
 //! ```
-//! Each phase runs over the same connections. Does not know what a server does with a request.
+//!
+//! All phases reuse the same connections.
 
 mod args;
 mod drive;
@@ -34,11 +35,15 @@ const DEFAULT_SECONDS: u64 = 10;
 /// How many requests a connection sends at once while keys are filled in.
 const FILL_PIPELINE: usize = 64;
 
-/// Runs the benchmark and prints the result on standard output.
+/// Runs `predis bench` and prints the report to standard output.
+///
+/// # Errors
+/// Fails if the TLS or token files are invalid, a connection fails or stalls, the cluster has unserved slots, or every
+/// request gets an error reply.
 pub fn run(args: &BenchArgs) -> Result<(), Failure> {
     let dialer = args.dial.dialer()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context("cannot start threads").map_err(Failure::failed)?;
+    let runtime = runtime.context("cannot start the async runtime").map_err(Failure::failed)?;
     let report = runtime.block_on(bench(args, &dialer))?;
     if args.json {
         output::print(serde_json::to_string(&report).map_err(Failure::failed)?)?;
@@ -46,7 +51,7 @@ pub fn run(args: &BenchArgs) -> Result<(), Failure> {
         output::print(report.to_string().trim_end())?;
     }
     if report.is_failure() {
-        return Err(Failure::failed(anyhow!("every request was answered with an error")));
+        return Err(Failure::failed(anyhow!("every request failed with an error reply")));
     }
     Ok(())
 }
@@ -66,8 +71,7 @@ async fn bench(args: &BenchArgs, dialer: &Dialer) -> Result<Report, Failure> {
     let map = if args.cluster {
         let map = SlotMap::ask(&mut first).await.map_err(Failure::failed)?;
         if map.unserved() > 0 {
-            let error =
-                anyhow!("{}: {} slots of the cluster are served by nobody", args.addr, map.unserved());
+            let error = anyhow!("{}: {} hash slots are not served by any node", args.addr, map.unserved());
             return Err(Failure::failed(error));
         }
         map

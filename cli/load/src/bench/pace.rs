@@ -1,5 +1,5 @@
-//! When requests are to be sent, and waking up in time for it: a timer of the operating system, because the runtime's
-//! own are exact to a millisecond only. Does not know requests.
+//! The send schedule of one connection in an open-loop run. It uses a `timerfd`, because Tokio's timers have only
+//! millisecond resolution.
 
 use rustix::{
     io::read,

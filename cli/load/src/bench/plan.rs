@@ -1,10 +1,11 @@
-//! What is asked: the sequence of requests, drawn beforehand, and their bytes. Pure and seeded.
+//! Generates the request sequence from a seed and encodes it as RESP. Does no I/O.
 //!
 //! ```text
-//! seed --draw--> [GET 17, GET 3, SET 17, ...] --split by slot--> one sequence a node --Feed--> a connection's share
+//! seed --draw--> [GET 17, GET 3, SET 17, ...] --split by slot--> one sequence per node --> one Feed per connection
 //! ```
-//! Drawing costs nothing while the clock runs: a request is twelve digits written into a template. Does not know
-//! sockets or time.
+//!
+//! The sequence is generated before the measurement starts. During the run, encoding a request only writes twelve
+//! digits into a template.
 
 use crate::{wire::SlotMap, zipf::Zipf};
 use bytes::BytesMut;
@@ -33,7 +34,7 @@ pub(super) enum Distribution {
 
 /// A text is no distribution.
 #[derive(Debug, thiserror::Error)]
-#[error("a distribution must be uniform, zipf, or zipf:THETA with THETA above 0 and up to 10")]
+#[error("the distribution must be uniform, zipf, or zipf:THETA with THETA above 0 and at most 10")]
 pub(super) struct BadDistribution;
 
 impl FromStr for Distribution {
@@ -70,7 +71,7 @@ pub(super) struct Mix {
 
 /// A text is no mix.
 #[derive(Debug, thiserror::Error)]
-#[error("a ratio must be two whole numbers GET:SET that are not both 0, such as 9:1")]
+#[error("the ratio must be GET:SET, two whole numbers that are not both 0, such as 9:1")]
 pub(super) struct BadMix;
 
 impl FromStr for Mix {
@@ -144,7 +145,7 @@ pub(super) enum ValueType {
     Set,
     /// ZSCORE and ZINCRBY.
     Zset,
-    /// XREVRANGE of one entry, and XADD that keeps 100.
+    /// XREVRANGE with COUNT 1, and XADD with MAXLEN 100.
     Stream,
 }
 

@@ -1,4 +1,4 @@
-//! What a run found, as JSON or as a table. The order and the names of the JSON's fields are stable.
+//! The result of a benchmark, as a table or as JSON. The names and order of the JSON fields are stable.
 
 use super::{args::BenchArgs, plan::Mix, tally::Tally};
 use crate::latencies::Latencies;
@@ -149,17 +149,20 @@ impl Report {
         match self.rate {
             None => writeln!(
                 f,
-                "\nClosed loop: latency is counted from when a batch was sent, and a server that stalls is asked\n\
-                 less meanwhile, so the high percentiles are too kind (coordinated omission). --rate corrects it."
+                "\nClosed loop: latency is measured from when each pipeline was sent. A stalled server receives fewer\n\
+                 requests, so high percentiles are understated (coordinated omission). Use --rate to avoid this."
             ),
             Some(rate) => {
                 writeln!(
                     f,
-                    "\nOpen loop at {rate} requests/s: latency is counted from when a request was to be sent, so it\n\
-                     has the time that requests waited behind others (no coordinated omission)."
+                    "\nOpen loop at {rate} requests/s: latency is measured from each scheduled send time, so it\n\
+                     includes the time spent queued behind other requests (no coordinated omission)."
                 )?;
                 if self.requests_per_second < 0.98 * rate as f64 {
-                    writeln!(f, "The rate was not reached: latencies grow with the length of the run.")?;
+                    writeln!(
+                        f,
+                        "The target rate was not reached, so latency grows with the length of the run."
+                    )?;
                 }
                 Ok(())
             }
@@ -190,7 +193,7 @@ impl fmt::Display for Report {
         }
         writeln!(f, "{:<12}{:>9}", "errors", self.failed)?;
         for ErrorReport { code, count, first } in &self.errors {
-            writeln!(f, "  {code:<10}{count:>9} the first: {first}")?;
+            writeln!(f, "  {code:<10}{count:>9} first error: {first}")?;
         }
         self.write_latencies(f)?;
         self.write_note(f)
@@ -225,7 +228,7 @@ mod tests {
             "127.0.0.1:6379: 1002 requests in 2.00 s, 50 connections to one node, pipeline 1",
             "throughput        501 requests/s",
             "hit ratio      0.9990 of 1001 GETs",
-            "errors              1\n  OOM               1 the first: OOM command not allowed",
+            "errors              1\n  OOM               1 first error: OOM command not allowed",
             "latency, ms      mean      p50      p75      p90      p99    p99.9   p99.99      max",
             "GET             0.501    0.500    0.750    0.900    0.990",
             "coordinated omission",

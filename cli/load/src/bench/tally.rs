@@ -1,4 +1,4 @@
-//! What came of the requests: counts, errors by code, latencies. Does not know who counts.
+//! Counts the replies of a run: hits, misses, errors by code, and latencies.
 
 use crate::latencies::Latencies;
 use predis_resp::Reply;

@@ -1,4 +1,4 @@
-//! As whom a server is dialled, and with what TLS.
+//! Command-line arguments for authenticating to a RESP server and for TLS.
 
 use super::{Credentials, Dialer};
 use anyhow::{Context, anyhow};
@@ -8,27 +8,31 @@ use predis_client::Tls;
 use predis_types::Secret;
 use std::path::PathBuf;
 
+/// The authentication and TLS flags of commands that connect to a RESP server.
 #[derive(Clone, Debug, Args)]
 pub struct DialArgs {
-    /// Authenticate as this user; --token-file has the token.
+    /// User name to authenticate as; requires --token-file.
     #[arg(long, value_name = "NAME", requires = "token_file")]
     user: Option<String>,
-    /// The file with the token, or the password.
+    /// File that contains the token or password.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Speak TLS, and trust the authority whose certificates are in this file.
-    #[arg(long, value_name = "FILE")]
+    /// Connect with TLS and trust the CA certificates in this file.
+    #[arg(long = "tls-ca", alias = "tls-authority", value_name = "FILE")]
     tls_authority: Option<PathBuf>,
-    /// The certificate to show to servers that ask for one; --tls-key has its key.
+    /// Client certificate, for servers that require mutual TLS; requires --tls-key and --tls-ca.
     #[arg(long, value_name = "FILE", requires = "tls_key", requires = "tls_authority")]
     tls_certificate: Option<PathBuf>,
-    /// The key of --tls-certificate.
+    /// Private key for --tls-certificate.
     #[arg(long, value_name = "FILE", requires = "tls_certificate")]
     tls_key: Option<PathBuf>,
 }
 
 impl DialArgs {
-    /// How connections are made.
+    /// Reads the TLS and token files and returns a dialer that uses them.
+    ///
+    /// # Errors
+    /// Returns a usage error if a file cannot be read or is invalid.
     pub fn dialer(&self) -> Result<Dialer, Failure> {
         let identity = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
         let tls = self.tls_authority.as_deref().map(|authority| Tls::read(authority, identity));
@@ -42,7 +46,10 @@ impl DialArgs {
         let text = text.map_err(Failure::usage)?;
         let token = Secret::new(text.trim());
         if token.expose().is_empty() {
-            return Err(Failure::usage(anyhow!("--token-file {}: must hold a token", path.display())));
+            return Err(Failure::usage(anyhow!(
+                "--token-file {}: the file is empty; it must contain a token",
+                path.display()
+            )));
         }
         Ok(Some(Credentials { user: self.user.clone(), token }))
     }

@@ -1,57 +1,57 @@
-//! What goes wrong between a client and a server. Each message names the server.
+//! Errors of a RESP client connection. Each message names the server.
 
 use predis_resp::ProtocolError;
 use std::io;
 
-/// What went wrong.
+/// An error on a connection to a RESP server.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// Nobody is there, or TLS was not agreed on.
+    /// The TCP connection or the TLS handshake failed.
     #[error("cannot connect to {addr}")]
     Connect {
-        /// The server.
+        /// The server's address.
         addr: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The connection broke.
-    #[error("the connection to {addr} broke")]
+    /// A read or write failed.
+    #[error("lost the connection to {addr}")]
     Broken {
-        /// The server.
+        /// The server's address.
         addr: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The server closed the connection while replies were due.
+    /// The server closed the connection while replies were outstanding.
     #[error("{addr} closed the connection")]
     Closed {
-        /// The server.
+        /// The server's address.
         addr: String,
     },
-    /// The server does not speak RESP.
-    #[error("{addr} does not answer in the Redis protocol")]
+    /// The server sent bytes that are not valid RESP.
+    #[error("{addr} sent a reply that is not valid Redis protocol (RESP)")]
     Protocol {
-        /// The server.
+        /// The server's address.
         addr: String,
-        /// What is wrong with its answer.
+        /// The decoding error.
         source: ProtocolError,
     },
-    /// The server answered a request that must succeed with an error.
-    #[error("{addr} refused {what}: {message}")]
+    /// The server sent an error reply to a command that must succeed.
+    #[error("{addr} rejected {what}: {message}")]
     Refused {
-        /// The server.
+        /// The server's address.
         addr: String,
-        /// Which request.
+        /// The name of the command.
         what: &'static str,
-        /// Its words.
+        /// The error reply.
         message: String,
     },
-    /// The server's answer is not what it must be.
-    #[error("{addr} answered {what} with something else than expected")]
+    /// The server's reply does not have the expected structure.
+    #[error("{addr} sent an unexpected reply to {what}")]
     Unexpected {
-        /// The server.
+        /// The server's address.
         addr: String,
-        /// Which request.
+        /// The name of the command.
         what: &'static str,
     },
 }

@@ -1,9 +1,10 @@
-//! RESP connections as a client has them: what `predis bench` and `predis demo` reach servers through.
+//! Minimal RESP client connections, used by `predis bench`, `predis demo` and `predis doctor`.
 //!
 //! ```text
-//! Dialer --connect, TLS, AUTH--> Wire --exchange(commands)--> replies, each with the moment it was read
+//! Dialer --connect, TLS, AUTH--> Wire --exchange(commands)--> replies, each with its time of arrival
 //! ```
-//! One connection answers in order; nothing is retried or redirected here. Does not know what is measured.
+//!
+//! Replies arrive in request order. This module never retries a command or follows a redirect; callers do.
 
 mod args;
 mod error;
@@ -33,23 +34,23 @@ const READ_BYTES: usize = 16 * 1024;
 
 /// Who a connection authenticates as.
 #[derive(Clone, Debug)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     /// The user; `None`: the one whose token it is.
-    pub user: Option<String>,
+    pub(crate) user: Option<String>,
     /// The token.
-    pub token: Secret,
+    pub(crate) token: Secret,
 }
 
-/// How connections are made.
+/// Opens connections. The default uses neither TLS nor authentication; [`DialArgs::dialer`] configures both.
 #[derive(Clone, Debug, Default)]
 pub struct Dialer {
     /// `None`: without TLS.
-    pub tls: Option<Tls>,
+    pub(crate) tls: Option<Tls>,
     /// `None`: nobody in particular.
-    pub credentials: Option<Credentials>,
+    pub(crate) credentials: Option<Credentials>,
 }
 
-/// One connection.
+/// One RESP connection to a server.
 pub struct Wire {
     addr: String,
     stream: BoxedStream,
@@ -58,7 +59,7 @@ pub struct Wire {
 }
 
 impl Dialer {
-    /// Connects to `host:port` and authenticates.
+    /// Connects to `addr` (`host:port`), then performs the TLS handshake and `AUTH` if they are configured.
     pub async fn connect(&self, addr: &str) -> Result<Wire, WireError> {
         let addr = addr.to_owned();
         let connected = async {
@@ -80,7 +81,8 @@ impl Dialer {
     }
 }
 
-/// Whether the same request may be served in a moment, by this node or another.
+/// Returns true if the error reply `message` is transient (`MOVED`, `CLUSTERDOWN` or `TRYAGAIN`), so that a retry on
+/// this node or another may succeed.
 pub fn is_passing(message: &str) -> bool {
     ["MOVED ", "CLUSTERDOWN ", "TRYAGAIN "].iter().any(|code| message.starts_with(code))
 }
@@ -93,7 +95,7 @@ enum Step {
 
 impl Wire {
     /// The server, `host:port`.
-    pub fn addr(&self) -> &str {
+    pub(crate) fn addr(&self) -> &str {
         &self.addr
     }
 
@@ -104,7 +106,7 @@ impl Wire {
         self.demand("AUTH", &args).await.map(|_| ())
     }
 
-    /// The reply to one command.
+    /// Sends one command and returns its reply. An error reply is returned as `Ok(Reply::Error(..))`.
     pub async fn call(&mut self, args: &[&[u8]]) -> Result<Reply, WireError> {
         let mut out = BytesMut::new();
         encode_command(args, &mut out);
@@ -113,7 +115,8 @@ impl Wire {
         Ok(answer)
     }
 
-    /// The reply to a command that must succeed; `what` names it in errors.
+    /// Sends one command and returns its reply, treating an error reply as a [`WireError`]. `what` names the command in
+    /// that error.
     pub async fn demand(&mut self, what: &'static str, args: &[&[u8]]) -> Result<Reply, WireError> {
         match self.call(args).await? {
             Reply::Error(message) => {
@@ -124,8 +127,10 @@ impl Wire {
         }
     }
 
-    /// Sends encoded commands and gives their replies, in order, to `each`, with the moment at which they were read.
-    /// Reads while it writes, so that neither side waits for the other to take what it has.
+    /// Sends `out`, which holds `commands` encoded commands, and calls `each` with every reply in order and the time at
+    /// which it was read. Push messages are skipped.
+    ///
+    /// Reads while it writes, so that a large pipeline cannot deadlock on full socket buffers.
     pub async fn exchange(
         &mut self,
         out: &[u8],

@@ -1,4 +1,4 @@
-//! Which node serves which slot, as CLUSTER SLOTS says. Does not know connections.
+//! The map from hash slots to primaries, parsed from a `CLUSTER SLOTS` reply.
 
 use super::{Wire, WireError};
 use predis_resp::Reply;
@@ -7,7 +7,7 @@ use predis_types::{SLOTS, Slot};
 /// In the map: nobody serves the slot.
 const NOBODY: u16 = u16::MAX;
 
-/// The primaries of a cluster and their slots.
+/// The primaries of a cluster and the hash slots that each serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotMap {
     nodes: Vec<String>,
@@ -15,12 +15,12 @@ pub struct SlotMap {
 }
 
 impl SlotMap {
-    /// One node that serves every slot, or is no cluster at all.
+    /// Returns a map in which `addr` serves every slot, as a standalone server does.
     pub fn single(addr: &str) -> SlotMap {
         SlotMap { nodes: vec![addr.to_owned()], of_slot: vec![0; usize::from(SLOTS)] }
     }
 
-    /// Asks a node of a cluster.
+    /// Fetches the map from a cluster node with `CLUSTER SLOTS`.
     pub async fn ask(wire: &mut Wire) -> Result<SlotMap, WireError> {
         let reply = wire.demand("CLUSTER SLOTS", &[b"CLUSTER", b"SLOTS"]).await?;
         let addr = wire.addr().to_owned();
@@ -60,19 +60,19 @@ impl SlotMap {
         u16::try_from(index).ok().filter(|index| *index != NOBODY)
     }
 
-    /// The nodes, in the order in which they were named.
+    /// Returns the primaries' addresses, in the order of their first appearance in the reply.
     pub fn nodes(&self) -> &[String] {
         &self.nodes
     }
 
-    /// The index of the node that serves a slot.
+    /// Returns the index in [`SlotMap::nodes`] of the primary for `slot`, or `None` if no node serves the slot.
     pub fn node_of(&self, slot: Slot) -> Option<usize> {
         let node = self.of_slot.get(usize::from(slot.number())).copied().unwrap_or(NOBODY);
         (node != NOBODY).then_some(usize::from(node))
     }
 
     /// How many slots nobody serves.
-    pub fn unserved(&self) -> usize {
+    pub(crate) fn unserved(&self) -> usize {
         self.of_slot.iter().filter(|node| **node == NOBODY).count()
     }
 }

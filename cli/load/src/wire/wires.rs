@@ -1,9 +1,9 @@
-//! Connections to the nodes of a cluster, made when they are first needed. Does not know slots.
+//! A set of connections to the nodes of a cluster, each opened on first use.
 
 use super::{Dialer, Wire, WireError};
 use std::collections::BTreeMap;
 
-/// At most one connection a node.
+/// Holds at most one connection per node address. The connections use neither TLS nor authentication.
 #[derive(Default)]
 pub struct Wires {
     dialer: Dialer,
@@ -11,7 +11,7 @@ pub struct Wires {
 }
 
 impl Wires {
-    /// The connection to a node, made if there is none.
+    /// Returns the connection to `addr`, opening it if necessary.
     pub async fn to(&mut self, addr: &str) -> Result<&mut Wire, WireError> {
         if !self.open.contains_key(addr) {
             let wire = self.dialer.connect(addr).await?;
@@ -20,7 +20,8 @@ impl Wires {
         Ok(self.open.get_mut(addr).expect("it is there or was just put there"))
     }
 
-    /// Closes the connection to a node, of which it is not known any more what it will answer next.
+    /// Closes the connection to `addr`. Call it after a failed exchange, when later replies might no longer match their
+    /// requests.
     pub fn close(&mut self, addr: &str) {
         self.open.remove(addr);
     }

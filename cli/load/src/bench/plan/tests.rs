@@ -1,4 +1,4 @@
-//! The sequence of requests: seeded, skewed as asked, shared out without loss.
+//! Tests that the request sequence is reproducible, follows its distribution, and is split without losing requests.
 
 use super::*;
 use predis_resp::{Limits, RequestDecoder};
