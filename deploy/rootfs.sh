@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# All that the image holds: the program, and the libraries that it and NVIDIA's driver load. usage: rootfs.sh PROGRAM FOLDER
+# Builds the image's root file system: the binary, and the libraries that it and NVIDIA's driver load.
+# usage: rootfs.sh PROGRAM FOLDER
 set -euo pipefail
 umask 022
 program=${1:?the program} system=${2:?the folder}/system
@@ -9,5 +10,5 @@ mapfile -t libraries < <(ldd "$program" | grep -o '/[^ ]*')
 libc=$(dirname "$(printf '%s\n' "${libraries[@]}" | grep /libc.so)")
 cp --parents --dereference "${libraries[@]}" "$libc"/lib{dl.so.2,pthread.so.0,rt.so.1} "$system"
 cp "$(dirname "${BASH_SOURCE[0]}")"/../{LICENSE,NOTICE} "$system/usr/share/doc"
-cp --parents /usr/share/doc/{libc6,libgcc-s1}/copyright "$system" || echo "the libraries' licences are not in the image" >&2
+cp --parents /usr/share/doc/{libc6,libgcc-s1}/copyright "$system" || echo "warning: the libraries' licences could not be copied into the image" >&2
 echo 'hosts: files dns' >"$system/etc/nsswitch.conf"

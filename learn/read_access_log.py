@@ -21,7 +21,7 @@ def read(log: str | Path, key_file: str | Path) -> str:
     """Returns the CSV of one log, with its header."""
     data = Path(log).read_bytes()
     if not data.startswith(MAGIC) or len(data) < 36:
-        raise ValueError(f"{log} is no access log")
+        raise ValueError(f"{log} is not a Predis access log")
     try:
         key = AESGCM(bytes.fromhex(Path(key_file).read_text(encoding="utf-8-sig")))
     except ValueError:

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: predis
-description: A cache cluster that speaks the Redis protocol
+description: A Redis-compatible cache cluster
 version: 0.1.0
 appVersion: 0.1.0
 kubeVersion: ">=1.27.0-0"

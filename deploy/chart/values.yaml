@@ -1,12 +1,13 @@
-# The Secret with ca.crt, tls.crt and tls.key: a member's certificate for RELEASE.NAMESPACE.svc and
+# Name of the Secret with ca.crt, tls.crt and tls.key. It must hold a member certificate for RELEASE.NAMESPACE.svc and
 # *.RELEASE-nodes.NAMESPACE.svc.
 tlsSecret: predis-tls
-# Change it to have the pods start anew, one at a time, with a renewed certificate.
+# Change this value after renewing the certificate to trigger a rolling restart of the pods.
 tlsVersion: ""
-# The SHA-256 of the token of the user admin. Required.
+# SHA-256 hash of the admin user's token. Required.
 adminSha256: ""
 
-# A StatefulSet each. The first pod of `founder` founds the cluster; other groups get partitions by a rollout.
+# Each group is a StatefulSet. The first pod of the group named by `founder` bootstraps the cluster. Other groups
+# receive partitions through a rollout.
 founder: blue
 groups:
   blue:
@@ -15,29 +16,31 @@ groups:
     cpus: 2
     memoryLimit: 2Gi
     gpu: false
-    # Any settings of nodes.
+    # Node settings, passed as PREDIS_* environment variables.
     settings:
       memory: 1gb
 
-# For how long a pod that is to end may first have its copies made elsewhere.
+# How long a terminating pod may spend moving its replicas to other nodes.
 drainSeconds: 120
 storageClass: ""
 imagePullSecrets: []
 nodeSelector: {}
 tolerations: []
 
-# prometheus: a ServiceMonitor, where the cluster knows those. datadog: annotations for its agent. Or none.
+# prometheus: create a ServiceMonitor, if that CRD is installed. datadog: add annotations for the agent. none: neither.
 monitoring: prometheus
-# The namespace that scrapes. Clients come from the release's own, and from those labelled predis-client/NAMESPACE=yes.
+# The namespace that may scrape metrics. Clients may connect from the release's namespace and from namespaces labelled
+# predis-client/NAMESPACE=yes.
 monitoringNamespace: monitoring
 
-# With `to`, an upgrade moves the partitions there, and fails if they come back. Give helm --wait, and a --timeout for
-# all steps. Afterwards empty `to` and make that group the `founder`; stop and forget the old nodes one at a time.
+# If `to` is set, `helm upgrade` moves the partitions to that group, and fails if the rollout is rolled back. Pass --wait
+# and a --timeout that covers all steps. Afterwards, clear `to`, set `founder` to the new group, and stop and forget the
+# old nodes one at a time.
 rollout:
   from: blue
   to: ""
   step: 10%
   every: 5m
   health: 0.99
-  # The Secret with an admin's `token`.
+  # Name of the Secret whose `token` key holds an admin token.
   tokenSecret: predis-admin

@@ -1,4 +1,5 @@
-# Envoy before the proxy endpoint and the admin API of the nodes that the name `nodes` resolves to. TLS is passed through.
+# Envoy as a load balancer for the proxy endpoint and the admin API, with TLS passthrough. The DNS name `nodes` must
+# resolve to the Predis nodes.
 static_resources:
   listeners:
     - address:
@@ -35,11 +36,11 @@ static_resources:
                     socket_address: {address: nodes, port_value: 6380}
                   health_check_config: {port_value: 9090}
       health_checks: &checks
-        # Longer than a failover, in which no node is ready.
+        # The unhealthy threshold outlasts a failover, during which no node is ready.
         - {timeout: 1s, interval: 1s, no_traffic_interval: 1s, unhealthy_threshold: 5, healthy_threshold: 1,
            http_health_check: {path: /readyz, retriable_statuses: [{start: 503, end: 504}]},
            transport_socket_match_criteria: {health: true}}
-      # Only the checks speak TLS themselves.
+      # Envoy originates TLS only for health checks.
       transport_socket_matches: &sockets
         - name: health
           match: {health: true}

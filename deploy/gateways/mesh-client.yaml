@@ -1,4 +1,5 @@
-# Envoy as a client's sidecar. It carries loopback ports by mutual TLS to the sidecars that the name `nodes` resolves to.
+# Envoy as a client's sidecar. It forwards loopback ports over mutual TLS to the nodes' sidecars, which the DNS name
+# `nodes` must resolve to.
 static_resources:
   listeners:
     - address:
@@ -35,7 +36,7 @@ static_resources:
                     socket_address: {address: nodes, port_value: 16380}
                   health_check_config: {port_value: 9090}
       health_checks: &checks
-        # Longer than a failover, in which no node is ready.
+        # The unhealthy threshold outlasts a failover, during which no node is ready.
         - {timeout: 1s, interval: 1s, no_traffic_interval: 1s, unhealthy_threshold: 5, healthy_threshold: 1,
            http_health_check: {path: /readyz, retriable_statuses: [{start: 503, end: 504}]},
            transport_socket_match_criteria: {health: true}}
@@ -50,7 +51,7 @@ static_resources:
               trusted_ca: {filename: /mesh/ca.crt}
               match_typed_subject_alt_names:
                 - {san_type: URI, matcher: {exact: "spiffe://example.org/predis"}}
-      # The checks ask the node itself, since its sidecar may outlive it.
+      # Health checks go directly to the node, because its sidecar may outlive it.
       transport_socket_matches: &sockets
         - name: health
           match: {health: true}

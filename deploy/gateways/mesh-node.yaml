@@ -1,4 +1,4 @@
-# Envoy as a node's sidecar. It ends the mesh's mutual TLS, and admits workloads by the identity in their certificates.
+# Envoy as a node's sidecar. It terminates the mesh's mutual TLS and authorizes workloads by their certificate identity.
 static_resources:
   listeners:
     - address:

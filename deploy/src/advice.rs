@@ -5,7 +5,7 @@ use crate::{
     prices::{GB, HOURS_A_MONTH, Prices, named},
 };
 use predis_client::Metrics;
-use predis_proto::admin::StatusReply;
+use predis_proto::admin::{RaftRole, StatusReply};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -37,15 +37,15 @@ pub fn advise(
     let instance = instance.map(|name| named("instance", &prices.instances, name)).transpose()?;
     let (mut regions, mut all) = (BTreeMap::<&str, Vec<&Metrics>>::new(), Vec::new());
     let factor = |region: &str| prices.regions.get(region).map_or(1.0, |region| region.factor);
-    for node in status.nodes.iter().filter(|node| node.status == "up") {
-        let silent = || Error::Failed(format!("node {} has not given its metrics: try again", node.id));
+    for node in status.up_nodes() {
+        let silent = || Error::Failed(format!("node {} did not return its metrics: try again", node.id));
         if node.seats > 0 {
             regions.entry(&node.region).or_default().push(metrics.get(&node.id).ok_or_else(silent)?);
-        } else if node.role == "learner" {
+        } else if node.role() == RaftRole::Learner {
             let month = instance.map(|one| one.hour * HOURS_A_MONTH * factor(&node.region));
             all.push(Advice {
                 advice: format!("remove {}", node.name),
-                evidence: "it holds no copy and has no vote".to_owned(),
+                evidence: "the node holds no replicas and is not a Raft voter".to_owned(),
                 month,
             });
         }
@@ -57,7 +57,8 @@ pub fn advise(
         let seconds = (sum("predis_uptime_seconds") / count).max(1.0);
         let (cpus, evicted) = (sum("predis_cpu_seconds_total") / seconds, sum("predis_evicted_keys_total"));
         let evidence = format!(
-            "{count} nodes hold {:.2} GB; in {:.1} hours they used {cpus:.2} processors and evicted {evicted} keys",
+            "{count} nodes hold {:.2} GB; in {:.1} hours they used {cpus:.2} CPUs on average and \
+             evicted {evicted} keys",
             bytes / GB,
             seconds / 3600.0
         );
@@ -70,14 +71,18 @@ pub fn advise(
                 .filter(|cheaper| cheaper.2 > 0.5)
         });
         all.push(match cheaper {
-            Some((name, nodes, month)) => {
-                Advice { advice: format!("run {nodes} of {name}{place}"), evidence, month: Some(month) }
-            }
+            Some((name, nodes, month)) => Advice {
+                advice: format!("switch to {nodes} {name} instances{place}"),
+                evidence,
+                month: Some(month),
+            },
             None if instance.is_some() => {
-                Advice { advice: format!("keep the nodes{place}"), evidence, month: None }
+                Advice { advice: format!("keep the current nodes{place}"), evidence, month: None }
             }
             None => Advice {
-                advice: format!("name the nodes' --instance{place} to see what others would save"),
+                advice: format!(
+                    "pass --instance with the type of the nodes{place} to estimate savings from other types"
+                ),
                 evidence,
                 month: None,
             },
@@ -101,10 +106,14 @@ fn idle_tenants(status: &StatusReply, metrics: &BTreeMap<u64, Metrics>) -> Vec<A
         let (keys, hits) = (sum("predis_keys"), sum("predis_keyspace_hits_total"));
         if hits < keys / 10.0 && keys >= 1000.0 {
             let evidence = format!(
-                "its {keys} keys take {:.2} GB, and were hit {hits} times",
+                "its {keys} keys use {:.2} GB but had only {hits} hits",
                 sum("predis_memory_used_bytes") / GB
             );
-            all.push(Advice { advice: format!("give tenant {tenant} less memory"), evidence, month: None });
+            all.push(Advice {
+                advice: format!("reduce the memory budget of tenant {tenant}"),
+                evidence,
+                month: None,
+            });
         }
     }
     all

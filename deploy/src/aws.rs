@@ -6,7 +6,10 @@ use crate::{error::Error, folder::Folder, spec::Spec, tool::Tool};
 const NEEDED: [&str; 3] = ["VpcId", "SubnetIds", "ClientCidr"];
 
 fn aws(folder: &Folder, spec: &Spec, line: &str) -> Result<String, Error> {
-    let region = spec.region.as_ref().ok_or_else(|| Error::Refused("aws needs --region".to_owned()))?;
+    let region = spec
+        .region
+        .as_ref()
+        .ok_or_else(|| Error::Refused("an AWS deployment requires --region".to_owned()))?;
     Tool::new(folder, "aws", &format!("{line} --region {region} --output text"))
         .run()
         .map(|said| said.trim().to_owned())
@@ -35,7 +38,11 @@ pub(crate) fn check(spec: &Spec) -> Result<(), Error> {
     missing.extend(spec.region.is_none().then(|| "--region".to_owned()));
     missing
         .extend((!spec.blue.image.to_string().contains('/')).then(|| "an --image in a registry".to_owned()));
-    if missing.is_empty() { Ok(()) } else { Err(Error::Refused(format!("aws needs {}", missing.join(", ")))) }
+    if missing.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Refused(format!("an AWS deployment requires {}", missing.join(", "))))
+    }
 }
 
 /// Creates or updates secret and stack; where clients connect.

@@ -3,7 +3,7 @@
 use crate::{error::Error, render::environment};
 use minijinja::AutoEscape;
 use predis_client::Metrics;
-use predis_proto::admin::{Event, Setting, StatusReply, User};
+use predis_proto::admin::{Event, Setting, StatusReply, User, UserRole};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,19 +76,19 @@ const CONTROLS: [Control; 13] = [
         remedy: "predis certs init, then start all nodes with --tls-authority, --tls-certificate and --tls-key",
     },
     Control {
-        name: "Certificates last 30 more days",
+        name: "Certificates are valid for at least 30 more days",
         clauses: ["", "", "CC6.7", "4.2.1"],
         look: certified,
         remedy: "predis deploy --rotate, or predis certs issue member and predis reload",
     },
     Control {
-        name: "Everybody authenticates",
+        name: "Authentication is required",
         clauses: ["Art. 32(1)(b)", "164.312(d)", "CC6.1", "8.3.1"],
         look: closed,
         remedy: "predis ctl config set require-auth yes",
     },
     Control {
-        name: "Programs have users that are no admins",
+        name: "Applications have non-admin users",
         clauses: ["Art. 25(2)", "164.312(a)(1)", "CC6.3", "7.2.5"],
         look: roles,
         remedy: "predis ctl users create NAME --role read_write",
@@ -106,10 +106,11 @@ const CONTROLS: [Control; 13] = [
         remedy: "write with SET ... EX, or call EXPIRE",
     },
     Control {
-        name: "A node can be lost",
+        name: "The cluster tolerates the loss of a node",
         clauses: ["Art. 32(1)(b)", "164.308(a)(7)", "A1.2", ""],
         look: redundant,
-        remedy: "predis server --join, up to three nodes, in a cluster that was founded with --copies 2",
+        remedy: "add nodes with predis server --join until there are three; the cluster must have been \
+            bootstrapped with --copies 2",
     },
     Control {
         name: "Clocks agree within 250 ms",
@@ -118,41 +119,47 @@ const CONTROLS: [Control; 13] = [
         remedy: "timedatectl set-ntp true",
     },
     Control {
-        name: "Logs are kept and reviewed",
+        name: "Logs are retained and reviewed",
         clauses: ["Art. 5(2)", "164.312(b)", "CC7.2", "10.5.1"],
         look: |facts| {
             (
                 None,
                 format!(
-                    "{} changes are on record, of 1000 at most; reads of keys are not",
+                    "the audit log holds {} changes (at most 1000 are kept); key reads are not audited",
                     facts.audit.len()
                 ),
             )
         },
-        remedy: "send predis ctl watch --json and the nodes' logs to where logs are kept",
+        remedy: "ship the output of predis ctl watch --json and the node logs to your log store",
     },
     Control {
-        name: "Stored data is unreadable",
+        name: "Data is encrypted at rest",
         clauses: ["Art. 32(1)(a)", "164.312(a)(2)(iv)", "CC6.1", "3.5.1"],
-        look: |_| (None, "Predis encrypts neither memory, saved keys nor backups".to_owned()),
-        remedy: "encrypt sensitive values in the application, and swap, data directories and backups on their disks",
+        look: |_| (None, "Predis does not encrypt memory, keys saved to disk, or backups".to_owned()),
+        remedy: "encrypt sensitive values in the application, and use disk encryption for swap, data \
+            directories and backups",
     },
     Control {
-        name: "Data stays where it may",
+        name: "Data stays in permitted regions",
         clauses: ["Art. 44", "", "", ""],
         look: located,
-        remedy: "predis ctl cluster drain NODE, for nodes where it may not",
+        remedy: "predis ctl cluster drain NODE, for each node outside the permitted regions",
     },
     Control {
-        name: "Only those who need it reach the ports",
+        name: "Network access to the ports is restricted",
         clauses: ["", "", "CC6.6", "1.3.1"],
-        look: |_| (None, "firewalls cannot be seen from here; the metrics port asks for no token".to_owned()),
+        look: |_| {
+            (
+                None,
+                "this check cannot inspect firewalls; the metrics port does not require a token".to_owned(),
+            )
+        },
         remedy: "review the security groups or network policies",
     },
     Control {
         name: "Policies, contracts, training and all other clauses",
         clauses: ["others"; 4],
-        look: |_| (None, "no program can judge these".to_owned()),
+        look: |_| (None, "these cannot be checked automatically".to_owned()),
         remedy: "ask your auditor",
     },
 ];
@@ -160,13 +167,12 @@ const CONTROLS: [Control; 13] = [
 impl Facts {
     /// A metric of each node that is up; `None` if one is silent.
     fn each(&self, name: &str) -> Option<Vec<Option<f64>>> {
-        let up = self.status.nodes.iter().filter(|node| node.status == "up");
-        up.map(|node| Some(self.metrics.get(&node.id)?.sum(name))).collect()
+        self.status.up_nodes().map(|node| Some(self.metrics.get(&node.id)?.sum(name))).collect()
     }
 }
 
 fn silent() -> Seen {
-    (None, "not every node has answered".to_owned())
+    (None, "some nodes did not respond".to_owned())
 }
 
 fn encrypted(facts: &Facts) -> Seen {
@@ -174,7 +180,7 @@ fn encrypted(facts: &Facts) -> Seen {
         let with = nodes.iter().flatten().count();
         (
             Some(with == nodes.len()),
-            format!("{with} of {} nodes speak TLS 1.2 or 1.3 on all ports", nodes.len()),
+            format!("{with} of {} nodes use TLS 1.2 or 1.3 on all ports", nodes.len()),
         )
     })
 }
@@ -187,8 +193,8 @@ fn certified(facts: &Facts) -> Seen {
             .map(|at| (at as u64 * 1000).saturating_sub(facts.now_ms) / DAY_MS)
             .min()
         {
-            Some(days) => (Some(days >= 30), format!("the first expires in {days} days")),
-            None => (Some(false), "there are none".to_owned()),
+            Some(days) => (Some(days >= 30), format!("the earliest certificate expires in {days} days")),
+            None => (Some(false), "no node has a certificate".to_owned()),
         }
     })
 }
@@ -203,10 +209,11 @@ fn closed(facts: &Facts) -> Seen {
 }
 
 fn roles(facts: &Facts) -> Seen {
-    let count = |roles: &[&str]| {
-        facts.users.iter().filter(|user| user.enabled && roles.contains(&&*user.role)).count()
+    let count = |roles: &[UserRole]| {
+        facts.users.iter().filter(|user| user.enabled && roles.contains(&user.role())).count()
     };
-    let (admins, programs) = (count(&["admin"]), count(&["read_only", "read_write"]));
+    let admins = count(&[UserRole::Admin]);
+    let programs = count(&[UserRole::ReadOnly, UserRole::ReadWrite]);
     (Some(programs > 0), format!("{admins} users are admins, {programs} may only read or write keys"))
 }
 
@@ -221,7 +228,9 @@ fn fresh(facts: &Facts) -> Seen {
         .map(|(user, token)| (facts.now_ms.saturating_sub(token.created_at_ms) / DAY_MS, &user.name))
         .max()
     {
-        Some((days, user)) => (Some(days <= 90), format!("the oldest, of {user}, is {days} days old")),
+        Some((days, user)) => {
+            (Some(days <= 90), format!("the oldest token (user {user}) is {days} days old"))
+        }
         None => (Some(false), "there are no tokens".to_owned()),
     }
 }
@@ -229,34 +238,33 @@ fn fresh(facts: &Facts) -> Seen {
 fn expiring(facts: &Facts) -> Seen {
     let sum = |name| Some(facts.each(name)?.into_iter().flatten().sum::<f64>() as u64);
     sum("predis_keys").zip(sum("predis_keys_expiring")).map_or_else(silent, |(keys, expiring)| {
-        ((keys > 0).then_some(expiring >= keys), format!("{expiring} of {keys} keys have a time to live"))
+        ((keys > 0).then_some(expiring >= keys), format!("{expiring} of {keys} keys have a TTL"))
     })
 }
 
 fn redundant(Facts { status, .. }: &Facts) -> Seen {
-    let voters = status
-        .nodes
-        .iter()
-        .filter(|node| node.status == "up" && ["voter", "leader"].contains(&&*node.role))
-        .count();
+    let voters = status.up_nodes().filter(|node| node.is_voter()).count();
     let copies = status.partitions.iter().map(|partition| partition.in_sync.len()).min().unwrap_or(0);
     (
         Some(voters >= 3 && copies >= 2),
-        format!("{voters} voters are up; each partition has {copies} or more copies in sync"),
+        format!(
+            "{voters} voters are up; every partition has at least {copies} in-sync replicas, counting \
+             the primary"
+        ),
     )
 }
 
 fn punctual(facts: &Facts) -> Seen {
     let worst =
         facts.status.nodes.iter().filter_map(|node| node.clock_offset_ms).map(i64::unsigned_abs).max();
-    worst.map_or_else(silent, |ms| (Some(ms <= 250), format!("the worst is {ms} ms off the others")))
+    worst.map_or_else(silent, |ms| (Some(ms <= 250), format!("the largest clock offset is {ms} ms")))
 }
 
 fn located(facts: &Facts) -> Seen {
     let holders = facts.status.nodes.iter().filter(|node| node.seats > 0);
     let regions: BTreeSet<&str> =
         holders.map(|node| if node.region.is_empty() { "an unnamed region" } else { &node.region }).collect();
-    (None, format!("copies lie in {}", Vec::from_iter(regions).join(", ")))
+    (None, format!("data is stored in {}", Vec::from_iter(regions).join(", ")))
 }
 
 /// Every control of a standard.

@@ -70,7 +70,9 @@ impl<'a> Deployment<'a> {
         if let Some(before) = before.filter(|_| is_started) {
             if options.no_start && before.blue != release {
                 return Err(Error::Refused(
-                    "what running nodes run changes by a rollout: leave out --no-start".to_owned(),
+                    "changing the image, resources or settings of running nodes requires a rollout: \
+                     omit --no-start"
+                        .to_owned(),
                 ));
             }
             (spec.blue, spec.green) = (before.blue, before.green);
@@ -92,7 +94,7 @@ impl<'a> Deployment<'a> {
             let upgraded = cluster.upgrade(release);
             upgraded.and(platform.complete(&run.spec))?;
         } else if run.spec.kind == Kind::Aws && !run.options.no_start {
-            (run.options.say)("the stack is being brought up to date, which takes minutes");
+            (run.options.say)("updating the CloudFormation stack; this takes several minutes");
             run.checks.push(format!("stack: complete, at {}", aws::apply(folder, &run.spec)?));
             run.end_rotation()?;
         }
@@ -139,7 +141,7 @@ fn secrets(
 ) -> Result<Secrets, Error> {
     if options.rotate && spec.kind == Kind::Terraform {
         return Err(Error::Refused(
-            "--rotate cannot reach a cluster of the modules: use predis ctl users rotate".to_owned(),
+            "--rotate is not supported for Terraform deployments: use predis ctl users rotate".to_owned(),
         ));
     }
     let mut secrets =
@@ -157,7 +159,7 @@ fn secrets(
         && spec.kind != Kind::Kubernetes
         && secrets.datadog_key.is_none()
     {
-        return Err(Error::Refused("--monitoring datadog needs --datadog-key-file".to_owned()));
+        return Err(Error::Refused("--monitoring datadog requires --datadog-key-file".to_owned()));
     }
     Ok(secrets)
 }

@@ -27,6 +27,6 @@ impl Error {
 
 impl From<minijinja::Error> for Error {
     fn from(error: minijinja::Error) -> Error {
-        Error::Failed(format!("a template: {error}"))
+        Error::Failed(format!("cannot render a template: {error}"))
     }
 }

@@ -48,7 +48,7 @@ impl Target {
     pub async fn finish(&self, patience: Duration) -> Result<Vec<String>, Error> {
         let begun = Instant::now();
         loop {
-            let silent = |_| Err(failed("nodes", "no answer", "see their logs"));
+            let silent = |_| Err(failed("nodes", "timed out", "check the node logs"));
             match tokio::time::timeout(ATTEMPT, self.attempt()).await.unwrap_or_else(silent) {
                 Err(Error::Failed(_)) if begun.elapsed() < patience => {
                     tokio::time::sleep(Duration::from_millis(250)).await
@@ -68,17 +68,22 @@ impl Target {
         let request =
             format!("GET {key}\r\nAUTH app {token}\r\nSET {key} held EX 10\r\nGET {key}\r\nQUIT\r\n");
         let said = exchange(&self.proxy, Some(&self.tls), request.as_bytes(), CALL).await;
-        let said = said.map_err(|error| failed("proxy endpoint", error, "its port must be reachable"))?;
+        let said =
+            said.map_err(|error| failed("proxy endpoint", error, "check that the proxy port is reachable"))?;
         match said.lines().collect::<Vec<_>>()[..] {
             [first, ..] if !first.starts_with('-') => {
-                return Err(failed("token", "none is needed", "predis ctl config set require-auth yes"));
+                return Err(failed(
+                    "token",
+                    "the node accepts commands without one",
+                    "run predis ctl config set require-auth yes",
+                ));
             }
             [_, "+OK", "+OK", "$4", "held", ..] => {}
             ref lines => {
                 let error = lines
                     .iter()
                     .find(|line| line.starts_with('-') && !line.starts_with("-NOAUTH"))
-                    .unwrap_or(&"the value did not come back");
+                    .unwrap_or(&"GET did not return the value that was set");
                 return Err(failed(
                     "SET and GET as app",
                     error,
@@ -87,16 +92,20 @@ impl Target {
             }
         }
         checks.extend(
-            ["token: app's is taken, and nobody without one", "SET and GET: the value came back"]
-                .map(str::to_owned),
+            [
+                "token: the app token is accepted, and unauthenticated commands are rejected",
+                "SET and GET: the value was written and read back",
+            ]
+            .map(str::to_owned),
         );
         let page = http_get(&self.metrics, Some(&self.tls), "/metrics", CALL).await;
-        let metrics =
-            Metrics::parse(&page.map_err(|error| failed("metrics", error, "their port must be reachable"))?);
+        let metrics = Metrics::parse(
+            &page.map_err(|error| failed("metrics", error, "check that the metrics port is reachable"))?,
+        );
         checks.push(format!("metrics: {} samples", metrics.0.len()));
         if self.gpu {
             let missing =
-                || failed("GPU", "the node has none", "install NVIDIA's driver and container toolkit");
+                || failed("GPU", "the node has no GPU", "install NVIDIA's driver and container toolkit");
             let bytes = metrics.sum("predis_device_capacity_bytes").ok_or_else(missing)?;
             checks.push(format!("GPU: {} MiB for strings", bytes as u64 >> 20));
         }
@@ -105,10 +114,16 @@ impl Target {
             .await
             .is_ok_and(|said| said.ends_with("+OK\r\n"))
         {
-            return Err(failed("TLS", "the node answers in the clear", "give it its certificate"));
+            return Err(failed(
+                "TLS",
+                "the node accepts plaintext connections",
+                "configure its TLS certificate",
+            ));
         }
-        checks
-            .push("TLS: the certificate is the authority's, and nothing is answered in the clear".to_owned());
+        checks.push(
+            "TLS: the certificate is signed by the deployment's CA, and plaintext connections are rejected"
+                .to_owned(),
+        );
         Ok(checks)
     }
 
@@ -118,26 +133,31 @@ impl Target {
         for token in [&admin.token].into_iter().chain(&admin.previous) {
             let channel = connect_admin(&self.addr, Some(&self.tls), Some(&Secret::new(token)), CALL).await;
             let channel = channel.map_err(|error| {
-                failed("TLS", error, "the node must run, with a certificate of this authority")
+                failed(
+                    "TLS",
+                    error,
+                    "check that the node is running with a certificate from this deployment's CA",
+                )
             })?;
             let status = match ClusterClient::new(channel.clone()).status(StatusRequest::default()).await {
                 Err(status) if status.code() == tonic::Code::Unauthenticated => continue,
                 answer => answer
-                    .map_err(|status| failed("nodes", status.message(), "a majority must run"))?
+                    .map_err(|status| {
+                        failed("nodes", status.message(), "a majority of the voters must be running")
+                    })?
                     .into_inner(),
             };
-            let (up, served) =
-                (status.nodes.iter().filter(|node| node.status == "up").count(), status.partitions_served);
+            let (up, served) = (status.up_nodes().count(), status.partitions_served);
             let words = format!("{up} up, serving {served} of {} partitions", status.partition_count);
             if up < self.nodes || served < status.partition_count {
-                return Err(failed("nodes", words, "see the logs of those that are missing"));
+                return Err(failed("nodes", words, "check the logs of the missing nodes"));
             }
             return Ok((channel, format!("nodes: {words}")));
         }
         Err(failed(
             "token",
-            "the cluster does not know admin's",
-            "put the one that it has into auth_tokens.json",
+            "the cluster rejected the admin token",
+            "put the cluster's current admin token into auth_tokens.json",
         ))
     }
 

@@ -51,7 +51,10 @@ impl Folder {
         if spec.customer != self.customer {
             return Err(Error::at(
                 &path,
-                format_args!("is of {}: a deployment's folder cannot be copied", spec.customer),
+                format_args!(
+                    "belongs to customer {}: a deployment folder cannot be copied for another customer",
+                    spec.customer
+                ),
             ));
         }
         Ok(Some(spec))
@@ -68,7 +71,7 @@ impl Folder {
         let closed = made.and_then(|()| fs::set_permissions(&self.root, Permissions::from_mode(0o700)));
         let folder =
             closed.and_then(|()| fs::File::open(&self.root)).map_err(|error| Error::at(&self.root, error))?;
-        folder.try_lock().map_err(|_| Error::at(&self.root, "another predis deploy is at work on it"))?;
+        folder.try_lock().map_err(|_| Error::at(&self.root, "locked by another predis deploy process"))?;
         Ok(folder)
     }
 

@@ -83,11 +83,15 @@ impl Demand {
         let relaxed = [
             self.max_latency_ms
                 .map(|ms| (format!("reads within {ms} ms"), Demand { max_latency_ms: None, ..all() })),
-            self.cloud.as_ref().map(|cloud| (format!("{cloud} alone"), Demand { cloud: None, ..all() })),
-            Some((format!("{} calls a second", self.rate), Demand { rate: 0.0, ..all() })),
-            (self.copies > 1)
-                .then(|| (format!("{} copies, not one", self.copies), Demand { copies: 1, ..all() })),
-            Some(("the second half of the memory".to_owned(), Demand { bytes: self.bytes / 2.0, ..all() })),
+            self.cloud.as_ref().map(|cloud| (format!("using only {cloud}"), Demand { cloud: None, ..all() })),
+            Some((format!("{} commands per second", self.rate), Demand { rate: 0.0, ..all() })),
+            (self.copies > 1).then(|| {
+                (format!("replication factor {} instead of 1", self.copies), Demand { copies: 1, ..all() })
+            }),
+            Some((
+                "the full memory size instead of half".to_owned(),
+                Demand { bytes: self.bytes / 2.0, ..all() },
+            )),
         ];
         let mut relaxed = relaxed
             .into_iter()
@@ -96,9 +100,11 @@ impl Demand {
         let Some(plan) = self.cheapest(prices) else {
             let cure = relaxed
                 .next()
-                .map_or("add larger instances".to_owned(), |(words, _)| format!("one does without {words}"));
+                .map_or("add larger instance types to the price file".to_owned(), |(words, _)| {
+                    format!("a plan exists if you relax this constraint: {words}")
+                });
             return Err(Error::Refused(format!(
-                "no plan of the price file's regions and instances meets this: {cure}"
+                "no combination of the price file's regions and instance types meets the requirements; {cure}"
             )));
         };
         let costs = relaxed.map(|(words, month)| (words, plan.month - month)).collect();

@@ -53,7 +53,7 @@ pub struct Prices {
 pub(crate) fn named<'p, T>(what: &str, all: &'p BTreeMap<String, T>, name: &str) -> Result<&'p T, Error> {
     let known = || all.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
     all.get(name)
-        .ok_or_else(|| Error::Refused(format!("the price file has no {what} {name:?}, but {}", known())))
+        .ok_or_else(|| Error::Refused(format!("the price file has no {what} {name:?}; it lists {}", known())))
 }
 
 impl Prices {

@@ -56,7 +56,7 @@ impl Tokens {
     pub fn parse(text: &str) -> Result<Tokens, Error> {
         let wrong = |error: serde_json::Error| {
             Error::Refused(format!(
-                "auth_tokens.json, line {}: must give each user a role and a token",
+                "auth_tokens.json, line {}: each user must have a role and a token",
                 error.line()
             ))
         };

@@ -53,7 +53,7 @@ macro_rules! checked_text {
 checked_text!(
     /// Names a customer, its folder and all that is made for it.
     CustomerId,
-    "must be 3 to 50 lower-case letters, digits or hyphens, a letter first",
+    "must be 3 to 50 lower-case letters, digits or hyphens, starting with a letter",
     |text: &[u8]| (3..=50).contains(&text.len())
         && text[0].is_ascii_lowercase()
         && text.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
@@ -62,7 +62,7 @@ checked_text!(
 checked_text!(
     /// An image, an id of a cloud, a setting's value.
     Word,
-    "must be 1 to 255 letters, digits or of . _ : / @ = , + -, a letter or digit first",
+    "must be 1 to 255 letters, digits or any of . _ : / @ = , + - and start with a letter or digit",
     |text: &[u8]| (1..=255).contains(&text.len())
         && text[0].is_ascii_alphanumeric()
         && text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._:/@=,+-".contains(byte))
@@ -179,9 +179,12 @@ impl Spec {
         let rule = if !(3..=49).contains(&self.nodes) {
             format!("--nodes must be 3 to 49, got {}", self.nodes)
         } else if self.nodes < before.nodes && self.kind != Kind::Aws {
-            format!("--nodes must be at least the {} that there are, got {}", before.nodes, self.nodes)
+            format!(
+                "--nodes must be at least the current number of nodes ({}), got {}",
+                before.nodes, self.nodes
+            )
         } else if !(16..=16 << 20).contains(memory_mib) {
-            format!("--cache-memory must come to 16 MiB to 16 TiB for each node, got {memory_mib} MiB")
+            format!("--cache-memory must result in 16 MiB to 16 TiB per node, got {memory_mib} MiB")
         } else if !(0.01..=1024.0).contains(cpus) {
             format!("--cpus must be 0.01 to 1024, got {cpus}")
         } else if self.port_offset > 50_000 {
@@ -189,11 +192,18 @@ impl Spec {
         } else if let Some(name) = settings.keys().find(|name| !SETTINGS.contains(&&*name.0)) {
             format!("--set must name one of {}, got {name}", SETTINGS.join(", "))
         } else if let Some((name, value)) = settings.iter().find(|(name, value)| !fits(&name.0, &value.0)) {
-            format!("--set {name} must be a number, or for memory and buffers a size, got {value}")
+            format!(
+                "--set {name} must be a number (or a size such as 1gb for memory and buffer limits), \
+                 got {value}"
+            )
         } else if (self.kind, self.port_offset, &self.region)
             != (before.kind, before.port_offset, &before.region)
         {
-            format!("{} keeps its type, ports and region until it is removed with --remove", self.customer)
+            format!(
+                "the type, ports and region of {} cannot be changed: remove the deployment with \
+                 --remove first",
+                self.customer
+            )
         } else {
             return Ok(());
         };

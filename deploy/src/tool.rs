@@ -46,8 +46,11 @@ impl Tool {
             let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
             child.wait_with_output()
         });
-        let output = output
-            .map_err(|error| Error::Failed(format!("{program} cannot be run ({error}): install it")))?;
+        let output = output.map_err(|error| {
+            Error::Failed(format!(
+                "cannot run {program} ({error}): check that it is installed and on the PATH"
+            ))
+        })?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }

@@ -6,6 +6,7 @@
 //! ```
 
 use crate::{deployment::Deployment, error::Error, platform::Platform, spec::Release};
+use predis_proto::admin::{NodeStatus, RaftRole, RolloutPhase};
 use serde_json::{Value, json};
 use std::{
     thread,
@@ -49,7 +50,7 @@ impl Cluster<'_, '_> {
     /// Has the nodes run a release, after the one that an earlier run has begun with.
     pub(crate) fn upgrade(&mut self, release: Release) -> Result<(), Error> {
         if let Some(begun) = self.run.spec.green.clone() {
-            self.say("completing the upgrade that was begun");
+            self.say("resuming the interrupted upgrade");
             let is_wanted = release == begun;
             // These fail where there is no rollout or it goes back; its status says what came of it.
             if !is_wanted && self.ctl("rollouts status")?["serving_group"] == "blue" {
@@ -63,7 +64,7 @@ impl Cluster<'_, '_> {
         if release == self.run.spec.blue {
             return Ok(());
         }
-        self.say(&format!("trying {} on green nodes", release.image));
+        self.say(&format!("starting green nodes with {}", release.image));
         self.run.spec.green = Some(release);
         self.run.write()?;
         let (step, every, health) = self.run.options.pace;
@@ -75,25 +76,27 @@ impl Cluster<'_, '_> {
         let rolled = started.and_then(|()| self.begin(&line)).map(|()| self.follow("rollouts wait"));
         match (self.conclude()?, rolled) {
             (true, _) => self.finish(),
-            (false, Err(error)) => Err(error.hint("the nodes run what they ran")),
-            (false, Ok(_)) => {
-                Err(Error::Failed("the rollout did not go through: the nodes run what they ran".to_owned()))
-            }
+            (false, Err(error)) => Err(error.hint("the nodes still run the previous release")),
+            (false, Ok(_)) => Err(Error::Failed(
+                "the rollout did not complete: the nodes still run the previous release".to_owned(),
+            )),
         }
     }
 
     /// Leaves blue alone, with green's release if that has proved itself; whether it has.
     fn conclude(&mut self) -> Result<bool, Error> {
         let (status, nodes) = (self.ctl("rollouts status")?, self.run.spec.nodes);
-        if let Some(phase @ ("running" | "paused" | "returning")) = status["last"]["phase"].as_str() {
+        let phase = RolloutPhase::from_wire(text(&status["last"]["phase"]));
+        if matches!(phase, RolloutPhase::Running | RolloutPhase::Paused | RolloutPhase::Returning) {
             return Err(Error::Failed(format!(
-                "the rollout is {phase}: see predis ctl rollouts, then run this again"
+                "the rollout is {phase}: check predis ctl rollouts status, then run this command again"
             )));
         }
         let proved = self.run.spec.green.clone().filter(|_| status["serving_group"] == "green");
         if let Some(release) = &proved {
             self.say(
-                "green has proved itself: blue starts anew with the same, and takes the partitions back",
+                "the rollout to green succeeded: restarting the blue nodes with the new release and \
+                 moving the partitions back",
             );
             self.run.spec.blue = release.clone();
             self.run.write()?;
@@ -112,7 +115,7 @@ impl Cluster<'_, '_> {
             );
             self.begin(&line)
                 .and_then(|()| self.follow("rollouts wait"))
-                .map_err(|error| error.hint("green goes on serving: run this again"))?;
+                .map_err(|error| error.hint("the green nodes are still serving: run this command again"))?;
         }
         self.say("removing the green nodes");
         self.ctl("cluster wait --timeout 1h")?;
@@ -123,11 +126,13 @@ impl Cluster<'_, '_> {
                 node["name"].as_str().is_some_and(|name| name.ends_with(&format!("green-{number}")))
             };
             patiently(|| {
-                self.members("green")?.iter().filter(is_it).try_for_each(|node| match node["role"].as_str() {
-                    Some("voter" | "leader") => {
-                        Err(Error::Failed(format!("node {} has its vote still", node["id"])))
+                self.members("green")?.iter().filter(is_it).try_for_each(|node| {
+                    match RaftRole::from_wire(text(&node["role"])) {
+                        RaftRole::Voter | RaftRole::Leader => {
+                            Err(Error::Failed(format!("node {} is still a Raft voter", node["id"])))
+                        }
+                        _ => self.ctl(&format!("cluster forget {}", node["id"])).map(drop),
                     }
-                    _ => self.ctl(&format!("cluster forget {}", node["id"])).map(drop),
                 })
             })?;
         }
@@ -144,8 +149,9 @@ impl Cluster<'_, '_> {
 
     fn until_up(&self, group: &str) -> Result<(), Error> {
         let nodes = self.run.spec.nodes as usize;
-        let all_up = || match self.members(group)?.iter().filter(|node| node["status"] == "up").count() {
-            up if up < nodes => Err(Error::Failed(format!("{up} of {nodes} {group} nodes have come up"))),
+        let is_up = |node: &&Value| NodeStatus::from_wire(text(&node["status"])) == NodeStatus::Up;
+        let all_up = || match self.members(group)?.iter().filter(is_up).count() {
+            up if up < nodes => Err(Error::Failed(format!("{up} of {nodes} {group} nodes are up"))),
             _ => Ok(()),
         };
         patiently(all_up).map_err(|error| self.with_log(error, group))
@@ -178,7 +184,7 @@ impl Cluster<'_, '_> {
 
     fn with_log(&self, error: Error, group: &str) -> Error {
         error.hint(format_args!(
-            "the first {group} node has logged:\n{}",
+            "last log lines of the first {group} node:\n{}",
             self.platform.log(group).unwrap_or_default().trim_end()
         ))
     }
@@ -186,6 +192,11 @@ impl Cluster<'_, '_> {
     fn say(&self, words: &str) {
         (self.run.options.say)(words);
     }
+}
+
+/// Returns a string field of `predis ctl --json` output, or the empty string if the field is missing.
+fn text(field: &Value) -> &str {
+    field.as_str().unwrap_or_default()
 }
 
 fn patiently<T>(attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {

@@ -11,18 +11,18 @@ Parameters:
   VpcId: {Type: "AWS::EC2::VPC::Id"}
   SubnetIds:
     Type: List<AWS::EC2::Subnet::Id>
-    Description: Private ones in three zones, with a way out to the registry and to AWS
+    Description: Private subnets in three zones, with outbound access to the image registry and AWS APIs
   ClientCidr:
     Type: String
     AllowedPattern: ^[0-9.]+/([89]|[12][0-9]|3[0-2])$
-    Description: Where clients, operators and scrapers are
+    Description: Address range of clients, operators and metrics scrapers
   SecretArn: {Type: String, NoEcho: true}
-  InstanceType: {Type: String, Default: "", Description: Instead of the smallest that has the memory}
+  InstanceType: {Type: String, Default: "", Description: Leave empty for the smallest type with enough memory}
   {{ machine_image }}:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
     Default: /aws/service/{{ "ecs/optimized-ami/amazon-linux-2023/gpu/recommended/image_id" if blue.gpu
       else "ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64" }}
-  AlarmTopic: {Type: String, Default: "", Description: The SNS topic that hears of alarms}
+  AlarmTopic: {Type: String, Default: "", Description: SNS topic that receives alarm notifications}
 Conditions:
   HasType: !Not [!Equals [!Ref InstanceType, ""]]
   HasTopic: !Not [!Equals [!Ref AlarmTopic, ""]]
@@ -77,7 +77,7 @@ Resources:
                 Resource: !Sub "arn:${AWS::Partition}:ecr:{{ host[3] }}:{{ host[0] }}:repository/{{
                   path[1:] | join("/") | split("@") | first | split(":") | first }}"
               {% endif %}
-              # These cannot be bound to a resource.
+              # These actions do not support resource-level permissions.
               - Effect: Allow
                 Action: ["ec2:DescribeInstances", "autoscaling:DescribeAutoScalingGroups", "ecr:GetAuthorizationToken"]
                 Resource: "*"
@@ -111,15 +111,15 @@ Resources:
     Type: AWS::ElasticLoadBalancingV2::LoadBalancer
     Metadata:
       checkov:
-        skip: [{id: CKV_AWS_91, comment: A balancer that passes TLS through writes no access log}]
+        skip: [{id: CKV_AWS_91, comment: A load balancer with TLS passthrough writes no access log}]
     Properties:
       Type: network
       Scheme: internal
       Subnets: !Ref SubnetIds
       SecurityGroups: [!GetAtt Firewall.GroupId]
       LoadBalancerAttributes: [{Key: load_balancing.cross_zone.enabled, Value: "true"}]
-  {% for door, port in [("Resp", 6379), ("Proxy", 6380), ("Grpc", 7379)] %}
-  {{ door }}Targets:
+  {% for listener, port in [("Resp", 6379), ("Proxy", 6380), ("Grpc", 7379)] %}
+  {{ listener }}Targets:
     Type: AWS::ElasticLoadBalancingV2::TargetGroup
     Properties:
       VpcId: !Ref VpcId
@@ -131,13 +131,13 @@ Resources:
       HealthCheckIntervalSeconds: 10
       HealthCheckTimeoutSeconds: 5
       TargetGroupAttributes: [{Key: deregistration_delay.timeout_seconds, Value: "30"}]
-  {{ door }}Listener:
+  {{ listener }}Listener:
     Type: AWS::ElasticLoadBalancingV2::Listener
     Properties:
       LoadBalancerArn: !Ref Balancer
       Protocol: TCP
       Port: {{ port }}
-      DefaultActions: [{Type: forward, TargetGroupArn: !Ref {{ door }}Targets}]
+      DefaultActions: [{Type: forward, TargetGroupArn: !Ref {{ listener }}Targets}]
   {% endfor %}
   Nodes:
     Type: AWS::AutoScaling::AutoScalingGroup
@@ -175,7 +175,7 @@ Resources:
   NodesMissing:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Fewer nodes are ready than there should be
+      AlarmDescription: Fewer nodes are ready than expected
       Namespace: AWS/NetworkELB
       MetricName: HealthyHostCount
       Dimensions:
@@ -191,7 +191,7 @@ Resources:
   NodeBusy:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node is short of processor time
+      AlarmDescription: A node has high CPU utilization
       Namespace: AWS/EC2
       MetricName: CPUUtilization
       Dimensions: [{Name: AutoScalingGroupName, Value: !Ref Nodes}]

@@ -14,7 +14,8 @@ pub enum LearnError {
     Refused(#[from] Status),
     /// Nodes have learned too little to make a model of it.
     #[error(
-        "nodes have learned too little from tenant {0} to make a model: it needs the policy learned, a budget and traffic"
+        "not enough training data for tenant {0}: the tenant needs the learned policy, a memory budget \
+         and traffic"
     )]
     TooLittle(String),
     /// The model cannot be signed.
@@ -22,7 +23,7 @@ pub enum LearnError {
     Unsigned(#[from] Unusable),
     /// The wall clock jumped by so many seconds.
     #[error(
-        "the clock of this machine jumped by {0:+} s: dates follow it, periods go by the time that has passed"
+        "the system clock jumped by {0:+} s: timestamps follow the new time, but intervals are not affected"
     )]
     ClockJumped(i64),
 }

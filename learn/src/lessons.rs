@@ -4,7 +4,7 @@
 
 use predis_model::{Document, Draft};
 use predis_policy::Model;
-use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest};
+use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest, ModelStatus};
 
 use crate::LearnError;
 use crate::members::{Nodes, answer};
@@ -30,7 +30,8 @@ pub async fn lessons(nodes: &Nodes, tenant: &str) -> Result<(Model, Draft), Lear
     let since_change = lessons.iter().any(|lesson| lesson.since_change);
     lessons.retain(|lesson| lesson.since_change == since_change && !lesson.table.is_empty());
     let known = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
-    let parent = known.iter().find(|model| model.tenant == tenant && model.status == "production");
+    let parent =
+        known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
     let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
     let older = parent.as_ref().map_or_else(Model::start, |parent| parent.model.clone());
     let model =

@@ -29,7 +29,7 @@ pub trait Reach: Send + Sync {
 pub(crate) async fn answer<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, LearnError> {
-    let late = |_| LearnError::Unreachable(format!("a node gave no answer within {LIMIT:?}"));
+    let late = |_| LearnError::Unreachable(format!("a node did not respond within {LIMIT:?}"));
     Ok(tokio::time::timeout(LIMIT, call).await.map_err(late)??.into_inner())
 }
 
@@ -77,7 +77,7 @@ impl Members {
     /// # Errors
     /// Why the last one did not answer.
     pub async fn find(&mut self) -> Result<Nodes, LearnError> {
-        let mut failed = LearnError::Unreachable("no address is known".to_owned());
+        let mut failed = LearnError::Unreachable("no node address is known".to_owned());
         for addr in self.addrs.clone() {
             match self.ask(&addr).await {
                 Ok(nodes) => return Ok(nodes),
@@ -92,7 +92,7 @@ impl Members {
         let first = self.channel(addr).await.map_err(LearnError::Unreachable)?;
         let status = answer(ClusterClient::new(first.clone()).status(StatusRequest::default())).await?;
         let mut all = BTreeMap::new();
-        for node in status.nodes.iter().filter(|node| node.status == "up") {
+        for node in status.up_nodes() {
             all.insert(node.id, self.channel(&node.grpc_addr).await);
         }
         self.addrs = vec![addr.to_owned()];

@@ -18,6 +18,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use predis_proto::admin::ModelStatus;
+
 use experiment::Experiment;
 use health::Health;
 pub(crate) use look::Look;
@@ -124,7 +126,7 @@ impl Tenant {
         let made_ms = models.clone().map(|model| model.added_at_ms).max().unwrap_or(u64::MAX).min(look.at_ms);
         let proven = models.filter(|model| {
             let is_old = model.changed_at_ms.saturating_add(terms.probation_ms) <= look.at_ms;
-            model.status == "retired" || model.status == "production" && is_old
+            model.status() == ModelStatus::Retired || model.status() == ModelStatus::Production && is_old
         });
         let promoted = proven.map(|model| model.id.clone()).collect();
         Tenant { promoted, due_ms: made_ms.saturating_add(terms.every_ms), ..Tenant::default() }
@@ -133,7 +135,7 @@ impl Tenant {
     fn next(&mut self, terms: &Terms, name: &str, look: &Look) -> Option<Step> {
         let has_drifted = self.note_drifts(name, look);
         self.note_promotion(terms, name, look);
-        let tried = look.ids(name, "trial").next();
+        let tried = look.ids(name, ModelStatus::Trial).next();
         let harm = self
             .health
             .harm(look, tried.is_some() || self.probation.is_some())
@@ -143,14 +145,17 @@ impl Tenant {
         }
         if let Some(Probation { id, excused, .. }) = &self.probation {
             let beaten = look.stand_ins(name).find(|(node, _)| !excused.contains(node));
-            let beaten = beaten
-                .map(|(node, policy)| format!("{policy} hits more often on node {node} since its promotion"));
+            let beaten = beaten.map(|(node, policy)| {
+                format!(
+                    "node {node} fell back to {policy}, which has had a higher hit ratio since the promotion"
+                )
+            });
             if let Some(reason) = harm.or(beaten) {
                 return Some(Step::RollBack { id: id.clone(), reason });
             }
         }
         // Of several candidates nodes take the one with the lowest id first.
-        let judged = tried.or_else(|| look.ids(name, "candidate").min());
+        let judged = tried.or_else(|| look.ids(name, ModelStatus::Candidate).min());
         self.experiment.take_if(|experiment| Some(experiment.id()) != judged);
         if let Some(id) = judged {
             let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, look.at_ms));
@@ -175,7 +180,7 @@ impl Tenant {
     }
 
     fn note_promotion(&mut self, terms: &Terms, name: &str, look: &Look) {
-        let production = look.ids(name, "production").next();
+        let production = look.ids(name, ModelStatus::Production).next();
         self.promoted.retain(|id| look.models.iter().any(|model| model.id == *id));
         if let Some(id) = production
             && self.promoted.insert(id.to_owned())

@@ -15,27 +15,27 @@ groups:
         expr: predis_lease_valid == 0
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "A node is cut off, or there is no majority"}
+        annotations: {summary: "A node has no lease: it is isolated, or the cluster has lost its quorum"}
       - alert: PredisDataLost
         expr: max by (job, namespace) (increase(predis_partitions_lost_total[30m])) > 0
         for: 0s
         labels: {severity: critical}
-        annotations: {summary: "Partitions began anew, empty"}
+        annotations: {summary: "Partitions lost their data and restarted empty"}
       - alert: PredisWritesRefused
         expr: sum by (job, namespace) (rate(predis_errors_total{code=~"OOM|NOREPLICAS|AMBIGUOUS"}[5m])) > 1
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "Writes fail for lack of memory or copies"}
+        annotations: {summary: "Writes are failing: out of memory, or too few replicas"}
       - alert: PredisAuthFailures
         expr: sum by (job, namespace) (rate(predis_refusals_total{reason="auth"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Somebody keeps presenting wrong tokens"}
+        annotations: {summary: "Repeated authentication failures"}
       - alert: PredisClockOff
         expr: abs(predis_clock_offset_seconds) > 0.25
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A clock is half way to costing its node the lease"}
+        annotations: {summary: "A node's clock offset is over half the limit at which it loses its lease"}
       - alert: PredisCertificateExpires
         expr: predis_tls_certificate_expires_timestamp_seconds - time() < 14 * 86400
         for: 0s

@@ -1,6 +1,7 @@
 //! Why something is wrong: what a snapshot says outright, and what probably lies behind an anomaly.
 
 use crate::{history::History, signals::parts, snapshot::Snapshot};
+use predis_proto::admin::{ModelStatus, RolloutPhase};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -54,7 +55,7 @@ pub(crate) fn facts(now: &Snapshot, before: &Snapshot) -> Vec<(Reason, String)> 
             Cause::NoMajority,
             "",
             format!(
-                "{} of {} nodes answer, and none that was asked may serve",
+                "{} of {} nodes respond, and none of the queried nodes holds a valid lease to serve requests",
                 now.metrics.len(),
                 status.nodes.len()
             ),
@@ -64,7 +65,10 @@ pub(crate) fn facts(now: &Snapshot, before: &Snapshot) -> Vec<(Reason, String)> 
         say(
             Cause::DataLost,
             "",
-            format!("{} partitions began anew, empty", status.partitions_lost - lost_before),
+            format!(
+                "{} partitions lost their data and restarted empty",
+                status.partitions_lost - lost_before
+            ),
         );
     }
     for node in &status.nodes {
@@ -72,11 +76,14 @@ pub(crate) fn facts(now: &Snapshot, before: &Snapshot) -> Vec<(Reason, String)> 
             .metrics
             .get(&node.id)
             .and_then(|node| node.sum("predis_tls_certificate_expires_timestamp_seconds"));
-        if node.status == "down" && node.incarnation > 0 {
+        if node.is_down() && node.incarnation > 0 {
             say(
                 Cause::NodeDown,
                 &node.name,
-                format!("{} has no lease any more; its partitions go to others", node.name),
+                format!(
+                    "{} is down: its lease expired, and its partitions fail over to other nodes",
+                    node.name
+                ),
             );
         } else if before
             .status
@@ -84,9 +91,13 @@ pub(crate) fn facts(now: &Snapshot, before: &Snapshot) -> Vec<(Reason, String)> 
             .iter()
             .any(|then| then.id == node.id && (1..node.incarnation).contains(&then.incarnation))
         {
-            say(Cause::NodeDown, &node.name, format!("{} has begun anew", node.name));
+            say(Cause::NodeDown, &node.name, format!("{} has restarted", node.name));
         } else if let Some(days) = expires.map(|at| (at - now.at) / 86_400.0).filter(|days| *days < 14.0) {
-            say(Cause::Certificate, &node.name, format!("its certificate expires in {days:.0} days"));
+            say(
+                Cause::Certificate,
+                &node.name,
+                format!("the node's TLS certificate expires in {days:.0} days"),
+            );
         }
     }
     if let Some(last) = &now.rollout
@@ -94,7 +105,7 @@ pub(crate) fn facts(now: &Snapshot, before: &Snapshot) -> Vec<(Reason, String)> 
         && (last.is_stuck
             || last.history.last().is_some_and(|event| now.at - event.at_ms as f64 / 1e3 < RECENT))
     {
-        say(Cause::Rollout, "", format!("rollout {} goes back: {}", last.number, last.reason));
+        say(Cause::Rollout, "", format!("rollout {} is rolling back: {}", last.number, last.reason));
     }
     facts
 }
@@ -124,12 +135,14 @@ pub(crate) fn probable(
     let gone = || of("keys").map(|_| why_keys_went(now, history)).or_else(full);
     let burst = || by("hottest_key_share", HotKey).or(by("tenant_reads", TenantBurst));
     let refused = || by("auth_failures", AuthFailures).or(by("quota_refusals", Quota));
-    let rollout =
-        when(now.rollout.as_ref().is_some_and(|last| last.moved > 0 && last.phase == "running"), Rollout);
+    let rollout = when(
+        now.rollout.as_ref().is_some_and(|last| last.moved > 0 && last.phase() == RolloutPhase::Running),
+        Rollout,
+    );
     let moving =
         when(now.status.partitions_in_place.is_some_and(|count| count < now.status.partition_count), Move);
     let swapped = now.models.iter().find(|model| {
-        model.status == "production"
+        model.status() == ModelStatus::Production
             && lately(history, "hits_beyond_lru") < 0.0
             && now.at - model.changed_at_ms as f64 / 1e3 < 20.0 * RECENT
     });

@@ -15,7 +15,8 @@ pub struct Config {
     #[serde(default)]
     pub(crate) rule: Vec<Rule>,
     /// Whose certificates the far sides have; the system's without it.
-    pub(crate) authorities_file: Option<PathBuf>,
+    #[serde(alias = "authorities_file")]
+    pub(crate) ca_file: Option<PathBuf>,
 }
 
 /// A far side. `url` stands in for a vendor's own.
@@ -40,7 +41,7 @@ impl Config {
     pub fn parse(text: &str) -> Result<Config, String> {
         let config: Config = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         if config.tags.len() > 25 {
-            return Err(format!("there may be 25 tags, got {}", config.tags.len()));
+            return Err(format!("at most 25 tags are allowed, got {}", config.tags.len()));
         }
         config.rule.iter().try_for_each(Rule::check).map(|()| config)
     }

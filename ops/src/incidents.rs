@@ -148,7 +148,9 @@ impl Incidents {
             if let (None, Some(value)) =
                 (incident.series.insert((*series).to_owned(), usual), signals.get(*series))
             {
-                incident.story.push((at, format!("{series} is {}, usually {}", short(*value), short(usual))));
+                incident
+                    .story
+                    .push((at, format!("{series} is {} (baseline {})", short(*value), short(usual))));
             }
         }
         self.end(at, signals);
@@ -172,7 +174,7 @@ impl Incidents {
                 one.ended = Some(at);
                 one.story.push((
                     at,
-                    if stays { "it stays, and is taken for normal from now on" } else { "it is over" }
+                    if stays { "closed: the anomaly persists and is now the baseline" } else { "resolved" }
                         .to_owned(),
                 ));
             }

@@ -7,8 +7,8 @@ use crate::{
 };
 use predis_client::AdminChannel;
 use predis_proto::admin::{
-    self, cluster_client::ClusterClient, models_client::ModelsClient, rollouts_client::RolloutsClient,
-    tenants_client::TenantsClient,
+    self, Mode, ModelStatus, Placement, cluster_client::ClusterClient, models_client::ModelsClient,
+    rollouts_client::RolloutsClient, tenants_client::TenantsClient,
 };
 use std::pin::Pin;
 use tonic::Status;
@@ -34,15 +34,21 @@ pub(crate) fn plan(
     let node = status
         .nodes
         .iter()
-        .find(|node| node.name == name && (node.status == "down") == is_down)
-        .ok_or(format!("{name} is not as it was"));
-    let tenant =
-        status.tenants.iter().find(|tenant| tenant.name == name).ok_or(format!("there is no tenant {name}"));
+        .find(|node| node.name == name && node.is_down() == is_down)
+        .ok_or(format!("node {name} was removed or has changed state"));
+    let tenant = status
+        .tenants
+        .iter()
+        .find(|tenant| tenant.name == name)
+        .ok_or(format!("tenant {name} does not exist"));
     let unchanged = admin::UpdateTenantRequest { name: name.clone(), ..Default::default() };
     Ok(match rule.action.ok_or("the rule has no action")? {
         Action::Drain => {
-            let node = Some(node?).filter(|node| node.mode == "active").ok_or("it is drained already")?;
-            let request = admin::SetModeRequest { node_id: node.id, mode: "draining".into(), force: false };
+            let node = Some(node?)
+                .filter(|node| node.mode() == Mode::Active)
+                .ok_or("the node is not in active mode, so there is nothing to drain")?;
+            let request =
+                admin::SetModeRequest { node_id: node.id, mode: Mode::Draining.to_string(), force: false };
             (format!("drain {name}"), call!(ClusterClient(channel).set_mode(request)))
         }
         Action::Forget => {
@@ -52,26 +58,36 @@ pub(crate) fn plan(
         Action::LowerWeight => {
             let weight = (f64::from(node.clone()?.weight) / factor).ceil() as u32;
             let request = admin::SetWeightRequest { node_id: node?.id, weight };
-            (format!("give {name} the weight {weight}"), call!(ClusterClient(channel).set_weight(request)))
+            (
+                format!("set the weight of {name} to {weight}"),
+                call!(ClusterClient(channel).set_weight(request)),
+            )
         }
         Action::RaiseBudget => {
-            let has = tenant?.memory_bytes.ok_or("it has no budget of its own: the nodes are full")?;
+            let has = tenant?
+                .memory_bytes
+                .ok_or("the tenant has no memory budget to raise: the nodes themselves are full")?;
             let bytes = (has as f64 * factor) as u64;
             let request = admin::UpdateTenantRequest { memory_bytes: Some(bytes), ..unchanged };
-            (format!("give {name} {bytes} bytes"), call!(TenantsClient(channel).update(request)))
+            (
+                format!("raise the memory budget of {name} to {bytes} bytes"),
+                call!(TenantsClient(channel).update(request)),
+            )
         }
         Action::Throttle => {
-            let reads =
-                incident.series.get(&format!("tenant_reads/{name}")).ok_or("its rate is not known")?;
+            let reads = incident
+                .series
+                .get(&format!("tenant_reads/{name}"))
+                .ok_or("the tenant's baseline read rate is unknown")?;
             let most = quota(tenant?, status, reads * calls_per_read * factor);
             let request = admin::UpdateTenantRequest { max_ops_per_second: Some(most), ..unchanged };
-            let words = format!("hold {name} to {most} calls a second on each node");
+            let words = format!("limit {name} to {most} commands per second per node");
             (words, call!(TenantsClient(channel).update(request)))
         }
         Action::RollBackModel => {
             let model = models
                 .iter()
-                .find(|model| model.tenant == name && model.status == "production")
+                .find(|model| model.tenant == name && model.status() == ModelStatus::Production)
                 .ok_or(format!("{name} has no model in production"))?;
             let request = admin::RollBackModelRequest {
                 id: model.id.clone(),
@@ -81,7 +97,7 @@ pub(crate) fn plan(
             (format!("roll back the model of {name}"), call!(ModelsClient(channel).roll_back(request)))
         }
         Action::RollBackRollout => (
-            "send the rollout back".to_owned(),
+            "roll back the rollout".to_owned(),
             call!(RolloutsClient(channel).steer(admin::SteerRolloutRequest { order: "back".to_owned() })),
         ),
     })
@@ -90,7 +106,7 @@ pub(crate) fn plan(
 /// One node's part of a tenant's calls a second, and no more than it may have already.
 fn quota(tenant: &admin::Tenant, status: &admin::StatusReply, calls: f64) -> u64 {
     let serving = status.nodes.iter().filter(|node| node.primaries > 0).count();
-    let nodes = if tenant.placement == "spread" { serving.max(1) } else { 1 };
+    let nodes = if tenant.placement() == Placement::Spread { serving.max(1) } else { 1 };
     ((calls / nodes as f64).ceil() as u64).min(tenant.max_ops_per_second.unwrap_or(u64::MAX))
 }
 

@@ -6,13 +6,30 @@ use std::collections::BTreeMap;
 
 /// Name and words. None has a default: they would be invented.
 pub(crate) const ASSUMPTIONS: [(&str, &str); 6] = [
-    ("origin_million", "Price of a million reads from the origin"),
-    ("origin_ms", "Time of a read from the origin, ms"),
-    ("network_ms", "Round trip to the cache, ms"),
-    ("node_hour", "Price of a node for an hour"),
-    ("gigabyte_month", "Price of a gigabyte of memory for a month, on top"),
-    ("setup", "What moving here cost, once"),
+    ("origin_million", "Cost per million origin reads"),
+    ("origin_ms", "Origin read latency, ms"),
+    ("network_ms", "Round-trip time to the cache, ms"),
+    ("node_hour", "Cost per node-hour"),
+    ("gigabyte_month", "Additional memory cost per GB-month"),
+    ("setup", "One-time migration cost"),
 ];
+
+/// Returns the text that the page shows for a figure. Clients of `/api/roi` look figures up by `name`, so names are stable.
+fn label(name: &str) -> &str {
+    match name {
+        "Load taken off the origin, %" => "Origin offload, %",
+        "Reads that the origin is spared, a second" => "Origin reads avoided per second",
+        "Speed-up of a read" => "Read speedup",
+        "Savings a day" => "Savings per day",
+        "Savings a month" => "Savings per month",
+        "Savings a year" => "Savings per year",
+        "Cost a month" => "Cost per month",
+        "Return net of cost, a month" => "Net savings per month",
+        "Return net of cost, %" => "Return on cost, %",
+        "GPU use, %" => "GPU utilization, %",
+        name => name,
+    }
+}
 
 pub(crate) fn figures(history: &History, given: &BTreeMap<String, f64>, now: f64) -> Value {
     let (mean, given) = (
@@ -57,10 +74,9 @@ pub(crate) fn figures(history: &History, given: &BTreeMap<String, f64>, now: f64
         ]
     };
     let under_lru = mean("hits").zip(mean("hits_beyond_lru")).map(|(hits, beyond)| hits - beyond);
-    let rows = column(mean("hits"))
-        .into_iter()
-        .zip(column(under_lru))
-        .map(|((name, own), (_, lru))| json!({"name": name, "predis": own, "lru": lru}));
+    let rows = column(mean("hits")).into_iter().zip(column(under_lru)).map(
+        |((name, own), (_, lru))| json!({"name": name, "label": label(name), "predis": own, "lru": lru}),
+    );
     let assumptions =
         ASSUMPTIONS.map(|(name, words)| json!({"name": name, "words": words, "value": given(name)}));
     json!({"measured_s": history.mean("hits", now).map(|(_, seconds)| seconds), "figures": Vec::from_iter(rows), "assumptions": assumptions})

@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 const ESCALATE_AFTER: u32 = 300;
 const HOUR: f64 = 3600.0;
 
+/// The first word of an escalation in an incident's story. Stories are stored as text and exporters recognize an
+/// escalation by this prefix, also in state files of earlier releases, so it must not change.
+pub(crate) const ESCALATED: &str = "escalated";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Action {
@@ -30,7 +34,8 @@ pub(crate) struct Rule {
     #[serde(default)]
     after_s: u32,
     cooldown_s: Option<u32>,
-    most_per_hour: Option<usize>,
+    #[serde(alias = "most_per_hour")]
+    max_per_hour: Option<usize>,
     escalate_after_s: Option<u32>,
     pub(crate) dry_run: Option<bool>,
 }
@@ -53,10 +58,11 @@ impl Rule {
             Some(Action::RollBackRollout) | None => true,
         };
         match self.factor.filter(|factor| !(1.0..=100.0).contains(factor)) {
-            Some(factor) => Err(format!("the rule for {}: factor must be 1 to 100, got {factor}", self.when)),
+            Some(factor) => Err(format!("rule for {}: factor must be 1 to 100, got {factor}", self.when)),
             None if fits => Ok(()),
             None => Err(format!(
-                "the rule for {}: this cause does not name the node or tenant that its action needs",
+                "rule for {}: the action cannot be used with this cause, which does not identify a \
+                 suitable node or tenant",
                 self.when
             )),
         }
@@ -78,7 +84,7 @@ impl Acts {
                 && rule.action.is_some()
                 && at - incident.began >= rule.after_s.into()
                 && within(rule.cooldown_s.unwrap_or(300).into()) == 0
-                && within(HOUR) < rule.most_per_hour.unwrap_or(3)
+                && within(HOUR) < rule.max_per_hour.unwrap_or(3)
         })?;
         self.0.retain(|(then, _)| at - then < 24.0 * HOUR);
         self.0.push((at, index));
@@ -96,7 +102,7 @@ pub(crate) fn escalate(rules: &[Rule], incident: &mut Incident, at: f64) {
         .unwrap_or(ESCALATE_AFTER);
     if at >= incident.escalated.map_or(incident.began + f64::from(after), |last| last + HOUR) {
         incident.escalated = Some(at);
-        incident.story.push((at, format!("escalated: it has lasted {:.0} s", at - incident.began)));
+        incident.story.push((at, format!("{ESCALATED}: open for {:.0} s", at - incident.began)));
     }
 }
 

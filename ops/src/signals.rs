@@ -50,7 +50,7 @@ pub(crate) fn between(before: &Snapshot, now: &Snapshot) -> Signals {
     let mut put = |name: &str, value: Option<f64>| {
         signals.extend(value.filter(|value| value.is_finite()).map(|value| (name.to_owned(), value + 0.0)))
     };
-    let up: Vec<_> = now.status.nodes.iter().filter(|node| node.status == "up").collect();
+    let up: Vec<_> = now.status.up_nodes().collect();
     put("nodes_up", Some(up.len() as f64));
     for node in &up {
         let seconds = now.metrics.get(&node.id).and_then(|node| node.sum("predis_answer_seconds"));

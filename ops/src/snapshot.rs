@@ -39,7 +39,7 @@ pub(crate) struct Snapshot {
 pub(crate) async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
     timeout(LIMIT, call)
         .await
-        .map_err(|_| Status::unavailable("no answer in time"))?
+        .map_err(|_| Status::unavailable("the request to the node timed out"))?
         .map(Response::into_inner)
 }
 
@@ -87,7 +87,7 @@ impl Snapshot {
         );
         let warn = |status: &Status| {
             if take_spans {
-                tracing::warn!("spans may be lost: {}", status.message());
+                tracing::warn!("cannot fetch trace spans, some may be lost: {}", status.message());
             }
         };
         let insights = insights.inspect_err(warn).unwrap_or_default();

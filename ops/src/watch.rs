@@ -68,9 +68,12 @@ impl Ops {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(State::default()),
             read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
         };
-        let state = Mutex::new(
-            state.map_err(|error| format!("{}: {error}; move it away to begin anew", file.display()))?,
-        );
+        let state = Mutex::new(state.map_err(|error| {
+            format!(
+                "cannot load the state file {}: {error}; move it away to start with empty state",
+                file.display()
+            )
+        })?);
         let ops = Ops { cluster, lanes: export::lanes(&config)?, state, config, file };
         ops.save().map(|()| Arc::new(ops))
     }
@@ -81,14 +84,16 @@ impl Ops {
             .and_then(|()| fs::File::open(&new)?.sync_all());
         written
             .and_then(|()| fs::rename(&new, &self.file))
-            .map_err(|error| format!("{}: {error}", self.file.display()))
+            .map_err(|error| format!("cannot write the state file {}: {error}", self.file.display()))
     }
 
     /// Looks so often, and serves the console, until `stop`.
     pub async fn run(self: Arc<Self>, listener: TcpListener, every: Duration, stop: impl Future) {
         let mut tasks: JoinSet<()> = self.lanes.iter().map(|lane| lane.clone().run()).collect();
         tasks.spawn(console::serve(self.clone(), listener));
-        let keep = || self.save().unwrap_or_else(|error| tracing::warn!(error, "the history is not kept"));
+        let keep = || {
+            self.save().unwrap_or_else(|error| tracing::warn!(error, "cannot save the history and incidents"))
+        };
         let watch = async {
             let (mut ticks, mut token, mut kept) = (interval(every), 0, crate::now());
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -144,11 +149,7 @@ impl Ops {
         let facts;
         (facts, *signals) = match now {
             Ok(now) => {
-                let up = now
-                    .status
-                    .nodes
-                    .iter()
-                    .filter(|node| node.status == "up" && node.id != now.status.answered_by);
+                let up = now.status.up_nodes().filter(|node| node.id != now.status.answered_by);
                 *others = up.take(4).map(|node| node.grpc_addr.clone()).collect();
                 *snapshot = Arc::new(now);
                 (causes::facts(snapshot, before), signals::between(before, snapshot))
@@ -207,7 +208,7 @@ impl Ops {
         };
         for (index, is_real, planned) in due {
             let line = match planned {
-                Err(why) => format!("nothing can be done: {why}"),
+                Err(why) => format!("cannot remediate: {why}"),
                 Ok((words, _)) if !is_real => format!("dry run: would {words}"),
                 Ok((words, call)) => match if held.is_ok() { call.await } else { held.clone() } {
                     Ok(()) => format!("remediation: {words}"),
@@ -226,7 +227,7 @@ impl Ops {
                 tracing::warn!(cause = %one.cause, subject = one.subject, "{words}");
                 let state = if one.ended.is_some() {
                     "resolved"
-                } else if words.starts_with("escalated") {
+                } else if words.starts_with(rules::ESCALATED) {
                     "escalated"
                 } else {
                     "open"

@@ -5,7 +5,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{- define "predis.pod" -}}
 automountServiceAccountToken: false
-# A service's variables would be taken for settings.
+# Service links would inject PREDIS_* variables, which a node reads as settings.
 enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 securityContext:

@@ -1,4 +1,4 @@
-# Names each pod, also before it is ready: members find each other by it.
+# A headless Service gives each pod a DNS name, even before the pod is ready. Nodes use these names to find each other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,8 @@ spec:
     - {name: tcp-grpc, port: 7379}
     - {name: metrics, port: 9090}
 ---
-# Where clients begin: at the founder's group, so that a group on trial gets no more than its share.
+# The entry point for clients. It selects only the `founder` group, so that a group being rolled out gets no more than
+# its share of the traffic.
 apiVersion: v1
 kind: Service
 metadata:

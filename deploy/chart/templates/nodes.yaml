@@ -1,7 +1,7 @@
 {{- $release := .Release.Name }}
 {{- $domain := printf "%s-nodes.%s.svc" $release .Release.Namespace }}
 {{- if not (dig .Values.founder "nodes" 0 .Values.groups) }}
-{{- fail "founder must be one of groups, with nodes" }}
+{{- fail "founder must name an entry of groups that has at least one node" }}
 {{- end }}
 {{- $seeds := list }}
 {{- range $name, $group := .Values.groups }}
@@ -12,7 +12,7 @@
 {{- $seeds = append $seeds (printf "%s-%s-%d.%s:7379" $release $name (add1 .) $domain) }}
 {{- end }}
 {{- end }}
-# What all nodes have in common. It counts at their first start, so a change restarts none.
+# Settings shared by all nodes. They matter at a node's first start, so changing them does not restart any pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -55,7 +55,7 @@ spec:
   serviceName: {{ $release }}-nodes
   replicas: {{ $group.nodes }}
   ordinals: {start: 1}
-  # No node is ready without a majority.
+  # Pods must start in parallel, because no node becomes ready without a quorum.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -66,7 +66,7 @@ spec:
       annotations:
         predis/tls-version: {{ $.Values.tlsVersion | quote }}
         {{- if eq $.Values.monitoring "datadog" }}
-        # The agent does not have the authority; the page holds no secret.
+        # TLS verification is off because the agent does not have the CA certificate. The metrics contain no secrets.
         ad.datadoghq.com/predis.checks: >-
           {"openmetrics": {"instances": [{"openmetrics_endpoint": "https://%%host%%:9090/metrics",
           "metrics": ["predis_.*"], "tls_verify": false}]}}
@@ -94,7 +94,7 @@ spec:
             - {name: PREDIS_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: PREDIS_ADVERTISE, value: "$(PREDIS_NAME).{{ $domain }}"}
             - {name: PREDIS_GROUP, value: {{ $name | quote }}}
-            # Kubernetes gives a pod its machine's zone from 1.35 on.
+            # Kubernetes 1.35 and later copy the zone label from the machine to the pod.
             - {name: PREDIS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             {{- $device := ternary (dict "device" "cuda:0") (dict) ($group.gpu | default false) }}
             {{- range $setting, $value := merge (dict) ($group.settings | default dict) $device }}
@@ -108,7 +108,7 @@ spec:
             - {name: metrics, containerPort: 9090}
           startupProbe: {httpGet: {path: /healthz, port: metrics, scheme: HTTPS}, periodSeconds: 2, failureThreshold: 60}
           livenessProbe: {httpGet: {path: /healthz, port: metrics, scheme: HTTPS}, timeoutSeconds: 5}
-          # Longer than a failover, in which no node is ready.
+          # The failure threshold outlasts a failover, during which no node is ready.
           readinessProbe: {httpGet: {path: /readyz, port: metrics, scheme: HTTPS}, periodSeconds: 2, failureThreshold: 4}
           resources:
             {{- range list "requests" "limits" }}

@@ -1,6 +1,6 @@
 {{- with .Values.rollout }}
 {{- if .to }}
-{{- $_ := required "rollout.to must be one of groups" (get $.Values.groups .to) }}
+{{- $_ := required "rollout.to must name an entry of groups" (get $.Values.groups .to) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -20,7 +20,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: rollout
-          image: {{ (required "rollout.from must be one of groups" (get $.Values.groups .from)).image | quote }}
+          image: {{ (required "rollout.from must name an entry of groups" (get $.Values.groups .from)).image | quote }}
           {{- include "predis.container" $ | nindent 10 }}
           args:
             - ctl

@@ -30,12 +30,13 @@ impl Docker<'_> {
             &format!("ps --all {filter} --format {{{{`com.docker.compose.project.working_dir`|.Label}}}}"),
         )
         .run()
-        .map_err(|error| error.hint("start Docker, or pass --no-start for the files alone"))?;
+        .map_err(|error| error.hint("start Docker, or pass --no-start to only write the files"))?;
         // Compose would take a namesake's containers for this folder's, and make them anew, empty.
         let here = folder.path("").canonicalize().ok();
         if let Some(other) = homes.lines().find(|home| std::fs::canonicalize(home).ok() != here) {
             return Err(Error::Failed(format!(
-                "{} is deployed from {other} already: name its parent by --out, or choose another id",
+                "{} is already deployed from {other}: pass that folder's parent as --out, or choose \
+                 another customer id",
                 spec.customer
             )));
         }
@@ -63,13 +64,18 @@ impl Platform for Docker<'_> {
             if release.image.to_string().contains('/') { docker("pull") } else { Err(error) }
         });
         there.map_err(|error| {
-            error.hint(format_args!("build it in a checkout: docker build -t {} .", release.image))
+            error.hint(format_args!(
+                "build the image from the Predis source tree: docker build -t {} .",
+                release.image
+            ))
         })?;
         let nodes = services(spec, group);
         nodes.iter().try_for_each(|node| self.folder.lend(&format!("data/{node}")))?;
         let hint = match release.gpu {
-            true => "--gpu needs NVIDIA's driver and container toolkit: nvidia-smi and nvidia-ctk must work",
-            false => "a second deployment on this machine needs --port-offset",
+            true => {
+                "--gpu requires NVIDIA's driver and container toolkit: nvidia-smi and nvidia-ctk must work"
+            }
+            false => "a second deployment on this machine requires --port-offset",
         };
         self.compose(&format!("up --detach --no-recreate {}", nodes.join(" ")))
             .map(drop)
@@ -96,7 +102,8 @@ impl Platform for Docker<'_> {
             self.docker(&format!("inspect --format {{{{.Image}}}} {}", self.compose("ps -q blue-1")?))?;
         if running != self.docker(&format!("image inspect --format {{{{.Id}}}} {image}"))? {
             return Err(Error::Failed(format!(
-                "the nodes run an earlier build of {image}: give the new one a tag of its own, and name that by --image"
+                "the nodes run an earlier build of {image}: give the new build its own tag and pass \
+                 it as --image"
             )));
         }
         self.folder.lend("data/console")?;
@@ -107,15 +114,17 @@ impl Platform for Docker<'_> {
             Monitoring::None => &[],
         };
         watchers.iter().try_for_each(|service| {
-            let hint =
-                format!("the cluster runs, {service} does not: run this again, or with --monitoring none");
+            let hint = format!(
+                "the cluster is running, but {service} did not start: run this command again, \
+                    or pass --monitoring none"
+            );
             self.compose(&format!("up --detach {service}")).map(drop).map_err(|error| error.hint(hint))
         })
     }
 
     fn predis(&self, spec: &Spec, line: &str) -> Result<Tool, Error> {
         let program = std::env::current_exe()
-            .map_err(|error| Error::Failed(format!("this program cannot be found: {error}")))?;
+            .map_err(|error| Error::Failed(format!("cannot locate the predis executable: {error}")))?;
         let port = first_port(spec, "blue", 1) + 200;
         Ok(Tool::new(
             self.folder,

@@ -47,10 +47,9 @@ impl<'f> Kubernetes<'f> {
         let line = format!(
             "upgrade --install predis ./chart --values values.yaml --kube-context {context} --namespace {namespace}"
         );
-        Tool::new(folder, "helm", &line)
-            .run()
-            .map(drop)
-            .map_err(|error| error.hint("one that was killed half-way is ended by helm rollback"))
+        Tool::new(folder, "helm", &line).run().map(drop).map_err(|error| {
+            error.hint("if an earlier helm run was interrupted, clear it with helm rollback")
+        })
     }
 
     fn roll(&self, group: &str) -> Result<(), Error> {

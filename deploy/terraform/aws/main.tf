@@ -1,4 +1,4 @@
-# One region's nodes on AWS.
+# Creates the Predis nodes of one region on AWS.
 terraform {
   required_version = ">= 1.9"
   required_providers {
@@ -7,17 +7,17 @@ terraform {
 }
 
 variable "cluster" {
-  description = "The module ../cluster."
+  description = "The outputs of the ../cluster module."
   type        = object({ name = string, cidrs = list(string), nodes = map(map(string)) })
 }
 
 variable "region" {
-  description = "The region whose nodes are made here."
+  description = "The region whose nodes this module creates."
   type        = string
 }
 
 variable "size" {
-  description = "The kind of machine."
+  description = "The machine type of the nodes."
   type        = string
   default     = "r7i.large"
 }
@@ -28,17 +28,17 @@ variable "secret" {
 
   validation {
     condition     = can(regex("^[A-Za-z0-9._:/-]+$", var.secret))
-    error_message = "The secret's id must be letters, digits or of . _ : / -."
+    error_message = "The secret's id may contain only letters, digits and the characters . _ : / -."
   }
 }
 
 variable "vpc" {
-  description = "The VPC of their subnets."
+  description = "The VPC that contains the nodes' subnets."
   type        = string
 }
 
 variable "repositories" {
-  description = "The ARN of the image's repository, if that is in ECR."
+  description = "ARNs of the ECR repositories to pull the image from. Leave empty for other registries."
   type        = list(string)
   default     = []
 }
@@ -144,7 +144,7 @@ resource "aws_instance" "node" {
     encrypted   = true
     volume_size = 30
   }
-  # Replacing all nodes at once would lose the cluster: replace one at a time, by -replace.
+  # Replacing all nodes at once would destroy the cluster. Replace them one at a time with -replace.
   lifecycle {
     ignore_changes = [ami, user_data, instance_type]
   }

@@ -1,4 +1,4 @@
-# One region's nodes on Azure.
+# Creates the Predis nodes of one region on Azure.
 terraform {
   required_version = ">= 1.9"
   required_providers {
@@ -7,17 +7,17 @@ terraform {
 }
 
 variable "cluster" {
-  description = "The module ../cluster."
+  description = "The outputs of the ../cluster module."
   type        = object({ name = string, cidrs = list(string), nodes = map(map(string)) })
 }
 
 variable "region" {
-  description = "The region whose nodes are made here."
+  description = "The region whose nodes this module creates."
   type        = string
 }
 
 variable "size" {
-  description = "The kind of machine."
+  description = "The machine type of the nodes."
   type        = string
   default     = "Standard_E2s_v5"
 }
@@ -28,17 +28,17 @@ variable "secret" {
 
   validation {
     condition     = can(regex("^[A-Za-z0-9._:/-]+$", var.secret))
-    error_message = "The secret's id must be letters, digits or of . _ : / -."
+    error_message = "The secret's id may contain only letters, digits and the characters . _ : / -."
   }
 }
 
 variable "resource_group" {
-  description = "Where all is made."
+  description = "The resource group in which all resources are created."
   type        = string
 }
 
 variable "ssh_public_key" {
-  description = "Azure asks for one; no rule lets SSH in."
+  description = "An SSH public key. Azure requires one, although no firewall rule allows SSH."
   type        = string
 }
 
@@ -46,7 +46,7 @@ locals {
   name  = "${var.cluster.name}-${var.region}"
   nodes = { for name, node in var.cluster.nodes : name => node if node.region == var.region }
 
-  # By way of the role, so that machines wait for it.
+  # Read through the role assignment, so that the machines depend on it.
   secret = regex("/vaults/(?P<vault>[^/]+)/secrets/(?P<name>[^/]+)$", azurerm_role_assignment.node.scope)
 }
 
@@ -154,7 +154,7 @@ resource "azurerm_linux_virtual_machine" "node" {
     sku       = "12-gen2"
     version   = "latest"
   }
-  # Replacing all nodes at once would lose the cluster: replace one at a time, by -replace.
+  # Replacing all nodes at once would destroy the cluster. Replace them one at a time with -replace.
   lifecycle {
     ignore_changes = [custom_data, size]
   }

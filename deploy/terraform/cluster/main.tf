@@ -1,10 +1,11 @@
-# A cluster in one region or several, of any clouds: what each node runs. Give the whole module to each region's.
+# Defines a cluster in one or more regions of any clouds, and generates each node's startup script. Pass this module as
+# the `cluster` variable of each region's aws, azure or gcp module.
 terraform {
   required_version = ">= 1.9"
 }
 
 variable "name" {
-  description = "Names all that is made."
+  description = "The name prefix of all created resources."
   type        = string
 }
 
@@ -14,47 +15,47 @@ variable "image" {
 }
 
 variable "memory" {
-  description = "What keys and their copies may take on each node, as 8gb."
+  description = "Cache memory per node, including replicas, such as 8gb."
   type        = string
 }
 
 variable "home" {
-  description = "The region of the primaries. Its first node founds the cluster."
+  description = "The region that holds the primaries. Its first node bootstraps the cluster."
   type        = string
 }
 
 variable "witness" {
-  description = "The region whose nodes vote and hold no keys."
+  description = "The witness region, whose nodes vote in Raft but store no keys."
   type        = string
   default     = ""
 }
 
 variable "round_trip_ms" {
-  description = "The longest round trip between regions."
+  description = "The highest round-trip time between any two regions, in milliseconds."
   type        = number
   default     = 0
 }
 
 variable "client_cidrs" {
-  description = "Where clients, operators and scrapers are."
+  description = "Address ranges of clients, operators and metrics scrapers."
   type        = list(string)
 }
 
 variable "nodes" {
-  description = "By name. The addresses must reach each other, and be in the certificate: predis deploy --host."
+  description = "The nodes, by name. Their addresses must be mutually reachable and listed in the certificate (predis deploy --host)."
   type        = map(object({ region = string, zone = string, ip = string, subnet = string }))
 
   validation {
     condition     = length([for node in var.nodes : node if node.region == var.home]) >= 3
-    error_message = "The home needs three nodes."
+    error_message = "The home region needs at least three nodes."
   }
   validation {
     condition     = length(distinct(values(var.nodes)[*].region)) != 2 && var.witness != var.home
-    error_message = "Two regions cannot outvote the loss of either: add a node in a third, and name that as the witness."
+    error_message = "Two regions cannot keep a quorum through the loss of either one: add a node in a third region, and set that region as the witness."
   }
   validation {
     condition     = length(distinct(values(var.nodes)[*].region)) == 1 || var.round_trip_ms > 0
-    error_message = "Several regions need round_trip_ms."
+    error_message = "A cluster in several regions requires round_trip_ms."
   }
   validation {
     condition     = contains(concat([""], values(var.nodes)[*].region), var.witness)
@@ -62,7 +63,7 @@ variable "nodes" {
   }
   validation {
     condition     = length(toset([for one in var.nodes : one.ip if can(cidrnetmask("${one.ip}/32"))])) == length(var.nodes)
-    error_message = "Each node needs an IPv4 address of its own."
+    error_message = "Each node needs a unique IPv4 address."
   }
   validation {
     condition = alltrue([
@@ -75,7 +76,7 @@ variable "nodes" {
       for text in flatten([var.name, var.image, var.memory, [for name, one in var.nodes : [name, one.region, one.zone]]]) :
       can(regex("^[A-Za-z0-9][A-Za-z0-9._:/@-]*$", text))
     ])
-    error_message = "Names, image, memory, regions and zones must be letters, digits or of . _ : / @ -."
+    error_message = "Names, image, memory, regions and zones may contain only letters, digits and the characters . _ : / @ -."
   }
 }
 
@@ -84,12 +85,12 @@ locals {
 }
 
 output "name" {
-  description = "Names all that is made."
+  description = "The name prefix of all created resources."
   value       = var.name
 }
 
 output "cidrs" {
-  description = "Who may reach the nodes. Azure refuses ranges that overlap, and AWS counts them."
+  description = "Address ranges that may reach the nodes. Covered node addresses are omitted: Azure rejects overlaps, and AWS limits the rule count."
   value = concat(var.client_cidrs, [
     for node in var.nodes : "${node.ip}/32"
     if alltrue([for cidr in var.client_cidrs : cidrhost("${node.ip}/${split("/", cidr)[1]}", 0) != cidrhost(cidr, 0)])
@@ -97,7 +98,7 @@ output "cidrs" {
 }
 
 output "nodes" {
-  description = "With each one's script, for which a cloud defines install_tools (docker and jq) and read_secret."
+  description = "The nodes with their startup scripts. Each cloud module defines the shell functions install_tools (docker and jq) and read_secret."
   value = { for name, node in var.nodes : name => merge(node, { script = <<-SCRIPT
     export IMAGE="${var.image}" PREDIS_MEMORY="${var.memory}" PREDIS_ROUND_TRIP_MS="${var.round_trip_ms}"
     export PREDIS_NAME="${name}" PREDIS_ADVERTISE="${node.ip}" PREDIS_REGION="${node.region}" PREDIS_ZONE="${node.zone}"

@@ -1,4 +1,4 @@
-# A home, a region with a copy, and a witness, in VPCs that are peered already.
+# Example: a home region, a replica region and a witness region, in VPCs that are already peered.
 terraform {
   required_version = ">= 1.9"
   required_providers {
@@ -7,7 +7,7 @@ terraform {
 }
 
 variable "image" {
-  description = "The image."
+  description = "The Predis container image."
   type        = string
 }
 
@@ -17,12 +17,12 @@ variable "secret" {
 }
 
 variable "vpcs" {
-  description = "By region."
+  description = "VPC ids by region."
   type        = map(string)
 }
 
 variable "subnets" {
-  description = "By zone."
+  description = "Subnet ids by zone."
   type        = map(string)
 }
 

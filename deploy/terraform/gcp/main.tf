@@ -1,4 +1,4 @@
-# One region's nodes on Google Cloud.
+# Creates the Predis nodes of one region on Google Cloud.
 terraform {
   required_version = ">= 1.9"
   required_providers {
@@ -7,17 +7,17 @@ terraform {
 }
 
 variable "cluster" {
-  description = "The module ../cluster."
+  description = "The outputs of the ../cluster module."
   type        = object({ name = string, cidrs = list(string), nodes = map(map(string)) })
 }
 
 variable "region" {
-  description = "The region whose nodes are made here."
+  description = "The region whose nodes this module creates."
   type        = string
 }
 
 variable "size" {
-  description = "The kind of machine."
+  description = "The machine type of the nodes."
   type        = string
   default     = "n2-highmem-2"
 }
@@ -28,12 +28,12 @@ variable "secret" {
 
   validation {
     condition     = can(regex("^[A-Za-z0-9._:/-]+$", var.secret))
-    error_message = "The secret's id must be letters, digits or of . _ : / -."
+    error_message = "The secret's id may contain only letters, digits and the characters . _ : / -."
   }
 }
 
 variable "network" {
-  description = "The network of their subnets."
+  description = "The VPC network that contains the nodes' subnets."
   type        = string
 }
 
@@ -96,13 +96,13 @@ resource "google_compute_instance" "node" {
   shielded_instance_config {
     enable_secure_boot = true
   }
-  # Replacing all nodes at once would lose the cluster: replace one at a time, by -replace.
+  # Replacing all nodes at once would destroy the cluster. Replace them one at a time with -replace.
   lifecycle {
     ignore_changes = [metadata_startup_script, machine_type]
   }
 }
 
 output "member" {
-  description = "Who must be allowed to read a private registry."
+  description = "The nodes' service account. Grant it read access if the image is in a private registry."
   value       = google_service_account.node.member
 }

@@ -19,20 +19,21 @@ pub enum FederationError {
     #[error("{0}: must be {1}, got {2}")]
     Invalid(&'static str, String, String),
     /// The key is nobody's.
-    #[error("no participant of the roster has this key")]
+    #[error("this key does not belong to any participant in the roster")]
     Stranger,
     /// A message of this participant cannot be opened.
-    #[error("the message of {0} is damaged, or was made for another roster or round")]
+    #[error("the message from {0} is corrupt, or belongs to another roster or round")]
     Damaged(String),
     /// So many took part, and so many must.
-    #[error("too few took part: {0}, and the threshold is {1}")]
+    #[error("too few participants: {0} took part, but the threshold is {1}")]
     TooFew(usize, usize),
     /// The sum says nothing.
-    #[error("the sum is no model")]
+    #[error("the aggregated result is not a valid model")]
     NoModel,
     /// The budget is used up.
     #[error(
-        "the privacy budget is used up: this round would bring epsilon to {spent:.2}, and the budget is {budget}"
+        "the privacy budget is exhausted: this round would raise epsilon to {spent:.2}, above the \
+         budget of {budget}"
     )]
     Spent {
         /// The epsilon with this round.
@@ -76,13 +77,18 @@ impl Roster {
             let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
             ensure(
                 is_plain && (1..=64).contains(&name.len()),
-                "a name",
+                "participant name",
                 "1 to 64 letters, digits, underscores or hyphens",
                 name,
             )?;
             let is_key =
                 StaticSecret::from([1; 32]).diffie_hellman(&PublicKey::from(*key)).was_contributory();
-            ensure(is_key && keys.insert(key), "a participant", "one with an X25519 key of its own", name)?;
+            ensure(
+                is_key && keys.insert(key),
+                "participant",
+                "listed with a valid, unique X25519 key",
+                name,
+            )?;
         }
         // Each answers once a round: two different sums can be had only with the help of 2 * threshold - count of them.
         let least = FEWEST.max(count * 2 / 3 + 1);

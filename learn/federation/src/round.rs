@@ -199,7 +199,7 @@ mod tests {
     fn what_is_wrong_with_a_roster_is_named() {
         let refused =
             |roster: Roster, secret| Round::new(&roster, 1, &[secret; 32]).err().unwrap().to_string();
-        assert!(refused(roster(), 9).contains("no participant"));
+        assert!(refused(roster(), 9).contains("does not belong to any participant"));
         assert_eq!(refused(Roster { threshold: 4, ..roster() }, 1), "threshold: must be 5 to 7, got 4");
         for (name, key) in [("../x", public_key(&[9; 32])), ("twin", public_key(&[1; 32])), ("zero", [0; 32])]
         {

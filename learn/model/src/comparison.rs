@@ -167,12 +167,13 @@ impl std::fmt::Display for Contest {
     /// What was found.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Some(found) = self.hits.difference() else {
-            return f.write_str("too little was read to compare");
+            return f.write_str("too few reads to compare");
         };
         let (points, reads) = (100.0 * found.mean, self.hits.requests);
         write!(
             f,
-            "{points:+.2} points over {reads} reads, ahead in {} of {} blocks",
+            "{points:+.2} points of hit ratio over {reads} reads, better than the control in {} of \
+             {} intervals",
             self.won, self.hits.blocks
         )
     }

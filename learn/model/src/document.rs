@@ -38,25 +38,25 @@ const SHORT: usize = 12;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unusable {
     /// It ends too early.
-    #[error("the model is cut off: it ends in the middle")]
+    #[error("the model file is truncated")]
     CutOff,
     /// It is something else.
-    #[error("this is no model: {0}")]
+    #[error("not a Predis model: {0}")]
     Foreign(String),
     /// Another program wrote it.
-    #[error("the model has version {0} of its format, and this program reads version {VERSION}")]
+    #[error("the model has format version {0}, but this release supports only version {VERSION}")]
     OtherVersion(u64),
     /// Something in it was changed.
-    #[error("the model is damaged: {0}")]
+    #[error("the model is corrupt: {0}")]
     Damaged(&'static str),
     /// Nobody answers for it.
     #[error("the model is not signed")]
     Unsigned,
     /// Somebody else's name is on it.
-    #[error("the signature of the model is not that of its signer {0}")]
+    #[error("the model's signature is not valid for its signer {0}")]
     Forged(String),
     /// The key cannot sign.
-    #[error("this is no Ed25519 key")]
+    #[error("the signing key is not a valid Ed25519 key")]
     BadKey,
 }
 
@@ -167,7 +167,7 @@ pub fn sign(draft: &Draft, model: &Model, key: &[u8]) -> Result<String, Unusable
     let signature = HEXLOWER.encode(key.sign(id.as_bytes()).as_ref());
     let signer = HEXLOWER.encode(key.public_key().as_ref());
     let signed = Signed { body, id, signer: Some(signer), signature: Some(signature) };
-    serde_json::to_string(&signed).map_err(|_| Unusable::Damaged("it cannot be written"))
+    serde_json::to_string(&signed).map_err(|_| Unusable::Damaged("it cannot be serialized"))
 }
 
 impl Document {
@@ -179,7 +179,7 @@ impl Document {
         let text = text.trim_start_matches('\u{feff}').trim();
         if text.len() > MAX_BYTES {
             return Err(Unusable::Foreign(format!(
-                "it has {} bytes, a model has at most {MAX_BYTES}",
+                "its size is {} bytes, but the maximum is {MAX_BYTES}",
                 text.len()
             )));
         }
@@ -195,7 +195,7 @@ impl Document {
         let Signed { body, id, signer, signature } =
             serde_json::from_str(text).map_err(|error| Unusable::Foreign(error.to_string()))?;
         if id_of(&body) != id {
-            return Err(Unusable::Damaged("its id is not that of what it says"));
+            return Err(Unusable::Damaged("its id does not match its contents"));
         }
         let (Some(signer), Some(signature)) = (signer, signature) else { return Err(Unusable::Unsigned) };
         let from_hex = |text: &str| HEXLOWER.decode(text.as_bytes()).ok();
@@ -205,7 +205,7 @@ impl Document {
         if !is_signed {
             return Err(Unusable::Forged(signer));
         }
-        let model = unpack(&body.table).ok_or(Unusable::Damaged("its table cannot be read"))?;
+        let model = unpack(&body.table).ok_or(Unusable::Damaged("its table cannot be decoded"))?;
         let Body { source, made_at_ms, intervals, parent, .. } = body;
         let draft = Draft { source, made_at_ms, intervals, parent };
         Ok(Document { draft, model: Arc::new(model), id, signer })

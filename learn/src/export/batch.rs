@@ -53,7 +53,7 @@ impl Batch {
             let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key)?);
             key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(MAGIC), &mut body)
         });
-        sealed.map_err(|_| io::Error::other("it cannot be encrypted"))?;
+        sealed.map_err(|_| io::Error::other("encryption failed"))?;
         Ok([&MAGIC[..], &nonce, &body].concat())
     }
 }

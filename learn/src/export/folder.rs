@@ -20,16 +20,16 @@ const PARTIAL: &str = ".partial";
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     /// The path, named first, may lead out of the root.
-    #[error("the export path {0} must lie within {1}, without `..` or a symbolic link")]
+    #[error("the export path {0} must be inside {1} and must not contain `..` or a symbolic link")]
     Outside(PathBuf, PathBuf),
     /// Another process writes there.
-    #[error("another collector writes into {0}")]
+    #[error("another collector is already writing to {0}")]
     InUse(PathBuf),
     /// The disk must keep so many bytes free.
-    #[error("the disk of {0} would have less than {1} bytes free: files wait in memory")]
+    #[error("writing to {0} would leave less than {1} bytes of free disk space: buffering files in memory")]
     Full(PathBuf, u64),
     /// The system refused.
-    #[error("cannot write into {0}: {1}")]
+    #[error("cannot write to {0}: {1}")]
     Io(PathBuf, io::Error),
 }
 

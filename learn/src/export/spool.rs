@@ -70,9 +70,12 @@ impl Spool {
 
     /// Adds events of a node, before which so many were lost.
     pub(super) fn add(&mut self, node: u64, events: &[AccessEvent], lost: u64) {
-        self.count_dropped(lost, "a node's ring was full, a reply was lost, or another collector took them");
+        self.count_dropped(
+            lost,
+            "a node's sample buffer overflowed, a reply was lost, or another collector fetched them",
+        );
         let failed = events.iter().filter(|event| self.batch.add(node, event).is_err()).count();
-        self.count_dropped(failed as u64, "they cannot be compressed");
+        self.count_dropped(failed as u64, "compression failed");
     }
 
     pub(super) fn is_batch_full(&self) -> bool {
@@ -92,7 +95,7 @@ impl Spool {
         while self.waiting.iter().map(|file| file.bytes.len()).sum::<usize>() > self.limits.waiting_bytes
             && let Some(oldest) = self.waiting.pop_front()
         {
-            self.count_dropped(oldest.events, "too much waits for the disk");
+            self.count_dropped(oldest.events, "the in-memory buffer of unwritten files is full");
         }
         // By the earlier of the two no jump of the clock, either way, removes a file before its time.
         let removed = self.remove_old(time.steady_ms().min(time.wall_ms()));
@@ -101,7 +104,10 @@ impl Spool {
 
     /// Gives up what still waits.
     pub(super) fn finish(mut self) -> Counts {
-        self.count_dropped(self.waiting.iter().map(|file| file.events).sum(), "they could not be written");
+        self.count_dropped(
+            self.waiting.iter().map(|file| file.events).sum(),
+            "they could not be written to disk before shutdown",
+        );
         self.counts
     }
 
@@ -114,7 +120,7 @@ impl Spool {
                 return Err(ExportError::Full(self.folder.path.clone(), self.limits.free_bytes));
             }
             let file = self.folder.write(*at_ms, bytes).map_err(failed)?;
-            tracing::info!(file, events, "written");
+            tracing::info!(file, events, "wrote an access log");
             self.counts.files += 1;
             self.counts.written += events;
             self.waiting.pop_front();

@@ -53,7 +53,7 @@ impl Experiment {
         }
         let (id, reason, age_ms) = (self.id.clone(), self.contest.to_string(), look.at_ms - self.began_ms);
         if let Some(node) = look.unready(&id) {
-            let reason = format!("node {node} cannot verify it");
+            let reason = format!("node {node} could not verify the model");
             return (look.at_ms >= self.ready_ms + READY_MS).then_some(Step::Refuse { id, reason });
         }
         self.ready_ms = look.at_ms;
@@ -68,11 +68,12 @@ impl Experiment {
             Verdict::Worse | Verdict::Alike => Some(Step::Refuse { id, reason }),
             // The cluster itself ends a trial in time.
             _ if is_tried => None,
-            _ if age_ms >= longest_ms => {
-                Some(Step::Refuse { id, reason: format!("no verdict in time: {reason}") })
-            }
+            _ if age_ms >= longest_ms => Some(Step::Refuse {
+                id,
+                reason: format!("no conclusive result before the timeout: {reason}"),
+            }),
             _ if has_drifted && age_ms >= terms.pause_ms => {
-                Some(Step::Refuse { id, reason: format!("the traffic has changed again: {reason}") })
+                Some(Step::Refuse { id, reason: format!("the workload drifted again: {reason}") })
             }
             _ => None,
         }

@@ -48,14 +48,10 @@ impl Health {
         let [(usual_ns, usual_errors), (ns, errors)] =
             [self.usual, block].map(|[all, ns, errors]| (ns / all, errors / all));
         let harm = if errors > usual_errors + MORE_ERRORS {
-            Some(format!(
-                "{:.1}% of the commands fail, {:.1}% did before",
-                100.0 * errors,
-                100.0 * usual_errors
-            ))
+            Some(format!("the error rate rose to {:.1}% from {:.1}%", 100.0 * errors, 100.0 * usual_errors))
         } else {
             (ns > 2.0 * usual_ns + SLACK_NS).then(|| {
-                format!("a command takes {:.0} us, and took {:.0} us before", ns / 1e3, usual_ns / 1e3)
+                format!("mean command latency rose to {:.0} us from {:.0} us", ns / 1e3, usual_ns / 1e3)
             })
         };
         self.worse = if harm.is_some() { self.worse + 1 } else { 0 };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_proto::admin::{JudgeModelsReply, Judgement, Model};
+use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelStatus};
 
 /// A cluster at one moment.
 #[derive(Clone, Debug, Default)]
@@ -32,8 +32,9 @@ impl Look {
     }
 
     /// A tenant's models of one status.
-    pub(super) fn ids(&self, tenant: &str, status: &str) -> impl Iterator<Item = &str> {
-        let models = self.models.iter().filter(move |model| model.tenant == tenant && model.status == status);
+    pub(super) fn ids(&self, tenant: &str, status: ModelStatus) -> impl Iterator<Item = &str> {
+        let models =
+            self.models.iter().filter(move |model| model.tenant == tenant && model.status() == status);
         models.map(|model| model.id.as_str())
     }
 

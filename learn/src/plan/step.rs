@@ -51,15 +51,19 @@ impl Step {
     pub fn words(&self) -> String {
         match self {
             Step::Learn { tenant, has_changed } => {
-                let why = if *has_changed { "drift is noticed" } else { "it is time" };
-                format!("tenant {tenant}: {why}, and a candidate is made")
+                let why = if *has_changed { "drift detected" } else { "scheduled retraining" };
+                format!("tenant {tenant}: trained a candidate model ({why})")
             }
             Step::Try { id, share, reason, .. } => {
-                format!("model {} takes {}% of the keys: {reason}", short(id), f64::from(*share) / 100.0)
+                format!(
+                    "model {} started an experiment on {}% of the keys: {reason}",
+                    short(id),
+                    f64::from(*share) / 100.0
+                )
             }
-            Step::Promote { id, reason } => format!("model {} is promoted: {reason}", short(id)),
-            Step::Refuse { id, reason } => format!("model {} is refused: {reason}", short(id)),
-            Step::RollBack { id, reason } => format!("model {} is rolled back: {reason}", short(id)),
+            Step::Promote { id, reason } => format!("model {} was promoted: {reason}", short(id)),
+            Step::Refuse { id, reason } => format!("model {} was rejected: {reason}", short(id)),
+            Step::RollBack { id, reason } => format!("model {} was rolled back: {reason}", short(id)),
         }
     }
 }

@@ -81,17 +81,17 @@ impl World {
 fn a_change_leads_to_a_model_that_is_tried_promoted_and_taken_back() {
     let mut world = World::new();
     world.node().judgements[0].drifts = 1;
-    world.says(1, 0, "drift is noticed");
+    world.says(1, 0, "drift detected");
     assert_eq!(world.pass(1_000, 0), "", "once for each change");
     world.has("candidate");
-    world.says(300, 8, "takes 10% of the keys: +0.8");
+    world.says(300, 8, "started an experiment on 10% of the keys: +0.8");
     world.has("trial");
     assert_eq!(world.pass(18, 8), "");
-    world.says(3, 8, "is promoted: +0.8");
+    world.says(3, 8, "was promoted: +0.8");
     world.has("production");
     assert_eq!(world.pass(100, 0), "");
     world.node().judgements[0].stand_in = "lru".into();
-    world.says(1, 0, "rolled back: lru hits more often on node 1");
+    world.says(1, 0, "rolled back: node 1 fell back to lru");
     world.has("rolled_back");
     assert_eq!(world.pass(100, 0), "");
 }
@@ -99,15 +99,15 @@ fn a_change_leads_to_a_model_that_is_tried_promoted_and_taken_back() {
 #[test]
 fn what_is_not_better_is_refused_at_any_time() {
     for (status, more) in [("candidate", -8), ("candidate", 0), ("trial", -8)] {
-        World::with(status).says(2_000, more, "is refused");
+        World::with(status).says(2_000, more, "was rejected");
     }
     let mut world = World::with("candidate");
     world.pass(1, 0);
     world.look.at_ms += Terms::default().pause_ms;
     world.node().judgements[0].drifts = 1;
-    world.says(1, 0, "changed again");
+    world.says(1, 0, "drifted again");
     world.look.at_ms += Terms::default().longest_ms;
-    world.says(1, 0, "no verdict in time: too little");
+    world.says(1, 0, "no conclusive result before the timeout: too few reads");
 }
 
 #[test]
@@ -115,9 +115,9 @@ fn more_hits_do_not_make_up_for_latency_or_errors() {
     World { command_ns: 90_000, ..World::with("trial") }.says(
         10,
         8,
-        "refused: a command takes 90 us, and took 5 us",
+        "rejected: mean command latency rose to 90 us from 5 us",
     );
-    World { errors: 30, ..World::with("production") }.says(10, 8, "rolled back: 2.9% of the commands fail");
+    World { errors: 30, ..World::with("production") }.says(10, 8, "rolled back: the error rate rose to 2.9%");
     let mut world = World { errors: 500, ..World::with("production") };
     assert_eq!(world.pass(3, 0), "", "a failover");
     world.errors = 0;
@@ -132,7 +132,7 @@ fn a_model_is_tried_only_when_every_node_has_verified_it() {
     world.look.nodes.insert(2, None);
     assert_eq!(world.pass(300, 8), "");
     world.look.nodes.insert(2, Some(JudgeModelsReply::default()));
-    world.says(300, 8, "refused: node 2 cannot verify it");
+    world.says(300, 8, "rejected: node 2 could not verify the model");
 }
 
 #[test]
@@ -149,10 +149,10 @@ fn a_model_is_made_now_and_then_and_not_for_every_change() {
     let mut world = World::new();
     world.look.at_ms += Terms::default().every_ms;
     assert_eq!(world.plan.next(&world.look).len(), 1);
-    world.says(1, 0, "it is time");
+    world.says(1, 0, "scheduled retraining");
     world.node().judgements[0].drifts = 1;
     assert_eq!(world.pass(179, 0), "");
-    world.says(1, 0, "drift is noticed");
+    world.says(1, 0, "drift detected");
 }
 
 #[test]
@@ -170,5 +170,5 @@ fn the_next_trainer_goes_on_with_probation_and_schedule() {
     world.node().judgements[0].stand_in = "lru".into();
     world.says(1, 0, "rolled back");
     world.look.at_ms = Terms::default().every_ms;
-    World { plan: Plan::new(Terms::default()), ..world }.says(1, 0, "it is time");
+    World { plan: Plan::new(Terms::default()), ..world }.says(1, 0, "scheduled retraining");
 }

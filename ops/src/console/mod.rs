@@ -76,7 +76,7 @@ pub(crate) async fn serve(ops: Arc<Ops>, listener: tokio::net::TcpListener) {
         cookie: format!("predis_session_{}=", listener.local_addr().map_or(0, |addr| addr.port())),
     }));
     if let Err(error) = axum::serve(listener, routes).await {
-        tracing::error!(%error, "the console has stopped");
+        tracing::error!(%error, "the console's HTTP server stopped");
     }
 }
 
@@ -95,7 +95,8 @@ impl Console {
         if is_foreign(host, header("origin")) {
             return (
                 StatusCode::FORBIDDEN,
-                "the console answers at localhost or an address, and to its own pages\n",
+                "forbidden: open the console at localhost or an IP address; cross-origin requests \
+                 are rejected\n",
             )
                 .into_response();
         }
@@ -126,7 +127,10 @@ impl Console {
             }
             ("GET", "/" | "/roi" | "/api/cluster" | "/api/roi" | "/api/series") | ("POST", "/roi") => {}
             _ => {
-                return (StatusCode::NOT_FOUND, "here are /, /roi, /api/cluster, /api/roi and /api/series\n")
+                return (
+                    StatusCode::NOT_FOUND,
+                    "not found; the available paths are /, /roi, /api/cluster, /api/roi and /api/series\n",
+                )
                     .into_response();
             }
         }
@@ -215,7 +219,7 @@ impl Console {
 
     async fn log_in(&self, token: Secret) -> Response {
         let Ok(bits) = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new()) else {
-            return self.refuse(Some("the system gives no randomness"));
+            return self.refuse(Some("cannot create a session: the system's random number generator failed"));
         };
         let id = data_encoding::HEXLOWER.encode(&bits.expose());
         match self.admit(TokenDigest::of(id.as_bytes()), Some(token)).await {
@@ -236,7 +240,7 @@ impl Console {
             let number = text.trim().parse().ok().filter(|number| (0.0..1e15).contains(number));
             number
                 .map(|number| ((*name).to_owned(), number))
-                .ok_or(format!("{name} must be a number from 0, got {text:?}"))
+                .ok_or(format!("{name} must be a non-negative number below 1e15, got {text:?}"))
         });
         lock(&self.ops.state).assumptions = numbers.collect::<Result<_, _>>()?;
         self.ops.save()

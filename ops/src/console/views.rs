@@ -7,18 +7,18 @@ use predis_types::lock;
 use serde_json::{Value, json};
 
 const CHARTS: [(&str, &[&str]); 12] = [
-    ("Hit ratio, beside other policies", &["hit_ratio", "shadow_hit_ratio"]),
-    ("Calls a second", &["calls"]),
-    ("Time of a command, µs", &["latency_us"]),
-    ("Errors a second", &["errors"]),
+    ("Hit ratio, compared with other policies", &["hit_ratio", "shadow_hit_ratio"]),
+    ("Commands per second", &["calls"]),
+    ("Mean command latency, µs", &["latency_us"]),
+    ("Errors per second", &["errors"]),
     ("Nodes up", &["nodes_up"]),
-    ("Time of an answer, ms", &["answer_ms"]),
+    ("Node response time, ms", &["answer_ms"]),
     ("Memory, bytes", &["memory_bytes"]),
     ("Keys", &["keys"]),
     ("Connections", &["connections"]),
-    ("Reads a second", &["tenant_reads"]),
-    ("Evictions a second", &["tenant_evictions"]),
-    ("Share of the hottest key", &["hottest_key_share"]),
+    ("Reads per second, by tenant", &["tenant_reads"]),
+    ("Evictions per second, by tenant", &["tenant_evictions"]),
+    ("Hottest key's share of commands", &["hottest_key_share"]),
 ];
 
 /// `audit` is `None` for a viewer who may not see it.

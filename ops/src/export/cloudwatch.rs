@@ -80,7 +80,7 @@ impl Account {
                 .filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
             match found.collect::<Vec<_>>()[..] {
                 [(_, value)] => Ok(value.trim()),
-                _ => Err(format!("{} must have one {name}", self.credentials.display())),
+                _ => Err(format!("{} must contain exactly one {name}", self.credentials.display())),
             }
         };
         let (time, hash) = (utc(crate::now(), "%Y%m%dT%H%M%SZ"), |text: &str| {

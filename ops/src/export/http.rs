@@ -31,7 +31,7 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn new(url: &str, config: &Config, has_credentials: bool) -> Result<Endpoint, String> {
-        let uri: Uri = url.parse().map_err(|error| format!("the url is none: {error}"))?;
+        let uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let host = uri.host().unwrap_or_default();
         let is_local = host == "localhost"
             || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
@@ -39,16 +39,17 @@ impl Endpoint {
             Some("http") if is_local || !has_credentials => None,
             Some("https") => {
                 let file = config
-                    .authorities_file
+                    .ca_file
                     .as_deref()
                     .or(SYSTEM_AUTHORITIES.map(Path::new).into_iter().find(|path| path.exists()));
                 Some(
-                    Tls::read(file.ok_or("the system has no authorities: set authorities_file")?, None)
+                    Tls::read(file.ok_or("no system CA certificates were found: set ca_file")?, None)
                         .map_err(|error| error.to_string())?,
                 )
             }
             _ => {
-                return Err("the url must be https, or http where it is on loopback or needs no credentials"
+                return Err("the URL must use https; http is allowed only for loopback addresses or \
+                    without credentials"
                     .to_owned());
             }
         };

@@ -113,7 +113,7 @@ impl Lane {
     pub(crate) fn give_up(&self) {
         let Counts { name, waiting, dropped, .. } = self.counts();
         if waiting + dropped > 0 {
-            tracing::warn!(name, waiting, dropped, "not everything was exported");
+            tracing::warn!(name, waiting, dropped, "shutting down with items that were not exported");
         }
     }
 
@@ -136,11 +136,11 @@ impl Lane {
                 }
                 Ok(request) => timeout(LIMIT, post(request))
                     .await
-                    .unwrap_or_else(|_| Err("no answer in time".to_owned())),
+                    .unwrap_or_else(|_| Err("request timed out".to_owned())),
                 Err(error) => Err(error),
             };
             let error =
-                answer.as_ref().map_or_else(Clone::clone, |answer| format!("status {}", answer.status));
+                answer.as_ref().map_or_else(Clone::clone, |answer| format!("HTTP status {}", answer.status));
             let (Answer { status, retry_after_s, body }, count) =
                 (answer.unwrap_or_default(), batch.len() as u64);
             match status {
@@ -214,7 +214,7 @@ impl Lane {
                 counts.waiting,
                 counts.dropped,
                 "export: {}",
-                counts.error.as_deref().unwrap_or("it works again")
+                counts.error.as_deref().unwrap_or("recovered")
             );
         }
     }

@@ -5,7 +5,9 @@ pub const LEAST_SAMPLES: u64 = 500;
 
 /// There are too few samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the population stability index needs at least {LEAST_SAMPLES} samples of each, got {0}")]
+#[error(
+    "the population stability index needs at least {LEAST_SAMPLES} samples of each distribution, got {0}"
+)]
 pub struct TooFewSamples(pub u64);
 
 /// The index of two samples, by how many of each are in every bin. In a bin that has none of one sample, half a one is

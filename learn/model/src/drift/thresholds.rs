@@ -22,7 +22,7 @@ impl Thresholds {
     pub const DEFAULT: &str = "distance=0.15,stability=0.25,predictions=1,loss=0.05,votes=2";
 
     /// What can be written.
-    pub const RULE: &str = "NAME=NUMBER with commas between, each above 0: distance and loss up to 1, stability and \
+    pub const RULE: &str = "comma-separated NAME=NUMBER pairs, each above 0: distance and loss up to 1, stability and \
                             predictions up to 100, votes a whole number up to 5";
 }
 
