@@ -120,7 +120,7 @@ impl Spool {
                 return Err(ExportError::Full(self.folder.path.clone(), self.limits.free_bytes));
             }
             let file = self.folder.write(*at_ms, bytes).map_err(failed)?;
-            tracing::info!(file, events, "wrote an access log");
+            tracing::info!(file, events, "access log written");
             self.counts.files += 1;
             self.counts.written += events;
             self.waiting.pop_front();

@@ -140,7 +140,7 @@ impl Lane {
                 Err(error) => Err(error),
             };
             let error =
-                answer.as_ref().map_or_else(Clone::clone, |answer| format!("HTTP status {}", answer.status));
+                answer.as_ref().map_or_else(Clone::clone, |answer| format!("status {}", answer.status));
             let (Answer { status, retry_after_s, body }, count) =
                 (answer.unwrap_or_default(), batch.len() as u64);
             match status {
