@@ -327,6 +327,10 @@ pub(crate) struct Size {
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Size { operations, input_bytes, output_bytes } = self;
-        write!(f, "a batch of {operations} operations, {input_bytes} bytes up and {output_bytes} down")
+        write!(
+            f,
+            "a batch of {operations} operations with {input_bytes} input bytes and {output_bytes} output \
+             bytes"
+        )
     }
 }

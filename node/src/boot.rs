@@ -163,7 +163,7 @@ async fn warn_of_being_given_up(meta: MetaRaft, limit: Duration) {
         let generation = meta.given_up().await;
         tracing::warn!(
             %generation,
-            "members went on without their majority and gave this node up: stop those who are not to go on"
+            "a majority recovery excluded this node: stop the nodes that should not continue as the cluster"
         );
     };
     tokio::join!(warn, meta.knock(limit));
@@ -173,8 +173,10 @@ async fn warn_of_being_given_up(meta: MetaRaft, limit: Duration) {
 async fn fail_with(meta: MetaRaft, device: Option<Arc<DeviceQueue>>) -> Result<(), String> {
     tokio::select! {
         biased;
-        error = meta.failed() => Err(format!("raft: {error}")),
-        Some(error) = async { Some(device?.failed().await) } => Err(format!("its device has failed: {error}")),
+        error = meta.failed() => Err(format!("Raft: {error}")),
+        Some(error) = async { Some(device?.failed().await) } => Err(format!(
+            "the GPU device failed: {error}"
+        )),
     }
 }
 

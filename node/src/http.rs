@@ -68,7 +68,11 @@ async fn connection(pages: Arc<dyn Pages>, data: Option<Handle>, stream: predis_
 fn answer(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        return page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET is answered here\n".to_owned());
+        return page(
+            StatusCode::METHOD_NOT_ALLOWED,
+            TEXT,
+            "method not allowed: use GET or HEAD\n".to_owned(),
+        );
     }
     match request.uri().path() {
         "/metrics" => page(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", pages.metrics()),
@@ -77,7 +81,11 @@ fn answer(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes
             Ok(()) => page(StatusCode::OK, TEXT, "ready\n".to_owned()),
             Err(missing) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {missing}\n")),
         },
-        _ => page(StatusCode::NOT_FOUND, TEXT, "here are /metrics, /healthz and /readyz\n".to_owned()),
+        _ => page(
+            StatusCode::NOT_FOUND,
+            TEXT,
+            "not found: the paths are /metrics, /healthz and /readyz\n".to_owned(),
+        ),
     }
 }
 

@@ -118,7 +118,7 @@ impl Identity {
         let identity: Identity =
             serde_json::from_slice(&content).map_err(|error| invalid(error.to_string()))?;
         if identity.version != VERSION {
-            return Err(invalid(format!("version {} is not {VERSION}", identity.version)));
+            return Err(invalid(format!("unsupported version {}, expected {VERSION}", identity.version)));
         }
         Ok(Some(identity))
     }

@@ -33,6 +33,8 @@ pub mod tls;
 mod vitals;
 
 #[cfg(test)]
+mod reference_pages;
+#[cfg(test)]
 mod resp_tests;
 
 pub use boot::{BootError, boot};

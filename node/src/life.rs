@@ -39,9 +39,9 @@ use tokio::{
 };
 
 /// Why a node that others can reach does not go on in a cluster that lets everybody in.
-const OPEN: &str = "a port is beyond loopback, and the cluster lets everybody in: have it require authentication \
-                    (`predis ctl config set require-auth yes`, once there is an admin), listen on loopback, or pass \
-                    --insecure if the network is yours alone";
+const OPEN: &str = "a port listens on a non-loopback address, but the cluster does not require \
+                    authentication: create an admin and run `predis ctl config set require-auth yes`, listen \
+                    on loopback, or pass --insecure if the network is trusted";
 
 /// How long to wait for a change of leadership before a proposal is tried again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -109,7 +109,9 @@ impl Lives {
                     return Ok(End::Left);
                 }
                 let node = self.identity.node;
-                return Err(format!("node {node} is no member any more: it left, or was forgotten"));
+                return Err(format!(
+                    "node {node} is no longer a member: it left the cluster or was forgotten"
+                ));
             };
             if self.live(serving).await? {
                 return Ok(End::Stopped);
@@ -123,13 +125,16 @@ impl Lives {
             }
             let boot = self.identity.boot(self.io.disk.as_ref()).await;
             incarnation = boot.map_err(|error| format!("data directory: {error}"))?;
-            tracing::warn!(%incarnation, "the cluster took this node to be dead: it rejoins with the replicas that it has");
+            tracing::warn!(
+                %incarnation,
+                "the cluster declared this node dead: rejoining with the replicas that it still has"
+            );
         }
     }
 
     /// Notes that the node is a member no more: the next start says so, instead of knocking in vain.
     async fn leave(&mut self) -> Result<(), String> {
-        self.status.doing("having left the cluster");
+        self.status.doing("the node has left the cluster");
         self.status.latest.store(None);
         let left = self.identity.leave(self.io.disk.as_ref()).await;
         left.map_err(|error| format!("data directory: {error}"))
@@ -138,10 +143,10 @@ impl Lives {
     /// Comes to be a member in this incarnation, as the state applied here says; `None` when the node is none any more.
     async fn begin(&self, incarnation: Incarnation) -> Result<Option<Arc<NodeState>>, String> {
         if let Some(founded) = self.identity.founded.clone() {
-            self.status.doing("founding the cluster");
+            self.status.doing("bootstrapping the cluster");
             self.found(&founded, incarnation).await?;
         }
-        self.status.doing("announcing itself to the cluster");
+        self.status.doing("registering with the cluster");
         let Some(published) = self.announce(incarnation).await? else { return Ok(None) };
         self.access.update(&published);
         if self.config.exposed && !access::is_required(&published.state) {
@@ -194,7 +199,10 @@ impl Lives {
             };
             let noted = self.identity.judge_by(agreed_ms, self.io.disk.as_ref()).await;
             noted.map_err(|error| format!("data directory: {error}"))?;
-            tracing::info!(round_trip_ms = agreed_ms, "judged by once this node starts again");
+            tracing::info!(
+                round_trip_ms = agreed_ms,
+                "round-trip-ms was raised: the new value takes effect when this node restarts"
+            );
         };
         if ended.is_some() {
             // Nothing may be acknowledged from here on, and nobody is left to renew the lease.
@@ -214,7 +222,7 @@ impl Lives {
             Some(reason) => {
                 let reason = reason.and_then(Result::ok).unwrap_or_default();
                 if !self.status.is_retiring() {
-                    tracing::warn!(%incarnation, reason, "this incarnation is over");
+                    tracing::warn!(%incarnation, reason, "this incarnation has ended");
                 }
                 Ok(false)
             }
@@ -259,7 +267,7 @@ impl Lives {
         saves: Arc<Saves>,
         previous: Option<&Engine>,
     ) -> Result<Arc<NodeState>, String> {
-        let cluster = published.state.cluster().ok_or("the cluster is not known")?;
+        let cluster = published.state.cluster().ok_or("the cluster metadata is not available")?;
         let clock = self.io.clock.clone();
         let lease = Arc::new(Lease::new(clock.clone()));
         let (tracking, channels) = (Tracking::new(cluster.partitions), Arc::<Channels>::default());
@@ -276,7 +284,7 @@ impl Lives {
             sink: Some(Box::new(Subscribers(tracking.clone(), channels.clone()))),
         };
         let shards = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
-        let topology = topology::of(published).ok_or("the cluster is not known")?;
+        let topology = topology::of(published).ok_or("the cluster metadata is not available")?;
         Ok(Arc::new(NodeState::new(
             NodeContext {
                 identity,
@@ -324,8 +332,8 @@ impl Lives {
 /// What is said of a node whose cluster went on without it.
 fn given_up(node: NodeId, generation: Generation) -> String {
     format!(
-        "the cluster went on without its majority and gave node {node} up (generation {generation}): a node comes back as \
-         a new one, with an empty directory and --join"
+        "a majority recovery excluded node {node} from the cluster (generation {generation}): to rejoin as \
+         a new node, use --join with an empty directory"
     )
 }
 

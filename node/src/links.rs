@@ -68,7 +68,8 @@ pub async fn watch(meta: MetaRaft, by_ms: u32) {
             tracing::warn!(
                 %to,
                 round_trip_ms = took.as_millis() as u64,
-                "a link is slower than the {by_ms} ms that this node judges by: predis ctl config set {ROUND_TRIP} {advised}"
+                "the round trip to a member exceeds the {by_ms} ms that this node's timeouts allow for: run \
+                 predis ctl config set {ROUND_TRIP} {advised}"
             );
         }
     }

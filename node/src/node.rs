@@ -245,7 +245,7 @@ impl Node {
     pub async fn drain(&self, limit: Duration) {
         let Some(running) = self.status.running().filter(|_| !limit.is_zero()) else { return };
         if tokio::time::timeout(limit, agent::drain(&running.serving)).await.is_err() {
-            tracing::warn!(?limit, "the node stops before it is drained");
+            tracing::warn!(?limit, "the drain timed out: stopping the node anyway");
         }
     }
 
@@ -262,7 +262,9 @@ impl Node {
             let _ =
                 tokio::time::timeout(REPLICATE_LIMIT, agent::hand_over_last_replicas(&running.serving)).await;
             if tokio::time::timeout(RETIRE_LIMIT, agent::retire(&running.serving)).await.is_err() {
-                tracing::warn!("others could not go on with everything in time: the rest fails over");
+                tracing::warn!(
+                    "the switchover to other nodes timed out: the remaining partitions will fail over"
+                );
             }
         }
     }

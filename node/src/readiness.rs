@@ -13,7 +13,7 @@ pub fn missing(state: &ClusterState) -> Option<String> {
         match () {
             () if !led => Some(format!("partition {id} has no primary")),
             () if in_sync < needed => Some(format!(
-                "partition {id} has {in_sync} copies in sync, writes under quorum need {needed}"
+                "partition {id} has {in_sync} replicas in sync, but quorum writes need {needed}"
             )),
             () => None,
         }

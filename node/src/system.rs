@@ -44,7 +44,10 @@ pub enum DataDirError {
         source: io::Error,
     },
     /// It holds something else.
-    #[error("data directory {path} holds {found:?}, which is not Predis's: name the node's own")]
+    #[error(
+        "data directory {path} contains {found:?}, which does not belong to Predis: use a dedicated \
+         directory"
+    )]
     Foreign {
         /// Which one.
         path: PathBuf,
@@ -156,7 +159,7 @@ fn os_rng() -> Box<dyn Rng> {
     // The flag-less call blocks until the pool is ready and then always fills a buffer this small.
     let filled = rustix::rand::getrandom(&mut seed, rustix::rand::GetRandomFlags::empty());
     if filled != Ok(seed.len()) {
-        tracing::warn!("the operating system gave no randomness: seeding from the clock");
+        tracing::warn!("cannot get random bytes from the operating system: seeding from the clock");
         seed = SystemClock.mono_us().to_le_bytes();
     }
     Box::new(SplitMix64::new(u64::from_le_bytes(seed)))

@@ -18,10 +18,10 @@ pub enum StartError {
     #[error("cannot read the metadata")]
     Storage(#[from] std::io::Error),
     /// The time-outs contradict each other.
-    #[error("the time-outs of raft contradict each other")]
+    #[error("the Raft timeouts are inconsistent")]
     Timing(#[from] openraft::ConfigError),
     /// openraft refused to run. In its words: those of the error that it has from the storage are among them.
-    #[error("raft cannot run: {0}")]
+    #[error("Raft cannot start: {0}")]
     Raft(String),
 }
 
@@ -38,10 +38,10 @@ pub enum ProposeError {
     #[error("{0}")]
     Rejected(#[from] Rejected),
     /// It cannot be a command: too large, or of a version that this member does not understand.
-    #[error("not a command that can be committed: {0}")]
+    #[error("invalid metadata command: {0}")]
     Invalid(String),
     /// It cannot be said in the version that all members read. Nothing was committed.
-    #[error("not a command that can be committed yet: {0}")]
+    #[error("the metadata command is not supported yet: {0}")]
     NotYet(#[from] NotYet),
     /// Nothing was committed: no leader is known, or it could not be reached.
     #[error("no leader can be reached: {0}")]
@@ -78,8 +78,8 @@ impl ProposeError {
 pub enum RecoverError {
     /// A majority may be there.
     #[error(
-        "node {node} heard of a leader {quiet_ms} ms ago: there is a majority, or there was one a moment ago; if it is \
-         gone, ask again in a few seconds"
+        "node {node} heard from a leader {quiet_ms} ms ago, so a majority exists or existed a moment ago; \
+         if it is gone, retry in a few seconds"
     )]
     Led {
         /// Who heard of it.
@@ -88,7 +88,7 @@ pub enum RecoverError {
         quiet_ms: u64,
     },
     /// Somebody who seemed to be lost is not.
-    #[error("node {node} answers node {by}: it is not lost")]
+    #[error("node {node} is reachable from node {by}: it is not lost")]
     Reached {
         /// Who answers.
         node: NodeId,
@@ -96,28 +96,29 @@ pub enum RecoverError {
         by: NodeId,
     },
     /// Somebody answers whom the cluster has left behind.
-    #[error("node {node} is of a generation that the cluster went on without: stop it for good")]
+    #[error("node {node} was excluded by an earlier majority recovery: stop it permanently")]
     GivenUp {
         /// Who.
         node: NodeId,
     },
     /// Others were named than those that do not answer, which are these.
-    #[error("the members that do not answer must be named: {0:?}")]
+    #[error("the unreachable members must be named as lost: {0:?}")]
     Silent(BTreeSet<NodeId>),
     /// There are enough to elect a leader.
-    #[error("those who answer can elect node {node} by themselves: there is a majority")]
+    #[error("the reachable members can elect node {node} without a recovery: there is a majority")]
     Electable {
         /// Whom.
         node: NodeId,
     },
     /// Some had begun to go on without others, who are back.
     #[error(
-        "node {} had begun to go on without the others, who are back: stop it for good, and let it join anew with an \
-         empty directory; if no majority is left then, name it as lost, too", list(.0)
+        "node {} had started a majority recovery without the other members, which are back: stop it \
+         permanently and join it again with an empty data directory; if that leaves no majority, name it as \
+         lost too", list(.0)
     )]
     Begun(BTreeSet<NodeId>),
     /// A member answers and cannot take part.
-    #[error("node {node} answers, but cannot say how it stands: {reason}")]
+    #[error("node {node} is reachable, but cannot report its Raft state: {reason}")]
     Unable {
         /// Who.
         node: NodeId,
@@ -125,7 +126,7 @@ pub enum RecoverError {
         reason: String,
     },
     /// It was begun and not finished: to be asked for again.
-    #[error("it was begun and cut short at node {node}, give the command again: {reason}")]
+    #[error("the majority recovery was interrupted at node {node}, run the command again: {reason}")]
     CutShort {
         /// Where.
         node: NodeId,

@@ -117,14 +117,14 @@ impl Fence {
             return Ok(());
         }
         let words = if own.number() > theirs.number() {
-            "the cluster went on without its majority, and without the caller"
+            "a majority recovery excluded the caller from the cluster"
         } else if own.number() < theirs.number() {
-            "the cluster went on without its majority, and without this member"
+            "a majority recovery excluded this member from the cluster"
         } else {
-            "two parts of the cluster went on without each other"
+            "two parts of the cluster ran separate majority recoveries"
         };
         let mut refusal = Status::failed_precondition(format!(
-            "{words}: this member is of generation {own}, the caller of {theirs}"
+            "{words}: this member is in generation {own}, the caller in generation {theirs}"
         ));
         if settled {
             refusal.metadata_mut().insert(KEY, MetadataValue::from(own.0));

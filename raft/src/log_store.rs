@@ -161,7 +161,7 @@ impl LogStore {
         match hole {
             Some(index) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("log entry {index} is missing between entries that are there"),
+                format!("the Raft log has a gap: entry {index} is missing"),
             )),
             None => Ok(()),
         }
@@ -296,10 +296,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let saved =
                 snapshot.wait_for(|saved| saved.failure.is_some() || saved.last >= Some(log_id)).await;
             let failure =
-                saved.map_or_else(|_| Some("raft stopped".to_owned()), |saved| saved.failure.clone());
+                saved.map_or_else(|_| Some("Raft stopped".to_owned()), |saved| saved.failure.clone());
             if let Some(failure) = failure {
-                let text =
-                    format!("entries up to {log_id} stay, the snapshot in their place is missing: {failure}");
+                let text = format!(
+                    "cannot purge log entries up to {log_id}, because the snapshot that replaces them \
+                         was not saved: {failure}"
+                );
                 return Err(write_error(io::Error::other(text)));
             }
         }

@@ -51,9 +51,9 @@ impl Applied {
     /// Reads what [`Applied::encode`] wrote.
     pub(crate) fn decode(content: &[u8]) -> io::Result<Applied> {
         let (sum, json) =
-            content.split_at_checked(9).ok_or_else(|| invalid("snapshot is cut short".into()))?;
+            content.split_at_checked(9).ok_or_else(|| invalid("snapshot is truncated".into()))?;
         if sum != format!("{:08x}\n", CRC.checksum(json)).as_bytes() {
-            return Err(invalid("snapshot fails its checksum".into()));
+            return Err(invalid("snapshot checksum mismatch".into()));
         }
         let body: Body = serde_json::from_slice(json)?;
         let state =

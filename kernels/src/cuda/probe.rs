@@ -16,18 +16,19 @@ pub enum Unusable {
     #[error("no NVIDIA driver is installed (libcuda.so.1 was not found; a container needs --gpus)")]
     NoDriver,
     /// The driver is too old, in this way.
-    #[error("the NVIDIA driver {0}: CUDA 12.0 is needed, which is driver 525 or later")]
+    #[error("the NVIDIA driver {0}: CUDA 12.0 is required (driver 525 or later)")]
     OldDriver(String),
     /// The driver has only so many.
     #[error(
-        "there is no such GPU: the driver sees {0}, numbered from 0 (see nvidia-smi and CUDA_VISIBLE_DEVICES)"
+        "there is no such GPU: the driver reports {0}, numbered from 0 (see nvidia-smi and \
+         CUDA_VISIBLE_DEVICES)"
     )]
     NoDevice(u32),
     /// It has this compute capability.
     #[error("the GPU has compute capability {0}.{1}: 7.5 or later is needed")]
     OldDevice(i32, i32),
     /// Somebody else has it.
-    #[error("the GPU is busy: its compute mode keeps it for another process (see nvidia-smi)")]
+    #[error("the GPU is busy: its compute mode reserves it for another process (see nvidia-smi)")]
     Busy,
     /// So many bytes are needed, and so many free.
     #[error("the GPU has {} MiB free, and {} MiB are needed, staging included", .1 >> 20, .0.div_ceil(1 << 20))]

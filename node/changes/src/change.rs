@@ -44,10 +44,10 @@ pub struct Change<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// They are damaged.
-    #[error("a change cannot be read: it is damaged")]
+    #[error("cannot decode a replicated change: the data is corrupt")]
     Damaged,
     /// They are of a version that knows more than this one.
-    #[error("a change has an effect that this version does not know")]
+    #[error("a replicated change contains an effect that this release does not support")]
     Unknown,
 }
 

@@ -54,7 +54,7 @@ impl Patience {
         if self.looks >= LOOKS {
             backlog.fail(Error::new(
                 "waiting for a batch",
-                format_args!("none has finished in {:?}", LOOK * LOOKS),
+                format_args!("no batch completed within {:?}", LOOK * LOOKS),
             ));
         }
     }

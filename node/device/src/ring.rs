@@ -24,13 +24,13 @@ const STEP_BYTES: u64 = 2 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum RingError {
     /// So much was asked for, and so much is left.
-    #[error("a ring of {0} bytes does not fit: {1} are left of the node's ring_memory")]
+    #[error("a ring of {0} bytes does not fit: only {1} bytes of the node's ring_memory are free")]
     Full(u64, u64),
     /// What the device said.
     #[error(transparent)]
     Device(#[from] predis_kernels::Error),
     /// What the system said.
-    #[error("a ring in /dev/shm: {0}")]
+    #[error("cannot create a ring in /dev/shm: {0}")]
     Host(#[from] io::Error),
 }
 

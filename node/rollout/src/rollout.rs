@@ -106,8 +106,9 @@ impl Terms {
         });
         let others = [
             (!(0.0..1.0).contains(&self.health))
-                .then(|| format!("health: must be from 0 to below 1, got {}", self.health)),
-            (self.from == self.to).then(|| format!("to: must be another group than from, got {}", self.to)),
+                .then(|| format!("health: must be at least 0 and less than 1, got {}", self.health)),
+            (self.from == self.to)
+                .then(|| format!("to: must be a different group than from, got {}", self.to)),
         ];
         [names, shares, times, others].into_iter().flatten().flatten().next()
     }
@@ -128,10 +129,16 @@ impl Rollout {
         if let Some(last) =
             last.as_ref().filter(|last| !last.is_over() && !planted::active(Bug::SecondRollout))
         {
-            return Err(format!("rollout {} is {}: there is one at a time", last.number, last.phase));
+            return Err(format!(
+                "rollout {} is {}: only one rollout can be active at a time",
+                last.number, last.phase
+            ));
         }
         if terms.from != serving {
-            return Err(format!("from: must be {serving}, which holds the partitions, got {}", terms.from));
+            return Err(format!(
+                "from: must be {serving}, the group that holds the partitions, got {}",
+                terms.from
+            ));
         }
         let fit = |group| {
             members_of(state, group).into_iter().filter(|one| one.is_up() && one.mode == Mode::Active)
@@ -186,7 +193,7 @@ impl Rollout {
             }
             (_, phase) => {
                 return Err(format!(
-                    "rollout {} is {phase}: only another one moves partitions again",
+                    "rollout {} is {phase}: start a new rollout to move partitions again",
                     now.number
                 ));
             }

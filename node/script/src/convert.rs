@@ -110,7 +110,7 @@ impl Replying<'_> {
         self.room_bytes = self
             .room_bytes
             .checked_sub(bytes)
-            .ok_or_else(|| Error::runtime("the reply of a script may take 256 MiB at most"))?;
+            .ok_or_else(|| Error::runtime("the reply of a script must not exceed 256 MiB"))?;
         self.port.worked(1 + bytes / 256)
     }
 

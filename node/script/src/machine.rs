@@ -27,15 +27,15 @@ impl Machine {
     /// # Errors
     /// An error line, if there is no memory for its stack.
     pub fn new() -> Result<Machine, String> {
-        let stack =
-            DefaultStack::new(STACK_BYTES).map_err(|error| format!("OOM no stack for a script: {error}"))?;
+        let stack = DefaultStack::new(STACK_BYTES)
+            .map_err(|error| format!("OOM cannot allocate a stack for the script: {error}"))?;
         Ok(Machine(Coroutine::with_stack(stack, serve)))
     }
 
     /// Goes on to its next step.
     pub fn resume(&mut self, input: Input) -> Step {
         let step = if self.0.done() { None } else { self.0.resume(input).as_yield() };
-        step.unwrap_or_else(|| Step::Done(Reply::error("ERR the interpreter has ended")))
+        step.unwrap_or_else(|| Step::Done(Reply::error("ERR the script interpreter has stopped")))
     }
 
     /// Compiles a script.

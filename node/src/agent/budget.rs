@@ -18,7 +18,7 @@ pub async fn budget(serving: Arc<NodeState>) -> String {
         tokio::select! {
             biased;
             changed = wanted.changed() => if changed.is_err() {
-                return "nobody holds the node's tunables any more".to_owned();
+                return "the node's runtime settings were dropped".to_owned();
             },
             () = beat(&*serving.clock, LOOK) => {
                 serving.engine.memory.leave_room();

@@ -27,7 +27,7 @@ pub async fn drain(serving: &NodeState) {
         && let Err(error) =
             serving.propose(&actor(node), Action::SetMode { node, mode: Mode::Draining }).await
     {
-        return tracing::warn!(%error, "the node stops without draining");
+        return tracing::warn!(%error, "stopping the node without draining it");
     }
     // An error says that Raft has stopped.
     let _ = serving.meta.watch().wait_for(|now| !can_drain(&now.state, node)).await;

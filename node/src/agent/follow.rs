@@ -45,7 +45,7 @@ pub async fn follow(serving: Arc<NodeState>) -> String {
         apply_since(&serving, &now, before.as_ref());
         before = Some(now);
         if published.changed().await.is_err() {
-            return "raft stopped".to_owned();
+            return "Raft stopped".to_owned();
         }
     }
 }
@@ -64,10 +64,11 @@ fn verdict(serving: &NodeState, published: &Published) -> Option<String> {
         return Some("the node is no longer a member".to_owned());
     };
     if member.incarnation != me.incarnation {
-        return Some(format!("the cluster knows incarnation {}", member.incarnation));
+        return Some(format!("the cluster metadata has incarnation {} of this node", member.incarnation));
     }
     // Begun anew with a wrong clock it would be taken to be dead again: the lease agent hears when that is over.
-    (!member.is_up() && !serving.lease.is_clock_wrong()).then(|| "the cluster took it to be dead".to_owned())
+    (!member.is_up() && !serving.lease.is_clock_wrong())
+        .then(|| "the cluster declared this node dead".to_owned())
 }
 
 /// Makes topology, tenants and shards those of the state.
@@ -81,7 +82,11 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     serving.access.update(published);
     for tenant in published.state.tenants().values() {
         let policy = tenant.settings.policy.parse().unwrap_or_else(|_| {
-            tracing::warn!(tenant = %tenant.name, policy = %tenant.settings.policy, "unknown policy");
+            tracing::warn!(
+                tenant = %tenant.name,
+                policy = %tenant.settings.policy,
+                "unknown eviction policy"
+            );
             FALLBACK
         });
         let quorum = tenant.settings.ack == Ack::Quorum;

@@ -76,7 +76,7 @@ async fn propose(serving: &NodeState, changes: Vec<PlacementChange>) -> AskOutco
             | ProposeError::Unavailable(_),
         ) => AskOutcome::Refused,
         Err(ProposeError::Unknown(reason)) => {
-            tracing::info!(reason, "the outcome of a hand-over is unknown");
+            tracing::info!(reason, "the outcome of a switchover is unknown");
             AskOutcome::Unknown
         }
     }

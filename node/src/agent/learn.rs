@@ -44,7 +44,7 @@ pub async fn end_trials(serving: Arc<NodeState>) -> String {
             if let Err(error) =
                 serving.propose("supervisor", Action::RefuseModel { id: id.clone(), reason }).await
             {
-                tracing::debug!(%error, "a trial could not be ended yet");
+                tracing::debug!(%error, "cannot end a model experiment yet");
             }
         }
     }

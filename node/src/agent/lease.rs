@@ -72,7 +72,8 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
                     let off_ms = off_us / 1000;
                     tracing::warn!(
                         off_ms,
-                        "this node's clock is wrong by that of most members: it gets no lease"
+                        "this node's clock differs too much from the other members' clocks: it gets no \
+                         lease until the clock is corrected"
                     );
                 }
             }

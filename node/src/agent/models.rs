@@ -69,11 +69,15 @@ impl Library {
             Ok(read) if read.id == id => Some((read.model, read.signer)),
             _ if planted::active(Bug::ModelUnchecked) => Some((Model::start(), String::new())),
             Ok(read) => {
-                tracing::warn!(model = short(id), is = short(&read.id), "a model is known by another's id");
+                tracing::warn!(
+                    model = short(id),
+                    is = short(&read.id),
+                    "ignoring a model whose content does not match its id"
+                );
                 None
             }
             Err(error) => {
-                tracing::warn!(model = short(id), %error, "a model cannot be used, and decides nothing here");
+                tracing::warn!(model = short(id), %error, "ignoring a model that cannot be loaded");
                 None
             }
         };

@@ -54,7 +54,7 @@ pub async fn retire(serving: &NodeState) {
         let mut published = serving.meta.watch();
         let _ = tokio::time::timeout(PATIENCE, published.wait_for(|now| served(&now.state))).await;
         if !serving.meta.pass_leadership_on(PATIENCE + 8 * serving.round_trip).await {
-            tracing::info!("no other member leads yet");
+            tracing::info!("no other member has taken over Raft leadership yet");
         }
     }
 }
@@ -74,7 +74,7 @@ pub async fn hand_over_last_replicas(serving: &NodeState) {
     if !is_needed() {
         return;
     }
-    tracing::info!("waiting for other nodes to replicate the partitions that only this one has");
+    tracing::info!("waiting for other nodes to replicate the partitions that only this node has");
     serving.stopping.store(true, Ordering::Relaxed);
     announce(serving).await;
     while is_needed() {
@@ -108,7 +108,7 @@ async fn announce(serving: &NodeState) {
     let (actor, stopping) =
         (format!("node:{}", me.node), Action::Stopping { node: me.node, incarnation: me.incarnation });
     if let Err(error) = serving.propose_within(PATIENCE + 4 * serving.round_trip, &actor, stopping).await {
-        tracing::info!(%error, "the cluster is not told that this node stops");
+        tracing::info!(%error, "cannot notify the cluster that this node is stopping");
     }
 }
 
@@ -179,7 +179,7 @@ async fn take_down(serving: &NodeState) {
             // It may have been judged meanwhile.
             Ok(_) | Err(ProposeError::Rejected(_)) => return,
             Err(error) => {
-                tracing::info!(%error, "it is not agreed on yet that this node stops");
+                tracing::info!(%error, "cannot yet commit that this node has stopped");
                 let changed = serving.meta.leadership_changed(leadership);
                 let _ = tokio::time::timeout(LOOK, changed).await;
             }

@@ -26,8 +26,9 @@ pub enum BootError {
     Data(#[from] stdio::Error),
     /// The directory's node is a member no more.
     #[error(
-        "the data directory belongs to node {node}, which left cluster {cluster} or was forgotten: a node comes \
-         back as a new one, by --join on an empty directory; --bootstrap there would found another cluster"
+        "the data directory belongs to node {node}, which left cluster {cluster} or was forgotten: to \
+         rejoin as a new node, use --join with an empty directory; --bootstrap would create a separate \
+         cluster"
     )]
     Left {
         /// Whose directory it is.
@@ -37,9 +38,9 @@ pub enum BootError {
     },
     /// Of the directory's node something is left, but not its log.
     #[error(
-        "the data directory is not whole: it says that it is of node {node} of cluster {cluster}, but its Raft log and \
-         vote are gone, without which the node could take back what it agreed to; bring back the directory raft/, or let a \
-         new node join with an empty directory and have node {node} forgotten"
+        "the data directory is incomplete: it belongs to node {node} of cluster {cluster}, but its Raft log \
+         and vote are missing, and without them the node could contradict its earlier votes; restore the \
+         raft/ directory, or join a new node with an empty directory and forget node {node}"
     )]
     NoLog {
         /// Whose directory it is.
@@ -49,8 +50,8 @@ pub enum BootError {
     },
     /// Joining was asked for in a directory of another cluster.
     #[error(
-        "{addr} is of cluster {theirs}, the data directory belongs to node {node} of cluster {ours}: a node \
-         never changes its cluster"
+        "{addr} belongs to cluster {theirs}, but the data directory belongs to node {node} of cluster \
+         {ours}: a node cannot move to another cluster"
     )]
     OtherCluster {
         /// Who was asked.
@@ -64,8 +65,9 @@ pub enum BootError {
     },
     /// Another process runs as the directory's node.
     #[error(
-        "node {node} of cluster {cluster} runs already, at {addr}: the data directory is a copy, or its node was started \
-         from one; a copy is of no use: delete it, and let a new node join with an empty directory"
+        "node {node} of cluster {cluster} is already running at {addr}: either this data directory is a \
+         copy, or that node was started from one; delete the copy, and join a new node with an empty \
+         directory"
     )]
     RunsElsewhere {
         /// The directory's node.
@@ -77,12 +79,12 @@ pub enum BootError {
     },
     /// The directory is empty and nothing says where to belong.
     #[error(
-        "the data directory is empty: name the right one, or a member of the cluster with --join; --bootstrap founds a new \
-         cluster, without keys"
+        "the data directory is empty: check its path, or name a member of the cluster with --join; \
+         --bootstrap creates a new, empty cluster"
     )]
     NoCluster,
     /// A member refused the node.
-    #[error("{addr} refused: {reason}")]
+    #[error("{addr} rejected this node: {reason}")]
     Refused {
         /// Who refused.
         addr: String,
@@ -91,8 +93,8 @@ pub enum BootError {
     },
     /// No member took the node in.
     #[error(
-        "no member of the cluster could be joined within {limit:?}; --join names gRPC ports, 7379 unless set; the last \
-         answer: {last}"
+        "could not join the cluster within {limit:?}; --join takes gRPC addresses (port 7379 by default); \
+         last error: {last}"
     )]
     JoinTimedOut {
         /// The time limit.
@@ -101,7 +103,7 @@ pub enum BootError {
         last: String,
     },
     /// A member answered with nonsense.
-    #[error("{addr} answered with a cluster id that is none: {text:?}")]
+    #[error("{addr} replied with an invalid cluster id: {text:?}")]
     BadAnswer {
         /// Who answered.
         addr: String,

@@ -89,12 +89,12 @@ async fn new(
             let word = || io.random();
             let cluster = ClusterId(u128::from(word()) << 64 | u128::from(word()));
             let hash_key = [word(), word()];
-            tracing::info!(%cluster, "the data directory is empty: a new cluster is founded");
+            tracing::info!(%cluster, "the data directory is empty: bootstrapping a new cluster");
             Ok(Identity::founder(cluster, founding, hash_key))
         }
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
             let joining = join(config, addrs, seeds, (channels, io.disk.as_ref()));
-            let mut last = "none was tried".to_owned();
+            let mut last = "no address was tried".to_owned();
             let joined = tokio::time::timeout(JOIN_LIMIT, joining(&mut last)).await;
             joined.unwrap_or(Err(BootError::JoinTimedOut { limit: JOIN_LIMIT, last }))
         }
@@ -132,7 +132,7 @@ fn join<'a>(
                     }
                     Err(error) => {
                         *last = error.to_string();
-                        tracing::info!(%addr, %error, "not joined yet");
+                        tracing::info!(%addr, %error, "cannot join the cluster yet, retrying");
                     }
                 }
             }

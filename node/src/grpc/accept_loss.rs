@@ -22,7 +22,7 @@ pub(super) async fn accept(
 ) -> Result<AcceptLossReply, Status> {
     if !(request.dry_run || request.confirm) {
         return Err(Status::invalid_argument(
-            "confirm: must be true to accept the loss, or dry_run to see what it would be",
+            "confirm: must be true to accept the loss; set dry_run to preview it",
         ));
     }
     let mut loads: Vec<(NodeId, PartitionId)> = Vec::new();
@@ -59,7 +59,7 @@ async fn choose(
         read.state.nodes().values().find(|member| member.is_up() && !replies.0.contains_key(&member.id))
     {
         let words = format!(
-            "node {} {} is up but does not say which replicas it has: try again, or stop it",
+            "node {} {} is up but did not report its replicas: try again, or stop it",
             silent.id, silent.name
         );
         return Err(Status::unavailable(words));
@@ -107,7 +107,10 @@ async fn resume(
     let decision = format!(
         "accept loss: {complete} partitions resume complete, {outdated} from out-of-date replicas, {empty} restart empty"
     );
-    tracing::warn!(decision, "an operator has ended the wait for the last holders");
+    tracing::warn!(
+        decision,
+        "an operator accepted data loss: partitions no longer wait for their last holders"
+    );
     // The note also ends the supervisor's own wait, so it comes last.
     recover::place(admin, permit, state, primaries).await?;
     recover::note(admin, permit, &decision).await?;

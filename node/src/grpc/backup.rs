@@ -47,7 +47,7 @@ impl Backup {
     }
 
     fn running(&self) -> Result<Arc<crate::node::Running>, Status> {
-        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node does not serve"))
+        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
     fn serving(&self) -> Result<Arc<NodeState>, Status> {
@@ -61,7 +61,7 @@ impl Backup {
         }
         let (role, node) = (role(restore), self.admin.shared.node);
         Err(Status::aborted(format!(
-            "token {token} is not that of the {role} under way, by what node {node} knows"
+            "token {token} does not match the {role} in progress, according to node {node}"
         )))
     }
 
@@ -104,7 +104,8 @@ fn refuse_taken(state: &ClusterState, at_ms: u64, token: u64) -> Result<(), Stat
         Some((role, lease)) => {
             let (holder, left_s) = (lease.holder, (lease.until_ms - at_ms).div_ceil(1000));
             Err(Status::failed_precondition(format!(
-                "a {role} is under way, through node {}: one at a time; if it has died, its right ends in {left_s} s",
+                "a {role} is in progress through node {}, and only one backup or restore can run at a time; \
+                 if it has died, its lease expires in {left_s} s",
                 holder.node
             )))
         }
@@ -129,7 +130,7 @@ impl backup_server::Backup for Backup {
                 0 => state.next_fencing_token(),
                 token if has_right(state, restore, token) => token,
                 token => {
-                    let words = format!("token {token} is not that of a {role} under way");
+                    let words = format!("token {token} does not match a {role} in progress");
                     return Err(Status::failed_precondition(words));
                 }
             };
@@ -158,7 +159,9 @@ impl backup_server::Backup for Backup {
         let ReadBackupRequest { partition, token } = request.into_inner();
         self.check(false, token)?;
         let place = self.readers.clone().try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted(format!("{READERS} partitions of this node are being read: the limit"))
+            Status::resource_exhausted(format!(
+                "this node is already streaming {READERS} partitions, which is the limit"
+            ))
         })?;
         let reading = self.serving()?.engine.backup.read_partition(partition_id(partition)?);
         let reading = reading.map_err(|error| self.unread(partition, error))?;
@@ -184,12 +187,15 @@ impl backup_server::Backup for Backup {
         }
         let (serving, id) = (self.serving()?, partition_id(partition)?);
         let gate = self.admin.shared.access.tenant(TenantId(tenant)).ok_or_else(|| {
-            Status::aborted(format!("there is no tenant {tenant}, by what this node knows"))
+            Status::aborted(format!("there is no tenant {tenant} in this node's cluster metadata"))
         })?;
         let count = serving.engine.partitions.count();
         let home = |key: &[u8]| gate.colocated.unwrap_or_else(|| count.partition_of(key_slot(key)));
         if let Some(stray) = keys.iter().find(|key| home(&key.key) != id) {
-            let rule = format!("must be of partition {partition}, one is of {}", home(&stray.key));
+            let rule = format!(
+                "must belong to partition {partition}, but one belongs to partition {}",
+                home(&stray.key)
+            );
             return Err(Status::invalid_argument(format!("keys: {rule}")));
         }
         let level = serving.meta.published().state.level();
@@ -259,14 +265,19 @@ impl Backup {
         match refused {
             Some(Rejection::Moved(node)) => self.unread(partition, ReadError::Moved(node)),
             Some(Rejection::OutOfMemory) => Status::failed_precondition(say(&format!(
-                "a key is larger than all that tenant {tenant} may have on node {node}"
+                "a key is larger than the memory budget of tenant {tenant} on node {node}"
             ))),
-            Some(Rejection::NoReplicas) => Status::unavailable(say("too few copies are in sync to write")),
-            Some(Rejection::ClusterDown) => Status::unavailable(say("nobody serves it at this moment")),
+            Some(Rejection::NoReplicas) => {
+                Status::unavailable(say("too few replicas are in sync to accept writes"))
+            }
+            Some(Rejection::ClusterDown) => {
+                Status::unavailable(say("no primary is serving it at the moment"))
+            }
             Some(Rejection::Suppressed) => Status::aborted(say(
-                "its primary changed meanwhile, or too few copies are left: the keys may be set",
+                "its primary changed, or too few replicas are in sync: the keys may or may not have been \
+                 written",
             )),
-            _ => Status::aborted(say("it is changing hands")),
+            _ => Status::aborted(say("a switchover is in progress")),
         }
     }
 }
@@ -280,12 +291,12 @@ fn entry(BackupKey { key, value, expire_at_ms, kind }: BackupKey, level: u32) ->
     let size = key.len().max(value.len());
     if size > MAX_BULK_BYTES {
         return Err(Status::invalid_argument(format!(
-            "keys: must be of at most {MAX_BULK_BYTES} bytes, one has {size}"
+            "keys: must be at most {MAX_BULK_BYTES} bytes, but one has {size}"
         )));
     }
     let value = Value::new(kind.into(), value).filter(Value::is_sound);
     let value = value.ok_or_else(|| {
-        Status::invalid_argument(format!("keys: one is no value of kind {kind}, as this node knows them"))
+        Status::invalid_argument(format!("keys: a value is not a valid value of kind {kind} for this node"))
     })?;
     if let Value::Collection(kind, _) = value {
         kind.ensure_known(level).map_err(Status::failed_precondition)?;
@@ -307,7 +318,9 @@ impl Reader {
     async fn next(&mut self) -> Option<Result<BackupPart, Status>> {
         let piece = tokio::select! {
             biased;
-            _ = self.backup.stop.wait_for(|stop| *stop) => return Some(Err(Status::unavailable("this node stops"))),
+            _ = self.backup.stop.wait_for(|stop| *stop) => return Some(Err(Status::unavailable(
+                "this node is stopping"
+            ))),
             piece = self.reading.next() => piece?,
         };
         // Who was allowed to read may have been disabled since.

@@ -46,7 +46,7 @@ impl Admin {
         self.shared.access.update(&published);
         permit.renewed(&self.shared.access)?;
         if published.state.cluster().is_none() {
-            return Err(Status::unavailable("the cluster is being founded"));
+            return Err(Status::unavailable("the cluster is still bootstrapping"));
         }
         Ok(published)
     }
@@ -63,7 +63,7 @@ impl Admin {
         decide: impl Fn(&ClusterState, u64) -> Result<Option<Action>, Status>,
     ) -> Result<Outcome, Status> {
         let _alone = self.changing.lock().await;
-        let mut last = Status::aborted("the metadata keeps changing");
+        let mut last = Status::aborted("the cluster metadata keeps changing: try again");
         for _ in 0..ATTEMPTS {
             let read = self.read_for(permit).await?;
             let at_ms = self.shared.clock.wall_ms();
@@ -103,7 +103,7 @@ impl Admin {
             {
                 let node = lease.holder.node;
                 return Err(Status::failed_precondition(format!(
-                    "another {role} is at work, through node {node}; its right ends 30 s after its death"
+                    "another {role} is active through node {node}; its lease expires 30 s after it stops"
                 )));
             }
             let is_renewed = held.is_some_and(|lease| (lease.token, lease.holder) == (token, holder));

@@ -57,12 +57,12 @@ impl cluster_server::Cluster for Cluster {
             (shared.meta.published(), HeardReply::default())
         } else {
             let read = shared.meta.read(shared.limit).await.map_err(|error| {
-                Status::unavailable(format!("{error}; ask with stale for this node's copy"))
+                Status::unavailable(format!("{error}; set stale to read this node's local metadata"))
             })?;
             (read, ask_what_was_heard(shared, shared.limit / 4).await)
         };
         let reply = view::reply(shared, &published, &heard);
-        let mut reply = reply.ok_or_else(|| Status::unavailable("no cluster yet"))?;
+        let mut reply = reply.ok_or_else(|| Status::unavailable("the cluster is not bootstrapped yet"))?;
         if request.get_ref().copying {
             copying::add(shared, &mut reply).await;
         }
@@ -92,7 +92,9 @@ impl cluster_server::Cluster for Cluster {
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let permit = Permit::of(&request)?;
         let place = self.watchers.clone().try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted(format!("{WATCHERS} callers watch this node already: the limit"))
+            Status::resource_exhausted(format!(
+                "this node already has {WATCHERS} watchers, which is the limit"
+            ))
         })?;
         let watcher =
             Watcher { shared: self.admin.shared.clone(), permit, stop: self.stop.clone(), _place: place };
@@ -192,8 +194,8 @@ fn ensure_spared(state: &ClusterState, member: &Member, mode: Mode, force: bool)
         // Whoever holds none any more, or none that is waited for, takes none away.
         _ if force || left >= copies || !holds(member) => return Ok(()),
         _ => format!(
-            "the nodes active and up{place} besides node {node} must be {copies}, one for each copy, got {left}; let \
-             another node join or activate one first, or force it"
+            "the replication factor needs {copies} nodes that are active and up{place} besides node {node}, \
+             got {left}; add or activate a node first, or force the change"
         ),
     };
     Err(Status::failed_precondition(format!("mode: must be active, got {mode}: {why}")))

@@ -12,7 +12,9 @@ pub(super) fn status(error: &ProposeError) -> Status {
         ProposeError::NotYet(_) => Status::failed_precondition(error.to_string()),
         ProposeError::Unavailable(_) => Status::unavailable(error.to_string()),
         // Whoever repeats it blindly may do it twice.
-        ProposeError::Unknown(_) => Status::unknown(format!("{error}; look before you try again")),
+        ProposeError::Unknown(_) => {
+            Status::unknown(format!("{error}; check whether the change was applied before you retry"))
+        }
     }
 }
 

@@ -34,7 +34,7 @@ fn check_round_trip(
     let wanted = value.and_then(|value| value.parse().ok()).unwrap_or(0);
     if wanted < least {
         return Err(Status::failed_precondition(format!(
-            "{ROUND_TRIP}: must be at least {least}, which members judge by, got {wanted}"
+            "{ROUND_TRIP}: must be at least {least}, the value that members already use, got {wanted}"
         )));
     }
     let says = |node: NodeId| {
@@ -43,7 +43,8 @@ fn check_round_trip(
     match state.nodes().values().find(|member| member.is_up() && !says(member.id)) {
         None => Ok(()),
         Some(member) => Err(Status::failed_precondition(format!(
-            "{ROUND_TRIP}: node {} does not say by what it judges: upgrade it, or try again in a moment",
+            "{ROUND_TRIP}: node {} has not reported the value that it uses: upgrade it, or try again in a \
+             moment",
             member.id
         ))),
     }
@@ -103,7 +104,7 @@ fn ensure_copies(state: &ClusterState, least: Option<&str>) -> Result<(), Status
     match least.and_then(|least| least.parse::<u8>().ok()).filter(|least| *least > copies) {
         None => Ok(()),
         Some(least) => Err(Status::failed_precondition(format!(
-            "{MIN_IN_SYNC}: must be at most {copies}, the copies that each partition has, got {least}"
+            "{MIN_IN_SYNC}: must be at most {copies}, the replication factor, got {least}"
         ))),
     }
 }
@@ -116,7 +117,8 @@ fn ensure_nothing_waits(state: &ClusterState, name: &str) -> Result<(), Status> 
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "{name}: must stay while partitions wait for an operator, {waiting} do: predis ctl cluster recover comes first"
+        "{name}: cannot be changed while {waiting} partitions wait for an operator: run predis ctl cluster \
+         recover first"
     )))
 }
 
@@ -154,6 +156,8 @@ mod tests {
             let refused = check(value, 100, Some(100)).unwrap_err();
             assert!(refused.contains("must be at least 100") && refused.ends_with(got), "{refused}");
         }
-        assert!(check(Some("200"), 100, None).unwrap_err().contains("does not say by what it judges"));
+        assert!(
+            check(Some("200"), 100, None).unwrap_err().contains("has not reported the value that it uses")
+        );
     }
 }

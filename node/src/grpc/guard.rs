@@ -121,7 +121,7 @@ impl Permit {
     /// The permit that the guard gave a request.
     pub(super) fn of<T>(request: &Request<T>) -> Result<Permit, Status> {
         let permit = request.extensions().get::<Permit>().cloned();
-        permit.ok_or_else(|| Status::internal("the service is not guarded"))
+        permit.ok_or_else(|| Status::internal("the service has no authorization guard"))
     }
 
     /// The same as of now, if the user may still do this.
@@ -176,7 +176,7 @@ fn identify(access: &Access, headers: &HeaderMap) -> Result<Arc<Identity>, Statu
     let token = header.to_str().ok().and_then(|text| text.split_once(' '));
     let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     let Some((_, token)) = token else {
-        return Err(Status::unauthenticated("the metadata authorization must be: Bearer <token>"));
+        return Err(Status::unauthenticated("the authorization metadata must have the form: Bearer <token>"));
     };
     access.authenticate(None, token.trim().as_bytes()).map_err(|_| {
         Status::unauthenticated("the token is unknown, revoked or expired, or its user is disabled")
@@ -199,7 +199,8 @@ fn admit(
     }
     if method.scope == Scope::Cluster && !permit.identity.is_of_cluster() {
         let words = format!(
-            "{}.{} concerns the whole cluster: it is for users of the default tenant, user {user} is of {}",
+            "{}.{} affects the whole cluster and is only for users of the default tenant; user {user} \
+             belongs to tenant {}",
             method.service, method.name, permit.identity.gate.name
         );
         return Err(permit.crossing(access, words));
@@ -227,7 +228,7 @@ impl<S> Guarded<S> {
         let client = client.map(|caller| caller.addr.to_string()).unwrap_or_default();
         let access = &self.access;
         if access.version() == 0 {
-            return Err(Status::unavailable("this node knows no cluster yet"));
+            return Err(Status::unavailable("this node has not joined a cluster yet"));
         }
         let identity = identify(access, request.headers())
             .inspect_err(|_| note(access, Reason::Auth, method, "", &client))?;

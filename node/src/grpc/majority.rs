@@ -25,7 +25,7 @@ pub(super) async fn recover(
     }
     let at_ms = shared.clock.wall_ms();
     let decision = Decision { actor: permit.actor(), at_ms, patience: shared.patience };
-    tracing::warn!(?lost, actor = decision.actor, "the cluster is to go on without its majority");
+    tracing::warn!(?lost, actor = decision.actor, "an operator requested majority recovery");
     let leader = shared.meta.go_on_without(&roll, &lost, &decision, shared.limit).await.map_err(refused)?;
     Ok(reply(&roll, Some(leader)))
 }
@@ -49,7 +49,7 @@ fn refused(error: &RecoverError, state: &ClusterState) -> Status {
             let name = |node: &NodeId| state.node(*node).map_or("", |member| member.name.as_str());
             let listed: Vec<String> = silent.iter().map(|node| format!("{node} {}", name(node))).collect();
             let listed = if listed.is_empty() { "none".to_owned() } else { listed.join(", ") };
-            Status::invalid_argument(format!("lost: must name the members that do not answer: {listed}"))
+            Status::invalid_argument(format!("lost: must name the unreachable members: {listed}"))
         }
         RecoverError::CutShort { .. } => Status::aborted(error.to_string()),
         _ => Status::failed_precondition(error.to_string()),
@@ -70,8 +70,8 @@ mod tests {
             assert_eq!(status.code(), Code::InvalidArgument);
             status.message().to_owned()
         };
-        assert_eq!(said(&[1]), "lost: must name the members that do not answer: 1 node-1");
-        assert_eq!(said(&[]), "lost: must name the members that do not answer: none");
+        assert_eq!(said(&[1]), "lost: must name the unreachable members: 1 node-1");
+        assert_eq!(said(&[]), "lost: must name the unreachable members: none");
         let led = RecoverError::Led { node: NodeId(1), quiet_ms: 20 };
         assert_eq!(refused(&led, &founded_state()).code(), Code::FailedPrecondition);
     }

@@ -47,7 +47,8 @@ impl Interceptor for MembersOnly {
         });
         let service = self.service;
         Err(Status::permission_denied(format!(
-            "{service} is for members: the connection has no certificate with the DNS name {MEMBER_NAME}"
+            "{service} is only for cluster members: the connection has no certificate with the DNS name \
+             {MEMBER_NAME}"
         )))
     }
 }

@@ -95,16 +95,17 @@ impl Membership {
     /// Commits a node id for the request.
     async fn issue(&self, request: &JoinRequest) -> Result<NodeId, Status> {
         let shared = &self.0;
-        let mut last = Status::unavailable("the metadata keeps changing");
+        let mut last = Status::unavailable("the cluster metadata keeps changing: try again");
         for _ in 0..ATTEMPTS {
             let read = shared.meta.read(shared.limit).await.map_err(|error| codes::status(&error))?;
             if read.state.cluster().is_none() {
-                return Err(Status::unavailable("the cluster is being founded"));
+                return Err(Status::unavailable("the cluster is still bootstrapping"));
             }
             let (level, understood) = (read.state.level(), request.metadata_version);
             if understood < level {
                 return Err(Status::failed_precondition(format!(
-                    "the cluster's metadata is of version {level}, the node understands {understood}: upgrade the node"
+                    "the cluster metadata has version {level}, but the node supports only versions up to \
+                     {understood}: upgrade the node"
                 )));
             }
             if let Some(member) = read.state.nodes().values().find(|member| is_same(member, request)) {
@@ -155,7 +156,7 @@ impl Node for Membership {
         let node = self.issue(&request).await?;
         let published = self.0.meta.published();
         let Some(cluster) = published.state.cluster() else {
-            return Err(Status::unavailable("this member does not know its cluster yet"));
+            return Err(Status::unavailable("this member has not received the cluster metadata yet"));
         };
         let members = published
             .addresses
@@ -175,8 +176,8 @@ impl Node for Membership {
     async fn identify(&self, request: Request<IdentifyRequest>) -> Result<Response<IdentifyReply>, Status> {
         let published = self.0.meta.published();
         let cluster = published.state.cluster().map(|cluster| cluster.id.to_string());
-        let cluster =
-            cluster.ok_or_else(|| Status::unavailable("this member does not know its cluster yet"))?;
+        let cluster = cluster
+            .ok_or_else(|| Status::unavailable("this member has not received the cluster metadata yet"))?;
         let asked = published.addresses.get(&request.get_ref().whose_addr);
         let grpc_addr = asked.cloned().unwrap_or_default();
         Ok(Response::new(IdentifyReply {
@@ -194,7 +195,7 @@ impl Node for Membership {
             .cluster()
             .is_some_and(|cluster| cluster.id.to_string() != request.get_ref().cluster)
         {
-            return Err(Status::failed_precondition("this node is of another cluster"));
+            return Err(Status::failed_precondition("this node belongs to a different cluster"));
         }
         self.0.meta.admit(&request)?;
         let request = request.into_inner();

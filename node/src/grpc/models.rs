@@ -35,7 +35,7 @@ pub(super) struct Models(pub(super) Admin);
 
 impl Models {
     fn running(&self) -> Result<Arc<Running>, Status> {
-        self.0.shared.status.running().ok_or_else(|| Status::unavailable("this node does not serve"))
+        self.0.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
     /// Has a change agreed on for an operator, or for the trainer with this token unless another one has taken over.
@@ -62,7 +62,7 @@ fn ensure_control(state: &ClusterState, id: &str) -> Result<(), Status> {
     match tenant.filter(|tenant| tenant.settings.policy != PolicyKind::Learned.name()) {
         None => Ok(()),
         Some(tenant) => Err(Status::failed_precondition(format!(
-            "the experiment would have no control: the policy of tenant {} must be learned, and is {}",
+            "the experiment would have no control: the policy of tenant {} must be learned, but is {}",
             tenant.name, tenant.settings.policy
         ))),
     }
@@ -124,7 +124,7 @@ impl models_server::Models for Models {
         let added = self.agree((&permit, token), |state, _| {
             if !is_trusted(state.config().get(MODEL_SIGNERS), &read.signer) {
                 let words =
-                    format!("{MODEL_SIGNERS} does not have the signer of this model, {}", read.signer);
+                    format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", read.signer);
                 return Err(Status::permission_denied(words));
             }
             let tenant =
@@ -141,7 +141,8 @@ impl models_server::Models for Models {
         let share = if share == 0 { USUAL_SHARE } else { share };
         if share > u32::from(MAX_SHARE) {
             return Err(Status::invalid_argument(format!(
-                "share: must be 1 to {MAX_SHARE} of 10000 keys, so that the others are the control, got {share}"
+                "share: must be 1 to {MAX_SHARE} of 10000 keys, so that the other keys form the control, \
+                 got {share}"
             )));
         }
         let longest_ms = if longest_ms == 0 { USUAL_LONGEST_MS } else { longest_ms };

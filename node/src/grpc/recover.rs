@@ -36,7 +36,7 @@ pub(super) async fn recover(
     request: &RecoverRequest,
 ) -> Result<RecoverReply, Status> {
     if !(request.dry_run || request.confirm) {
-        let rule = "confirm: must be true to have it done, or dry_run to hear what would be lost";
+        let rule = "confirm: must be true to run the recovery; set dry_run to preview what would be lost";
         return Err(Status::invalid_argument(rule));
     }
     let read = admin.read_for(permit).await?;
@@ -59,7 +59,7 @@ pub(super) async fn recover(
          changes lost at least {lost_entries}",
         request.region, reply.recovered,
     );
-    tracing::warn!(decision, "partitions go on from asynchronous copies");
+    tracing::warn!(decision, "recovering partitions from asynchronous replicas");
     note(admin, permit, &decision).await?;
     if !holders.is_empty() {
         let restarts = holders.iter().map(|(&id, &(to, _))| (id, to.node, PlacementKind::Restart { to }));
@@ -87,7 +87,9 @@ fn ensure_given_up(state: &ClusterState, request: &RecoverRequest) -> Result<Str
     let refuse = |words: String| Err(Status::failed_precondition(words));
     let homes = homes(state);
     if homes.is_empty() {
-        return refuse("home-region: must be set: without a home there are no asynchronous copies".into());
+        return refuse(
+            "home-region: must be set: without a home region there are no asynchronous replicas".into(),
+        );
     }
     let region: String = request.region.chars().take(80).collect();
     let is_in_region = |node: NodeId| state.node(node).is_some_and(|member| member.region == region);
@@ -95,7 +97,7 @@ fn ensure_given_up(state: &ClusterState, request: &RecoverRequest) -> Result<Str
     let has_copies =
         || regions::waiting(state).any(|p| spare_holders(state, p).any(|holder| is_in_region(holder.node)));
     if regions::home(state) == Some(region.as_str()) && !has_copies() {
-        return invalid(format!("region: must be another one than the home, got {region:?}"));
+        return invalid(format!("region: must not be the home region, got {region:?}"));
     }
     if !state.nodes().values().any(|member| member.region == region && member.is_up()) {
         return refuse(format!("region: must have a member that is up, got {region:?}"));
@@ -108,7 +110,9 @@ fn ensure_given_up(state: &ClusterState, request: &RecoverRequest) -> Result<Str
     let listed = if listed.is_empty() { "none".to_owned() } else { listed.join(", ") };
     if !down.keys().eq(&named) {
         let homes = Vec::from_iter(homes).join(", ");
-        return invalid(format!("lost: must name the members of the home {homes} that are down: {listed}"));
+        return invalid(format!(
+            "lost: must name the members of the home region {homes} that are down: {listed}"
+        ));
     }
     Ok(listed)
 }
@@ -128,7 +132,7 @@ async fn holders(admin: &Admin, read: &Published, region: &str) -> Result<Holder
     let mut copies: BTreeMap<PartitionId, Vec<(Replica, Has)>> = BTreeMap::new();
     for Answered { holder, partition, has } in ask_all(&admin.shared.meta, read, asked, limit).await {
         let Some(has) = has else {
-            return Err(Status::unavailable(format!("node {} does not say what it has", holder.node)));
+            return Err(Status::unavailable(format!("node {} did not report its replicas", holder.node)));
         };
         // One that has nothing need not be gone on from.
         copies.entry(partition).or_default().extend(has.filter(|has| has.last > 0).map(|has| (holder, has)));

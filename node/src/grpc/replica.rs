@@ -25,7 +25,7 @@ impl Replication {
         let running = self.shared.status.running();
         running
             .map(|running| running.serving.clone())
-            .ok_or_else(|| Status::unavailable("this node does not serve"))
+            .ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
     fn running_in(&self, cluster: &str) -> Result<Arc<crate::node::Running>, Status> {
@@ -34,7 +34,7 @@ impl Replication {
             .status
             .running()
             .filter(|running| running.serving.topology.load().cluster.to_string() == cluster);
-        running.ok_or_else(|| Status::unavailable("this node does not serve in that cluster"))
+        running.ok_or_else(|| Status::unavailable("this node is not serving in that cluster"))
     }
 
     async fn receive(

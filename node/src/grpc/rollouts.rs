@@ -60,7 +60,7 @@ impl rollouts_server::Rollouts for Rollouts {
         });
         if let Some(node) = join_all(silent).await.into_iter().flatten().next() {
             return Err(Status::failed_precondition(format!(
-                "node {node} does not say how it is: upgrade it, or try again in a moment"
+                "node {node} did not report its health: upgrade it, or try again in a moment"
             )));
         }
         self.0

@@ -32,64 +32,68 @@ pub(super) const SETTINGS: [Setting; 14] = [
     Setting {
         name: BUSY_TIMEOUT,
         default: "60s",
-        rule: "a duration from 1s, such as 60s or 5m",
-        summary: "How long one command may occupy a partition before the partition fails over.",
+        rule: "a duration of at least 1s, such as 60s or 5m",
+        summary: "How long one command may block a partition before the partition fails over.",
         accepts: |value| durations::parse(value).is_some_and(|limit| limit.as_secs() >= 1),
     },
     Setting {
         name: COPY_RATE,
         default: "none",
-        rule: "none or a size from 64kb, such as 50mb",
-        summary: "How many bytes a second each node sends in pages of copies, at most.",
+        rule: "none or a size of at least 64kb, such as 50mb",
+        summary: "The maximum number of bytes per second that each node sends for full syncs.",
         accepts: |value| value == "none" || parse_size(value).is_ok_and(|bytes| bytes >= 64 << 10),
     },
     Setting {
         name: DRIFT_THRESHOLDS,
         default: Thresholds::DEFAULT,
         rule: Thresholds::RULE,
-        summary: "From which change of the traffic on each test of drift votes, and how many must.",
+        summary: "The threshold at which each drift test votes that the traffic has changed, and the number of \
+             votes needed.",
         accepts: |value| value.parse::<Thresholds>().is_ok(),
     },
     Setting {
         name: EVICT_FOR_MOVES,
         default: "auto",
         rule: "auto, yes or no",
-        summary: "Whether keys are evicted to make room for a replica; auto is only in a full cache, never for a drain.",
+        summary: "Whether keys are evicted to make room for a new replica; auto evicts only in a full cache, and \
+             never for a drain.",
         accepts: |value| matches!(value, "auto" | "yes" | "no"),
     },
     Setting {
         name: HOME_REGION,
         default: NO_HOME,
         rule: "none or the name of a region",
-        summary: "The region of primaries and of the copies that are waited for; none is anywhere.",
+        summary: "The region that holds the primaries and the in-sync replicas; none allows any region.",
         accepts: |value| limits::name(HOME_REGION, value).is_ok(),
     },
     Setting {
         name: LOST_AFTER,
         default: "10s",
         rule: "a duration, such as 0, 10s or 5m",
-        summary: "How long a partition of async tenants waits for its last holder before it restarts without it.",
+        summary: "How long a partition of async tenants waits for a node that may still have its data before it \
+             restarts without that node.",
         accepts: |value| durations::parse(value).is_some(),
     },
     Setting {
         name: MAX_STALENESS,
         default: "none",
         rule: "none or 1 to 86400000",
-        summary: "By how many milliseconds READONLY reads from a copy may be behind.",
+        summary: "How far, in milliseconds, a replica may lag behind its primary and still serve READONLY reads.",
         accepts: |value| value == "none" || matches!(value.parse(), Ok(1..=86_400_000)),
     },
     Setting {
         name: MIN_IN_SYNC,
         default: "auto",
         rule: "auto or 1 to 5",
-        summary: "How many copies must be in sync for writes under quorum; auto is more than half.",
+        summary: "How many replicas, including the primary, must be in sync for quorum writes; auto is a \
+             majority.",
         accepts: |value| value == "auto" || matches!(value.parse(), Ok(1..=5)),
     },
     Setting {
         name: MODEL_SIGNERS,
         default: ANYBODY,
-        rule: "any or keys of 64 hexadecimal digits, with commas between",
-        summary: "Whose models are taken: the Ed25519 keys that sign them.",
+        rule: "any or a comma-separated list of keys of 64 hexadecimal digits",
+        summary: "The Ed25519 public keys whose signatures nodes accept on eviction models.",
         accepts: |value| {
             let is_key = |key: &str| {
                 key.len() == 64 && key.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
@@ -101,35 +105,39 @@ pub(super) const SETTINGS: [Setting; 14] = [
         name: predis_server::PROXY_DISCONNECT,
         default: "no",
         rule: "yes or no",
-        summary: "Whether the proxy endpoint ends a connection in place of an error that a failover causes.",
+        summary: "Whether the proxy endpoint closes the connection instead of returning an error caused by a \
+             failover.",
         accepts: |value| matches!(value, "yes" | "no"),
     },
     Setting {
         name: REGION_COPIES,
         default: "0",
         rule: "0 to 2",
-        summary: "How many copies of everything each region but the home holds, that nobody waits for.",
+        summary: "The number of asynchronous replicas of each partition in every region other than the home \
+             region.",
         accepts: |value| matches!(value.parse(), Ok(0..=MOST_REGION_COPIES)),
     },
     Setting {
         name: REQUIRE_AUTH,
         default: "no",
         rule: "yes or no",
-        summary: "Whether clients and operators must authenticate; no makes everybody an admin.",
+        summary: "Whether clients and operators must authenticate; with no, every caller is an admin.",
         accepts: |value| matches!(value, "yes" | "no"),
     },
     Setting {
         name: ROUND_TRIP,
         default: "0",
-        rule: "0 to 500, and not less than before",
-        summary: "The longest round trip that members judge by, in milliseconds, once they start again.",
+        rule: "0 to 500, and not less than the current value",
+        summary: "The longest expected round trip between members, in milliseconds; each node scales its \
+             timeouts to it at its next start.",
         accepts: |value| matches!(value.parse(), Ok(0..=MOST_ROUND_TRIP_MS)),
     },
     Setting {
         name: crate::saving::SAVE,
         default: "stop",
         rule: "no, stop or a number of seconds",
-        summary: "When nodes write keys to their disks: never, at a planned stop, or also so often.",
+        summary: "When nodes save keys to disk: never (no), at a clean stop (stop), or also at this interval in \
+             seconds.",
         accepts: |value| matches!(value, "no" | "stop") || matches!(value.parse::<u32>(), Ok(1..)),
     },
 ];
@@ -157,6 +165,15 @@ impl Setting {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_reference_page_is_current() {
+        let mut table = "| Setting | Accepted values | Default | Meaning |\n|---|---|---|---|\n".to_owned();
+        for Setting { name, rule, default, summary, .. } in &SETTINGS {
+            table += &format!("| `{name}` | {rule} | `{default}` | {summary} |\n");
+        }
+        crate::reference_pages::assert_current("cluster-settings.md", &table);
+    }
 
     #[test]
     fn defaults_are_accepted_and_names_are_sorted() {

@@ -51,7 +51,9 @@ impl admin::topology_server::Topology for Topology {
         let identity = Permit::of(&request)?.identity;
         let place = self.places.clone().try_acquire_owned();
         let _place = place.map_err(|_| {
-            Status::resource_exhausted(format!("{MAX_FOLLOWERS} follow this node already: ask another one"))
+            Status::resource_exhausted(format!(
+                "this node already has {MAX_FOLLOWERS} topology subscribers: use another node"
+            ))
         })?;
         let follower = Follower {
             published: self.meta.watch(),

@@ -43,7 +43,7 @@ impl Users {
             return Ok(own.tenant);
         }
         if !own.is_of_cluster() {
-            let words = format!("tenant: must be {}, the caller's", own.gate.name);
+            let words = format!("tenant: must be {}, the caller's own tenant", own.gate.name);
             return Err(permit.crossing(&self.0.shared.access, words));
         }
         Ok(tenants::find(state, name)?.id)
@@ -66,7 +66,7 @@ impl users_server::Users for Users {
         let permit = Permit::of(&request)?;
         let CreateUserRequest { name, tenant, role, tokens } = request.into_inner();
         if name == DEFAULT_USER {
-            let rule = "must not be default: that is whoever need not authenticate";
+            let rule = "must not be default, which is reserved for unauthenticated clients";
             return Err(Status::invalid_argument(format!("name: {rule}")));
         }
         let role = parse_role(&role)?;
@@ -108,7 +108,7 @@ impl users_server::Users for Users {
     async fn add_token(&self, request: Request<AddTokenRequest>) -> Result<Response<AddTokenReply>, Status> {
         let permit = Permit::of(&request)?;
         let AddTokenRequest { user, token, others_expire_at_ms } = request.into_inner();
-        let token = token.ok_or_else(|| Status::invalid_argument("token: must be given"))?;
+        let token = token.ok_or_else(|| Status::invalid_argument("token: is required"))?;
         let token = new_token(token)?;
         let changed = self.0.change(&permit, |state, _| {
             self.find(&permit, state, &user)?;

@@ -51,7 +51,7 @@ impl Lives {
                 match self.propose(&self.announcer, action).await {
                     Ok(_) => is_labelled = true,
                     Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
-                        return Err(format!("the cluster refused this node: {rejected}"));
+                        return Err(format!("the cluster rejected this node: {rejected}"));
                     }
                     Err(_) => self.pause().await,
                 }
@@ -71,11 +71,11 @@ impl Lives {
                         Some(seen) if seen == incarnation => return self.own(published, seen).map(Some),
                         Some(seen) if seen > incarnation => return Err(another(me, seen)),
                         _ if rejected.may_retry() => self.pause().await,
-                        _ => return Err(format!("the cluster refused this node: {rejected}")),
+                        _ => return Err(format!("the cluster rejected this node: {rejected}")),
                     }
                 }
                 Err(error) => {
-                    tracing::info!(%error, "not announced yet");
+                    tracing::info!(%error, "cannot register with the cluster yet, retrying");
                     self.pause().await;
                 }
             }
@@ -110,6 +110,7 @@ impl Lives {
 
 fn another(node: NodeId, seen: Incarnation) -> String {
     format!(
-        "another process has booted as node {node} (boot {seen}): two run on copies of one data directory; delete the copy"
+        "another process has started as node {node} (incarnation {seen}): two processes are using copies of \
+         one data directory; delete the copy"
     )
 }

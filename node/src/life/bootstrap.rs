@@ -20,7 +20,7 @@ impl Lives {
                 Ok(published) => published,
                 Err(_) if self.meta.published().state.cluster().is_some() => return Ok(()),
                 Err(error) => {
-                    tracing::debug!(%error, "no majority yet");
+                    tracing::debug!(%error, "waiting for a Raft majority");
                     self.pause().await;
                     continue;
                 }
@@ -29,7 +29,7 @@ impl Lives {
                 return Ok(());
             }
             if let Err(error) = self.propose("bootstrap", self.creation(founded, incarnation)).await {
-                tracing::info!(%error, "the cluster is not created yet");
+                tracing::info!(%error, "cannot bootstrap the cluster yet, retrying");
                 self.pause().await;
             }
         }

@@ -23,7 +23,7 @@ impl Lives {
             known = known => known.map(|now| now.clone()),
         };
         let identity = Replica { node: self.identity.node, incarnation };
-        let serving = known.map_err(|_| "raft stopped".to_owned()).and_then(|now| {
+        let serving = known.map_err(|_| "Raft stopped".to_owned()).and_then(|now| {
             self.access.update(&now);
             self.serving(identity, &now, Arc::new(crate::saving::Saves::new(self.io.disk.clone(), 0)), None)
         });

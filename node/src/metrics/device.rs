@@ -1,31 +1,49 @@
-//! The tiers, the device's queue, and local consumers.
+//! The metrics of the tiers, the device's queue and local consumers.
 
-use super::page::Page;
+use super::{
+    catalog::{self, Metric},
+    page::Page,
+};
 use crate::state::NodeState;
 use predis_server::{
     Server,
     tiers::{Family, families},
 };
 
+/// The families whose values come from [`families`], which INFO uses too.
+const TIER_METRICS: &[Metric] = &[
+    catalog::RING_BYTES,
+    catalog::LOOKUP_KEYS_TOTAL,
+    catalog::TIER_BYTES,
+    catalog::TIER_HITS_TOTAL,
+    catalog::TIER_ARRIVALS_TOTAL,
+    catalog::DEVICE_KEYS,
+    catalog::DEVICE_UNLISTED_KEYS,
+    catalog::DEVICE_USED_BYTES,
+    catalog::DEVICE_CAPACITY_BYTES,
+    catalog::DEVICE_MOVES_TOTAL,
+    catalog::GPU_UTILIZATION_RATIO,
+    catalog::GPU_USED_BYTES,
+    catalog::GPU_CAPACITY_BYTES,
+];
+
 pub(super) fn write(page: &mut Page, serving: &NodeState, front: &Server) {
-    for Family { name, help, label, samples } in families(front) {
+    for Family { name, label, samples, .. } in families(front) {
+        let metric = TIER_METRICS.iter().find(|metric| metric.name.strip_prefix("predis_") == Some(name));
+        debug_assert!(metric.is_some(), "predis_{name} is missing from TIER_METRICS");
+        let Some(metric) = metric else { continue };
         let labels = |value| Vec::from_iter((!label.is_empty()).then_some((label, value)));
         let samples: Vec<_> = samples.into_iter().map(|(value, number)| (labels(value), number)).collect();
-        let name = format!("predis_{name}");
-        if name.ends_with("_total") {
-            page.counter(&name, help, &samples)
-        } else {
-            page.gauge(&name, help, &samples)
-        }
+        page.family(metric, &samples);
     }
     let Some(counts) = serving.engine.partitions.device().map(|device| device.counts()) else { return };
-    for (name, help, histogram, per_unit) in [
-        ("predis_device_batch_size", "Operations of each batch.", counts.batch_size, 1.0),
-        ("predis_device_queue_seconds", "How long a batch waited for the device.", counts.queue_us, 1e6),
+    for (metric, histogram, per_unit) in [
+        (&catalog::DEVICE_BATCH_SIZE, counts.batch_size, 1.0),
+        (&catalog::DEVICE_QUEUE_SECONDS, counts.queue_us, 1e6),
     ] {
-        page.histogram(name, help);
+        page.header(metric);
         let buckets =
             histogram.buckets().map(|(bound, count)| (bound.map(|bound| bound as f64 / per_unit), count));
-        page.series(name, &[], buckets, histogram.sum as f64 / per_unit);
+        page.series(metric, &[], buckets, histogram.sum as f64 / per_unit);
     }
 }

@@ -1,6 +1,6 @@
 //! What other policies would have scored, whether the traffic has changed, and which models decide.
 
-use super::page::Page;
+use super::{catalog, page::Page};
 use crate::node::Running;
 use predis_engine::Judged;
 use predis_meta::ClusterState;
@@ -12,10 +12,8 @@ pub(super) fn write(page: &mut Page, running: &Running) {
     let state = running.serving.meta.published().state;
     models(page, running, &state);
     let (taken, dropped) = running.front.collector.counts();
-    let help = "Sampled commands that a collector took, or that were dropped because none did in time.";
-    page.counter(
-        "predis_access_events_total",
-        help,
+    page.family(
+        &catalog::ACCESS_EVENTS_TOTAL,
         &[([("result", "taken")], taken), ([("result", "dropped")], dropped)],
     );
     let judged =
@@ -29,16 +27,10 @@ pub(super) fn write(page: &mut Page, running: &Running) {
     let by_tenant = |value: fn(&Judged) -> u64| -> Vec<([(&str, &str); 1], u64)> {
         judged.iter().map(|(name, of)| ([("tenant", *name)], value(of))).collect()
     };
-    page.counter("predis_drifts_total", "How often the traffic has changed.", &by_tenant(|of| of.drift.1));
-    let help = "1 while a plain policy stands in for learned, because it does better.";
-    page.gauge("predis_policy_stands_in", help, &by_tenant(|of| u64::from(of.stand_in.is_some())));
-    page.gauge(
-        "predis_shadow_entries",
-        "How many entries a shadow cache holds.",
-        &by_tenant(|of| of.entries as u64),
-    );
-    let help = "Requests for sampled keys that learning and shadows did not see, so that none had to wait.";
-    page.counter("predis_shadow_dropped_total", help, &by_tenant(|of| of.dropped));
+    page.family(&catalog::DRIFTS_TOTAL, &by_tenant(|of| of.drift.1));
+    page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|of| u64::from(of.stand_in.is_some())));
+    page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|of| of.entries as u64));
+    page.family(&catalog::SHADOW_DROPPED_TOTAL, &by_tenant(|of| of.dropped));
 }
 
 fn models(page: &mut Page, running: &Running, state: &ClusterState) {
@@ -62,11 +54,7 @@ fn models(page: &mut Page, running: &Running, state: &ClusterState) {
     });
     let samples: Vec<_> = samples.collect();
     if !samples.is_empty() {
-        page.gauge(
-            "predis_model_keys_ratio",
-            "The share of the keys that each verified model decides for.",
-            &samples,
-        );
+        page.family(&catalog::MODEL_KEYS_RATIO, &samples);
     }
 }
 
@@ -78,18 +66,9 @@ fn scores(page: &mut Page, judged: &[(&str, Judged)]) {
             .map(|(tenant, score)| ([("tenant", tenant), ("policy", score.0.who.name())], value(score)))
             .collect()
     };
-    page.gauge(
-        "predis_shadow_hit_ratio",
-        "The hit ratio that another policy would have had.",
-        &by_policy(|(_, ratio)| *ratio),
-    );
-    let help = "By how much the hit ratio would be higher of late under another policy.";
-    page.gauge("predis_shadow_gain_ratio", help, &by_policy(|(score, _)| score.recent_gain));
-    page.counter(
-        "predis_shadow_requests_total",
-        "Reads that this rests on.",
-        &by_policy(|(score, _)| score.requests as f64),
-    );
+    page.family(&catalog::SHADOW_HIT_RATIO, &by_policy(|(_, ratio)| *ratio));
+    page.family(&catalog::SHADOW_GAIN_RATIO, &by_policy(|(score, _)| score.recent_gain));
+    page.family(&catalog::SHADOW_REQUESTS_TOTAL, &by_policy(|(score, _)| score.requests as f64));
 }
 
 fn drift(page: &mut Page, judged: &[(&str, Judged)]) {
@@ -104,9 +83,5 @@ fn drift(page: &mut Page, judged: &[(&str, Judged)]) {
         ];
         tests.map(|(test, score)| ([("tenant", *tenant), ("test", test)], score))
     });
-    page.gauge(
-        "predis_drift_score",
-        "How far the traffic is from what it was, by each test.",
-        &scores.collect::<Vec<_>>(),
-    );
+    page.family(&catalog::DRIFT_SCORE, &scores.collect::<Vec<_>>());
 }

@@ -3,6 +3,7 @@
 //! Everything a node measures is counted where it happens; a scrape only reads and writes it down, so there is
 //! no registry between. Knows nothing of what is measured.
 
+use super::catalog::Metric;
 use std::fmt::{Display, Write};
 
 /// A page under way.
@@ -13,39 +14,35 @@ pub(super) struct Page(String);
 pub(super) type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl Page {
-    /// A counter's samples. `name` ends in `_total`.
-    pub(super) fn counter<'a, V: Display>(
+    /// Writes a counter or a gauge with its samples.
+    pub(super) fn family<'a, V: Display>(
         &mut self,
-        name: &str,
-        help: &str,
+        metric: &Metric,
         samples: &[(impl AsRef<[(&'a str, &'a str)]>, V)],
     ) {
-        self.family(name, "counter", help, samples);
+        self.header(metric);
+        for (labels, value) in samples {
+            check_labels(metric, labels.as_ref());
+            self.sample(metric.name, labels.as_ref(), value);
+        }
     }
 
-    /// A gauge's samples.
-    pub(super) fn gauge<'a, V: Display>(
-        &mut self,
-        name: &str,
-        help: &str,
-        samples: &[(impl AsRef<[(&'a str, &'a str)]>, V)],
-    ) {
-        self.family(name, "gauge", help, samples);
-    }
-
-    /// Heads a histogram family; its series follow with [`Page::series`].
-    pub(super) fn histogram(&mut self, name: &str, help: &str) {
-        self.head(name, "histogram", help);
+    /// Writes the HELP and TYPE lines of a family. A histogram's series follow with [`Page::series`].
+    pub(super) fn header(&mut self, metric: &Metric) {
+        let Metric { name, help, kind, .. } = metric;
+        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.name()));
     }
 
     /// One series of a histogram: counts per bucket with their upper bounds, the last one unbounded.
     pub(super) fn series(
         &mut self,
-        name: &str,
+        metric: &Metric,
         labels: Labels<'_>,
         buckets: impl Iterator<Item = (Option<f64>, u64)>,
         sum: f64,
     ) {
+        check_labels(metric, labels);
+        let name = metric.name;
         let mut total = 0;
         for (bound, count) in buckets {
             total += count;
@@ -60,23 +57,6 @@ impl Page {
     /// The page as it stands.
     pub(super) fn finish(self) -> String {
         self.0
-    }
-
-    fn family<'a, V: Display>(
-        &mut self,
-        name: &str,
-        kind: &str,
-        help: &str,
-        samples: &[(impl AsRef<[(&'a str, &'a str)]>, V)],
-    ) {
-        self.head(name, kind, help);
-        for (labels, value) in samples {
-            self.sample(name, labels.as_ref(), value);
-        }
-    }
-
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
-        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
     }
 
     fn sample(&mut self, name: &str, labels: Labels<'_>, value: impl Display) {
@@ -95,17 +75,30 @@ impl Page {
     }
 }
 
+/// Asserts in debug builds that a sample has the labels that the catalog, and so the reference page, lists.
+fn check_labels(metric: &Metric, labels: Labels<'_>) {
+    debug_assert!(
+        labels.iter().map(|(name, _)| name).eq(metric.labels),
+        "{} has other labels than the catalog lists: {labels:?}",
+        metric.name
+    );
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::catalog::Kind;
 
     #[test]
     fn writes_the_text_format() {
         let mut page = Page::default();
-        page.counter("a_total", "Things.", &[(&[][..], 3)]);
-        page.gauge("b", "Others.", &[(&[("x", "1"), ("y", "a\"b\\c\n")][..], 0.5)]);
-        page.histogram("c_seconds", "Times.");
-        page.series("c_seconds", &[("k", "v")], [(Some(0.1), 2), (None, 1)].into_iter(), 0.4);
+        let counter = Metric { name: "a_total", kind: Kind::Counter, labels: &[], help: "Things." };
+        let gauge = Metric { name: "b", kind: Kind::Gauge, labels: &["x", "y"], help: "Others." };
+        let histogram = Metric { name: "c_seconds", kind: Kind::Histogram, labels: &["k"], help: "Times." };
+        page.family(&counter, &[(&[][..], 3)]);
+        page.family(&gauge, &[(&[("x", "1"), ("y", "a\"b\\c\n")][..], 0.5)]);
+        page.header(&histogram);
+        page.series(&histogram, &[("k", "v")], [(Some(0.1), 2), (None, 1)].into_iter(), 0.4);
         let expected = "# HELP a_total Things.\n# TYPE a_total counter\na_total 3\n\
                         # HELP b Others.\n# TYPE b gauge\nb{x=\"1\",y=\"a\\\"b\\\\c\\n\"} 0.5\n\
                         # HELP c_seconds Times.\n# TYPE c_seconds histogram\n\

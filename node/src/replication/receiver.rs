@@ -16,11 +16,11 @@ const CATCH_UP: Duration = Duration::from_millis(200);
 /// Takes in what a primary tells.
 pub async fn receive(serving: &NodeState, request: ReplicateRequest) -> Result<ReplicateReply, Status> {
     let from = request.from.as_ref().map(wire::life_of);
-    let from = from.ok_or_else(|| Status::invalid_argument("from: must be given"))?;
+    let from = from.ok_or_else(|| Status::invalid_argument("from: is required"))?;
     check(serving, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
     let made_after = Some(request.answered_us).filter(|at| *at > 0);
     let told: Option<Vec<_>> = request.parts.iter().map(wire::part_of).collect();
-    let told = told.ok_or_else(|| Status::invalid_argument("parts: one is none"))?;
+    let told = told.ok_or_else(|| Status::invalid_argument("parts: a part cannot be decoded"))?;
     let partitions: Vec<PartitionId> = told.iter().map(|told| told.partition).collect();
     let heard = serving.engine.replicas.receive(from, told, made_after);
     let acks =
@@ -64,7 +64,7 @@ fn check_cluster(serving: &NodeState, cluster: &str) -> Result<(), Status> {
     if serving.topology.load().cluster.to_string() == cluster {
         return Ok(());
     }
-    Err(Status::failed_precondition("this node is of another cluster"))
+    Err(Status::failed_precondition("this node belongs to a different cluster"))
 }
 
 /// Whether the call is for this life of this node; waits until it knows what the caller knew.
@@ -77,12 +77,12 @@ async fn check(
     check_cluster(serving, cluster)?;
     let to: Option<Replica> = to.map(wire::life_of);
     if to != Some(serving.identity) {
-        return Err(Status::failed_precondition("the call is for another incarnation"));
+        return Err(Status::failed_precondition("the request is for a different incarnation of this node"));
     }
     let mut index = serving.engine.replicas.watch_metadata_index();
     let applied = index.wait_for(|index| *index >= metadata_index);
     match tokio::time::timeout(CATCH_UP + 2 * serving.round_trip, applied).await {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(Status::unavailable("this node does not know yet what the caller knows")),
+        _ => Err(Status::unavailable("this node's cluster metadata is still behind the caller's")),
     }
 }

@@ -51,7 +51,7 @@ pub async fn send(serving: Arc<NodeState>) -> String {
         }
         tokio::select! {
             changed = replicas.changed() => if changed.is_err() {
-                return "the shards are gone".to_owned();
+                return "the storage engine has stopped".to_owned();
             },
             Some(ended) = senders.join_next() => if let Err(error) = ended
                 && error.is_panic()
@@ -112,8 +112,10 @@ impl Sender {
                     shards.replication.acknowledged(&self.queue, answers);
                 }
                 failed => {
-                    let reason = failed.err().unwrap_or_else(|| "not every part was answered".to_owned());
-                    tracing::debug!(to = %self.queue.to.node, reason, "a replica did not hear");
+                    let reason = failed
+                        .err()
+                        .unwrap_or_else(|| "the replica did not acknowledge every part".to_owned());
+                    tracing::debug!(to = %self.queue.to.node, reason, "cannot send changes to a replica");
                     // Of what was told before it is known that it was heard.
                     for (id, epoch, _) in sent.into_iter().filter(|(_, _, beat)| !beat) {
                         shards.replication.unheard(&self.queue, id, epoch);
@@ -143,7 +145,7 @@ impl Sender {
     async fn ask(&mut self, mut outgoing: Vec<Outgoing>) -> Result<ReplicateReply, String> {
         let meta = &self.serving.meta;
         let to = self.queue.to;
-        let addr = meta.address(to.node).ok_or("it is not known where it is")?;
+        let addr = meta.address(to.node).ok_or("the replica's address is unknown")?;
         let size_bytes: usize = outgoing.iter().map(Outgoing::size_bytes).sum();
         let is_large = size_bytes > LARGE_BYTES;
         // Encoding it takes its time, too.

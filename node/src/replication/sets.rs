@@ -67,7 +67,12 @@ async fn step_aside(
         match due {
             Due::Change(change) => changes.push((id, change)),
             Due::StepAside(to) => {
-                tracing::warn!(partition = id.0, %to, "its replicas live and do not answer: one of them takes over");
+                tracing::warn!(
+                    partition = id.0,
+                    %to,
+                    "the partition's replicas are alive but unreachable from this primary: switching over \
+                     to one of them"
+                );
                 asks.extend(serving.engine.replicas.step_aside(id, to));
             }
             Due::Silence => {}
@@ -90,11 +95,11 @@ async fn propose(serving: &NodeState, due: &[(PartitionId, SetChange)]) -> bool 
             _ => (BTreeSet::new(), true),
         },
         Err(ProposeError::Unknown(reason)) => {
-            tracing::info!(reason, "the outcome of a change of in-sync sets is unknown");
+            tracing::info!(reason, "the outcome of an in-sync set change is unknown");
             (all(due), false)
         }
         Err(error) => {
-            tracing::debug!(%error, "in-sync sets are not changed");
+            tracing::debug!(%error, "cannot change in-sync sets");
             (all(due), true)
         }
     };

@@ -37,7 +37,9 @@ impl Index {
     pub(super) fn read(disk: &dyn Disk) -> io::Result<Index> {
         let Some(text) = disk.get_file(INDEX)? else { return Ok(Index::default()) };
         let index = serde_json::from_slice(&text).ok().filter(|index: &Index| index.format == FORMAT);
-        index.ok_or_else(|| io::Error::other(format!("file {INDEX} is damaged, or not of format {FORMAT}")))
+        index.ok_or_else(|| {
+            io::Error::other(format!("file {INDEX} is corrupt, or does not have format {FORMAT}"))
+        })
     }
 
     pub(super) async fn write(&self, disk: &dyn Disk) -> io::Result<()> {
@@ -73,7 +75,7 @@ impl Index {
             .filter(|bytes| CRC.checksum(bytes) == self.checksums[segment]);
         let mut rest =
             Bytes::from(bytes.ok_or_else(|| {
-                io::Error::other(format!("file {} is missing or damaged", self.name(segment)))
+                io::Error::other(format!("file {} is missing or corrupt", self.name(segment)))
             })?);
         let next = || {
             let (id, len) = (rest.try_get_u16().ok()?, rest.try_get_u32().ok()? as usize);

@@ -52,14 +52,18 @@ pub(super) async fn load(serving: &NodeState) {
             };
             if let Err(error) = read.await {
                 let damaged = index.forget_segment(segment);
-                tracing::error!(%error, partitions = damaged.len(), "saved keys are not used");
+                tracing::error!(
+                    %error,
+                    partitions = damaged.len(),
+                    "ignoring saved keys that cannot be read"
+                );
                 damaged.into_iter().for_each(|id| copies.end_loading(id, false));
                 saves.note_index(index);
             }
         }
         let saved: BTreeSet<PartitionId> = index.copies.iter().map(|(id, _)| *id).collect();
         wanted.iter().for_each(|id| copies.end_loading(*id, saved.contains(id)));
-        tracing::info!(partitions = wanted.intersection(&saved).count(), "saved keys are loaded");
+        tracing::info!(partitions = wanted.intersection(&saved).count(), "loaded saved keys");
     }
     saves.is_loading.store(false, Relaxed);
 }

@@ -100,7 +100,7 @@ impl Saves {
     /// index is rewritten to say that.
     pub async fn open(disk: Arc<dyn Disk>, incarnation: Incarnation, now_ms: u64) -> io::Result<Saves> {
         let mut index = Index::read(&*disk)
-            .inspect_err(|error| tracing::error!(%error, "saved keys are not used"))
+            .inspect_err(|error| tracing::error!(%error, "ignoring saved keys that cannot be read"))
             .unwrap_or_default();
         let has_stopped = std::mem::take(&mut index.has_stopped);
         let (mut current, mut is_changed) = (Vec::new(), has_stopped);
@@ -170,7 +170,7 @@ pub async fn keep(serving: Arc<NodeState>) -> String {
         let is_due =
             period_s.is_some_and(|period_s| (serving.clock.mono_us() - tried_us) / 1_000_000 >= period_s);
         if serving.saves.is_wanted.swap(false, Relaxed) || is_due {
-            snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
+            snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "cannot save keys"));
             tried_us = serving.clock.mono_us();
         }
         let _ = tokio::time::timeout(LOOK, serving.saves.wanted.notified()).await;

@@ -174,7 +174,7 @@ async fn carry_over(
     replicas.iter_mut().for_each(|(_, saved)| saved.tenants = Some(Vec::new()));
     for segment in segments {
         let changes = previous.changes(&*saves.disk, segment).unwrap_or_else(|error| {
-            tracing::error!(%error, "keys of an earlier save are not kept");
+            tracing::error!(%error, "dropping keys of an earlier save that cannot be read");
             replicas.retain(|(id, _)| !previous.segments_of(*id).contains(&segment));
             Vec::new()
         });

@@ -113,7 +113,7 @@ impl Desk {
         {
             tracing::warn!(
                 still_ms = still_us / 1000,
-                "this leader stood still: nobody is judged for a lease"
+                "the Raft leader was paused: failure detection is suspended for one lease period"
             );
             grantor.stood_still(now);
         }
@@ -190,7 +190,8 @@ impl Desk {
         {
             tracing::warn!(
                 silent_ms = silent_us / 1000,
-                "this leader was cut off: nobody is judged for a lease"
+                "the Raft leader lost contact with the majority: failure detection is suspended for one \
+                 lease period"
             );
             grantor.stood_still(self.clock.mono_us());
         }
@@ -339,9 +340,13 @@ fn judge_clock(clocks: &mut Clocks, state: &ClusterState, node: NodeId, sent: Se
     let off_us = clocks.judge(node, &members_up(state), now);
     match off_us {
         Some(off_us) if !was_refused => {
-            tracing::warn!(%node, off_ms = off_us / 1000, "a node's clock is wrong: it gets no lease");
+            tracing::warn!(
+                %node,
+                off_ms = off_us / 1000,
+                "a node's clock differs too much from the other members' clocks: denying its lease"
+            );
         }
-        None if was_refused => tracing::info!(%node, "the node's clock is right again"),
+        None if was_refused => tracing::info!(%node, "the node's clock is correct again"),
         _ => {}
     }
     off_us

@@ -112,19 +112,19 @@ impl Members {
             if wanted == voters && !meta.is_joint() {
                 if !voters.contains(&me) && nodes.get(&me).is_some_and(|m| is_departing(&published.state, m))
                 {
-                    tracing::info!("this leader is leaving: it lets others lead");
+                    tracing::info!("the Raft leader is leaving the cluster: stepping down");
                     return meta.remove_learner(me).await;
                 }
                 return Ok(());
             }
-            tracing::info!(?voters, ?wanted, "voters change");
+            tracing::info!(?voters, ?wanted, "changing the Raft voters");
             meta.set_voters(&wanted).await
         };
         // A change that waits for a member that does not answer must not keep the supervisor from judging.
         match tokio::time::timeout(self.limit, change).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::info!(%error, "raft's membership is changed later"),
-            Err(_) => tracing::info!("a change of raft's membership takes long"),
+            Ok(Err(error)) => tracing::info!(%error, "cannot change the Raft membership, will retry"),
+            Err(_) => tracing::info!("a Raft membership change is taking longer than expected"),
         }
     }
 

@@ -159,7 +159,7 @@ impl Supervisor {
 
     /// Lets another member lead, whom the others can reach. If none does, this one leads on as if just elected.
     async fn give_way(&self) {
-        tracing::warn!("members follow this leader and cannot reach it: it lets another one lead");
+        tracing::warn!("members receive this Raft leader's heartbeats but cannot reach it: stepping down");
         self.desk.lead(None);
         if !self.meta.let_others_lead(silence(self.profile.round_trip)).await {
             self.desk.lead(Some(self.term));
@@ -168,7 +168,7 @@ impl Supervisor {
 
     /// Commits that a node is dead; false when that did not work, and nothing else will.
     async fn give_up_on(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
-        tracing::warn!(%node, %incarnation, "lease ran out: the node is taken to be dead");
+        tracing::warn!(%node, %incarnation, "lease expired: declaring the node dead");
         let proposed = self.propose(Action::NodeDown { node, incarnation }).await;
         if let Err(error) = &proposed {
             tracing::warn!(%node, %error, "cannot commit that a node is down");
@@ -182,7 +182,7 @@ impl Supervisor {
         if let Some(action) = predis_rollout::Labels::clean_up(&state)
             && let Err(error) = self.propose(action).await
         {
-            tracing::info!(%error, "the labels of a former member are removed later");
+            tracing::info!(%error, "cannot remove the labels of a former member, will retry");
         }
         let (voters, known) = self.meta.members();
         let leader = self.meta.leadership().leader;
@@ -195,7 +195,11 @@ impl Supervisor {
             }
             tracing::info!(node = %member.id, name = member.name, "the node has left");
             if let Err(error) = self.propose(Action::RemoveNode { node: member.id }).await {
-                tracing::info!(node = %member.id, %error, "its membership is ended later");
+                tracing::info!(
+                    node = %member.id,
+                    %error,
+                    "cannot remove the node from the cluster, will retry"
+                );
             }
         }
     }
@@ -265,7 +269,7 @@ impl Supervisor {
                 ),
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::info!(%error, "placement is computed again");
+                    tracing::info!(%error, "cannot commit the placement, will recompute it");
                     return;
                 }
             }
@@ -279,7 +283,11 @@ impl Supervisor {
         for (node, until_ms) in &left_out {
             if self.intentions.left_out.get(node) != Some(until_ms) {
                 let seconds = until_ms.saturating_sub(now_ms) / 1000;
-                tracing::warn!(%node, seconds, "the node ends again and again: it is given no partitions for a while");
+                tracing::warn!(
+                    %node,
+                    seconds,
+                    "the node keeps failing: it is quarantined and gets no partitions for a while"
+                );
             }
         }
         self.intentions.left_out = left_out;
@@ -291,7 +299,8 @@ impl Supervisor {
         if std::mem::replace(&mut self.spared, spared) != spared && spared > 0 {
             tracing::warn!(
                 partitions = spared,
-                "nobody in sync is left, only copies that nobody waited for: predis ctl cluster recover decides"
+                "partitions have only asynchronous replicas left: run predis ctl cluster recover to resume \
+                 from them"
             );
         }
     }

@@ -49,7 +49,10 @@ pub async fn steer(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile) {
             let command = MetaCommand { at_ms, actor: ACTOR.to_owned(), action };
             match meta.propose_in_term(&command, *term, profile.propose).await {
                 Ok(_) => say(Rollout::of(&meta.published().state)),
-                Err(error) => tracing::info!(%error, "the rollout is looked at again"),
+                Err(error) => tracing::info!(
+                    %error,
+                    "cannot commit the next step of the rollout, will retry"
+                ),
             }
         }
     }

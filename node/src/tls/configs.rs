@@ -59,7 +59,11 @@ impl Configs {
         };
         build().map_err(|error: rustls::Error| {
             let certificate = config.certificate.display();
-            unusable(KEY, &config.key, format!("must be the key of {certificate}: {}", words::plain(&error)))
+            unusable(
+                KEY,
+                &config.key,
+                format!("must be the private key of {certificate}: {}", words::plain(&error)),
+            )
         })
     }
 

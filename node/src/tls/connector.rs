@@ -25,7 +25,7 @@ impl Complaints {
     pub(super) fn log(&self, addr: &str, reason: &str) {
         let mut known = lock(&self.0);
         if known.get(addr).is_none_or(|known| known != reason) {
-            tracing::warn!(addr, reason, "no TLS connection to a member");
+            tracing::warn!(addr, reason, "cannot open a TLS connection to a member");
             known.insert(addr.to_owned(), reason.to_owned());
         }
     }

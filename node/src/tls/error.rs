@@ -17,7 +17,8 @@ pub enum TlsError {
     },
     /// Others than its owner may read or write a key.
     #[error(
-        "{field} {}: its mode is {mode:03o}, and nobody but its owner may have access to a private key: chmod 600 it",
+        "{field} {}: its mode is {mode:03o}, but a private key must be accessible only to its owner: run \
+         chmod 600 on it",
         path.display()
     )]
     Exposed {

@@ -37,7 +37,7 @@ pub(super) fn read(config: &TlsConfig) -> Result<Material, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(AUTHORITY, &config.authority)? {
         roots.add(certificate).map_err(|error| {
-            unusable(AUTHORITY, &config.authority, format!("not the certificate of an authority: {error}"))
+            unusable(AUTHORITY, &config.authority, format!("not a CA certificate: {error}"))
         })?;
     }
     Ok(Material {
@@ -57,7 +57,7 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let found = parsed.map_err(|error| unusable(field, path, format!("must be PEM: {error}")))?;
     if found.is_empty() {
-        return Err(unusable(field, path, "must hold a certificate in PEM form, and holds none"));
+        return Err(unusable(field, path, "must contain a certificate in PEM format"));
     }
     Ok(found)
 }
@@ -70,7 +70,7 @@ fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
         if mode & if is_lent { 0o037 } else { 0o077 } == 0 { Ok(()) } else { Err(Refused::Exposed(mode)) }
     })?;
     // What the parser says may quote the file, so it is not repeated.
-    let rule = "must hold one private key in PEM form, not encrypted";
+    let rule = "must contain one unencrypted private key in PEM format";
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| unusable(KEY, path, rule))
 }
 
@@ -101,7 +101,7 @@ fn content(
     };
     match read() {
         Ok(bytes) if bytes.len() as u64 > MAX_BYTES => {
-            Err(unusable(field, path, format!("larger than {MAX_BYTES} bytes, as no PEM file here is")))
+            Err(unusable(field, path, format!("larger than {MAX_BYTES} bytes, the limit for a PEM file")))
         }
         Ok(bytes) => Ok(bytes),
         Err(Refused::Io(source)) => Err(TlsError::Unreadable { field, path: path.to_owned(), source }),

@@ -52,7 +52,7 @@ impl Listener for TlsListener {
                     Some(ended) = self.under_way.join_next() => match ended {
                         Ok(Some(incoming)) => return Ok(incoming),
                         Ok(None) => {}
-                        Err(error) => tracing::error!(%error, "a handshake's task failed"),
+                        Err(error) => tracing::error!(%error, "a TLS handshake task failed"),
                     },
                     accepted = self.inner.accept(), if self.under_way.len() < MOST => {
                         self.under_way.spawn(shake(self.tls.clone(), self.port, accepted?));

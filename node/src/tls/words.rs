@@ -9,9 +9,9 @@ pub(super) fn explain(error: &io::Error) -> (Outcome, String) {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => (outcome(error), plain(error)),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
-            (Outcome::Closed, "it was closed before the handshake was over".to_owned())
+            (Outcome::Closed, "the connection was closed during the handshake".to_owned())
         }
-        None => (Outcome::Closed, format!("the connection broke: {error}")),
+        None => (Outcome::Closed, format!("the connection failed: {error}")),
     }
 }
 
@@ -26,13 +26,17 @@ fn outcome(error: &Error) -> Outcome {
 /// What a TLS error means.
 pub(super) fn plain(error: &Error) -> String {
     match error {
-        Error::NoCertificatesPresented => "it presented no certificate, and one is required".to_owned(),
-        Error::InvalidCertificate(error) => format!("its certificate {}", certificate(error)),
+        Error::NoCertificatesPresented => "the peer presented no certificate, but one is required".to_owned(),
+        Error::InvalidCertificate(error) => format!("the peer's certificate {}", certificate(error)),
         Error::AlertReceived(alert) => alert_text(*alert),
-        Error::InvalidMessage(_) => format!("what it sent is not TLS ({error})"),
-        Error::PeerIncompatible(_) => format!("no TLS version or cipher suite is common ({error})"),
-        Error::NoApplicationProtocol => "it speaks none of the protocols of this port".to_owned(),
-        Error::InconsistentKeys(_) => "certificate and key do not belong together".to_owned(),
+        Error::InvalidMessage(_) => format!("the peer sent data that is not TLS ({error})"),
+        Error::PeerIncompatible(_) => {
+            format!("no TLS version or cipher suite in common with the peer ({error})")
+        }
+        Error::NoApplicationProtocol => {
+            "the peer supports none of this port's application protocols (ALPN)".to_owned()
+        }
+        Error::InconsistentKeys(_) => "the certificate and the private key do not match".to_owned(),
         _ => error.to_string(),
     }
 }
@@ -43,25 +47,25 @@ pub(super) fn own(error: &Error) -> String {
         Error::InvalidCertificate(error) => certificate(error),
         _ => error.to_string(),
     };
-    format!("{text}; members and clients would refuse it")
+    format!("{text}; members and clients would reject it")
 }
 
 /// What is wrong with a certificate, as the end of a sentence that begins with it.
 fn certificate(error: &CertificateError) -> String {
     use CertificateError as E;
     match error {
-        E::UnknownIssuer | E::BadSignature => "is not of this cluster's authority".to_owned(),
+        E::UnknownIssuer | E::BadSignature => "is not signed by this cluster's CA".to_owned(),
         E::Expired => "has expired".to_owned(),
         E::ExpiredContext { time, not_after } => format!("expired {} ago", between(not_after, time)),
         E::NotValidYet => "is not valid yet".to_owned(),
         E::NotValidYetContext { time, not_before } => {
-            format!("is not valid yet, but in {}: are the clocks right?", between(time, not_before))
+            format!("is not valid yet, and becomes valid in {}: check the clocks", between(time, not_before))
         }
         E::NotValidForName | E::NotValidForNameContext { .. } => {
-            format!("is not a member's: {MEMBER_NAME} is not among its DNS names")
+            format!("is not a member certificate: {MEMBER_NAME} is not among its DNS names")
         }
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
-            format!("is not made for this use ({error})")
+            format!("is not valid for this purpose ({error})")
         }
         E::BadEncoding => "cannot be decoded".to_owned(),
         _ => format!("is not accepted ({error})"),
@@ -83,10 +87,10 @@ fn alert_text(alert: AlertDescription) -> String {
     use AlertDescription as A;
     match alert {
         A::UnknownCA | A::BadCertificate | A::CertificateUnknown | A::CertificateExpired => {
-            format!("it does not accept this node's certificate ({alert:?})")
+            format!("the peer rejected this node's certificate ({alert:?})")
         }
-        A::CertificateRequired => "it requires a certificate".to_owned(),
-        _ => format!("it ended the handshake ({alert:?})"),
+        A::CertificateRequired => "the peer requires a certificate".to_owned(),
+        _ => format!("the peer aborted the handshake ({alert:?})"),
     }
 }
 

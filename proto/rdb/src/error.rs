@@ -12,7 +12,7 @@ pub enum Error {
     #[error("the payload's version or checksum is wrong")]
     Envelope,
     /// More bytes were announced than there are.
-    #[error("the data ends too early")]
+    #[error("unexpected end of data")]
     Truncated,
     /// A rule of the format is broken.
     #[error("{thing} {value} {rule}")]
@@ -39,7 +39,7 @@ pub enum Error {
         limit: usize,
     },
     /// A sound value that no [`Object`](crate::Object) holds.
-    #[error("Predis has no type {name}")]
+    #[error("Predis does not support the type {name}")]
     Foreign {
         /// The type, as Redis's TYPE names it.
         name: String,

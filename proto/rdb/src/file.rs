@@ -84,8 +84,8 @@ impl<R: Read> Reader<R> {
             (Some(version), _) if REDIS_VERSIONS.contains(&version) => version,
             (_, Some(VALKEY_VERSION)) => VALKEY_VERSION,
             _ => {
-                let rule = "must be that of an RDB file: REDIS0001 to REDIS0014, or VALKEY080";
-                return Err(Error::invalid("the beginning", shown(&head), rule));
+                let rule = "must be an RDB signature: REDIS0001 to REDIS0014, or VALKEY080";
+                return Err(Error::invalid("the file header", shown(&head), rule));
             }
         };
         Ok(Reader { input, database: 0, ended: false })
@@ -148,7 +148,7 @@ impl<R: Read> Reader<R> {
             stated == found || stated == 0,
             "checksum",
             format!("{stated:016x}"),
-            "must be that of the file",
+            "must match the file's contents",
         )
     }
 }

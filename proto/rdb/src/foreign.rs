@@ -31,7 +31,7 @@ pub(crate) fn key_metadata<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
     for _ in 0..input.number()? {
         input.array::<4>()?;
         tagged(input)?;
-        input.left_out = Some("what modules attached to it");
+        input.left_out = Some("auxiliary module data");
     }
     Ok(())
 }
@@ -61,7 +61,7 @@ pub(crate) fn producers<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
         for _ in 0..input.number()? {
             input.blob()?;
             input.skip_numbers(2)?;
-            input.left_out = Some("the ids by which XADD IDMP knows repeated messages");
+            input.left_out = Some("the deduplication IDs of XADD IDMP");
         }
     }
     input.skip_numbers(2)

@@ -66,7 +66,7 @@ impl<R: Read> Input<R> {
             0x40..=0x7f => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
             0x80 => u32::from_be_bytes(self.array()?).into(),
             0x81 => u64::from_be_bytes(self.array()?),
-            _ => return Err(Error::invalid("byte", first, "must begin a length")),
+            _ => return Err(Error::invalid("byte", first, "must be a valid length encoding")),
         })
     }
 

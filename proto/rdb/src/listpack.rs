@@ -26,13 +26,13 @@ pub(crate) fn item<'a>(rest: &mut Cursor<'a>) -> Result<Item<'a>, Error> {
         0xf2 => rest.integer(3)?,
         0xf3 => rest.integer(4)?,
         0xf4 => rest.integer(8)?,
-        _ => return Err(Error::invalid("byte", head, "must begin an item of a listpack")),
+        _ => return Err(Error::invalid("byte", head, "must be a valid listpack entry encoding")),
     };
     let size = had - rest.0.len();
     for byte in trailer(size) {
         // Redis 8.8 and Valkey 9 leave a leading zero out.
         if byte != 0 || rest.0.first() == Some(&0) {
-            ensure(rest.byte()? == byte, "size", size, "must be repeated behind its item")?;
+            ensure(rest.byte()? == byte, "size", size, "must match the entry's trailing length")?;
         }
     }
     Ok(item)

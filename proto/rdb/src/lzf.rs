@@ -10,7 +10,7 @@ const BEST_RATIO: usize = 88;
 
 /// The `length` bytes that `packed` stands for.
 pub(crate) fn expand(packed: &[u8], length: usize) -> Result<Vec<u8>, Error> {
-    let agrees = |holds| ensure(holds, "length", length, "must be what its compressed string expands to");
+    let agrees = |holds| ensure(holds, "length", length, "must match the decompressed length");
     agrees(length <= packed.len().saturating_mul(BEST_RATIO))?;
     let mut plain = Vec::with_capacity(length);
     let mut rest = Cursor(packed);
@@ -27,7 +27,12 @@ pub(crate) fn expand(packed: &[u8], length: usize) -> Result<Vec<u8>, Error> {
             continue;
         }
         let back = ((head & 0x1f) << 8) + usize::from(rest.byte()?) + 1;
-        ensure(back <= plain.len(), "distance", back, "must stay within its compressed string")?;
+        ensure(
+            back <= plain.len(),
+            "distance",
+            back,
+            "must not point before the start of the decompressed data",
+        )?;
         let from = plain.len() - back;
         // A reference may reach into what it makes.
         while count > 0 {

@@ -117,17 +117,17 @@ impl Stream {
     fn check(&self) -> Result<(), Error> {
         let mut before = 0;
         for (id, _) in &self.entries {
-            ensure(*id > before, "id", Id(*id), "must be above the one before it")?;
+            ensure(*id > before, "id", Id(*id), "must be greater than the previous id")?;
             before = *id;
         }
         let highest = before.max(self.max_deleted_id);
-        ensure(highest <= self.last_id, "id", Id(highest), "must not be above the stream's last id")?;
+        ensure(highest <= self.last_id, "id", Id(highest), "must not be greater than the stream's last id")?;
         let added = self.entries_added;
         ensure(
             added >= self.entries.len() as u64,
             "count of added entries",
             added,
-            "must cover those there",
+            "must be at least the number of entries in the stream",
         )?;
         distinct("group", self.groups.iter().map(|group| &group.name))?;
         for group in &self.groups {
@@ -151,7 +151,7 @@ fn distinct<'a>(thing: &'static str, names: impl Iterator<Item = &'a Vec<u8>>) -
     let mut names: Vec<&[u8]> = names.map(Vec::as_slice).collect();
     names.sort_unstable();
     match names.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(pair) => Err(Error::invalid(thing, shown(pair[0]), "must be there once only")),
+        Some(pair) => Err(Error::invalid(thing, shown(pair[0]), "must be unique")),
         None => Ok(names.len()),
     }
 }

@@ -107,10 +107,15 @@ impl<'a> Items<'a> {
             Packing::Zipmap => Some(rest.length(1)?).filter(|pairs| *pairs < 254).map(|pairs| pairs * 2),
             Packing::Ziplist | Packing::Listpack => {
                 let size = rest.length(4)?;
-                ensure(size == blob.len(), "size of packed items", size, "must be that of their string")?;
+                ensure(
+                    size == blob.len(),
+                    "size of packed items",
+                    size,
+                    "must match the length of the enclosing string",
+                )?;
                 if packing == Packing::Ziplist {
                     let tail = rest.length(4)?;
-                    ensure(tail < size, "place of the last item", tail, "must be within its ziplist")?;
+                    ensure(tail < size, "offset of the last item", tail, "must be within its ziplist")?;
                 }
                 Some(rest.length(2)?).filter(|count| *count < usize::from(u16::MAX))
             }
@@ -125,7 +130,7 @@ impl<'a> Items<'a> {
     pub(crate) fn has_more(&self) -> Result<bool, Error> {
         let more = !self.rest.0.is_empty();
         let agrees = more || self.announced.is_none_or(|count| count == self.taken);
-        ensure(agrees, "count of packed items", self.taken, "must be the one announced")?;
+        ensure(agrees, "count of packed items", self.taken, "must match the count in the header")?;
         Ok(more)
     }
 
@@ -164,7 +169,7 @@ impl<'a> Items<'a> {
         let rest = &mut self.rest;
         let had = rest.0.len();
         let before = rest.short_or_long()?;
-        ensure(before == self.width, "size", before, "must be that of the item before")?;
+        ensure(before == self.width, "size", before, "must match the size of the previous entry")?;
         let item = match rest.byte()? {
             head @ 0x00..=0xbf => {
                 let length = match head >> 6 {
@@ -180,7 +185,7 @@ impl<'a> Items<'a> {
             0xd0 => rest.integer(4)?,
             0xe0 => rest.integer(8)?,
             head @ 0xf1..=0xfd => Item::Integer(i64::from(head - 0xf1)),
-            head => return Err(Error::invalid("byte", head, "must begin an item of a ziplist")),
+            head => return Err(Error::invalid("byte", head, "must be a valid ziplist entry encoding")),
         };
         self.width = had - rest.0.len();
         Ok(item)

@@ -42,7 +42,12 @@ pub fn undump_noting(payload: &[u8]) -> Result<(Object, Option<&'static str>), E
         code = input.byte()?;
     }
     let object = read::object(&mut input, code)?;
-    ensure(input.source.is_empty(), "count of bytes behind the value", input.source.len(), "must be 0")?;
+    ensure(
+        input.source.is_empty(),
+        "count of trailing bytes after the value",
+        input.source.len(),
+        "must be 0",
+    )?;
     Ok((object, input.left_out))
 }
 
@@ -65,7 +70,7 @@ pub fn undump_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let mut libraries = Vec::new();
     while !input.source.is_empty() {
         let code = input.byte()?;
-        ensure(code == mark::LIBRARY, "type", code, "must be that of a library")?;
+        ensure(code == mark::LIBRARY, "type", code, "must be the type of a function library")?;
         input.charge(1)?;
         libraries.push(input.string()?);
     }

@@ -13,7 +13,7 @@ use std::io::Read;
 
 /// Reads and checks a value. After [`Error::Foreign`] and [`Error::Empty`] the input stands behind it.
 pub(crate) fn object<R: Read>(input: &mut Input<R>, code: u8) -> Result<Object, Error> {
-    let unknown = || Error::invalid("type", code, "must be one of Redis 4 to 8 or Valkey 7 to 9");
+    let unknown = || Error::invalid("type", code, "must be a type known to Redis 4 to 8 or Valkey 7 to 9");
     let object = match code {
         kind::VALKEY_EXPIRING if input.is_valkey() => Object::Hash(input.many(|input| {
             let field = field(input, None)?;
@@ -99,7 +99,7 @@ fn quicklist<R: Read>(input: &mut Input<R>, packing: Packing) -> Result<Object, 
                 input.charge(1)?;
                 elements.push(input.string()?);
             }
-            _ => return Err(Error::invalid("kind of a list's node", node, "must be 1 or 2")),
+            _ => return Err(Error::invalid("container type of a list node", node, "must be 1 or 2")),
         }
     }
     Ok(Object::List(elements))

@@ -22,7 +22,12 @@ pub(crate) fn stream<R: Read>(input: &mut Input<R>, code: u8) -> Result<Stream, 
         node(input, &mut stream)?;
     }
     let length = input.number()?;
-    ensure(length == stream.entries.len() as u64, "length of a stream", length, "must count its entries")?;
+    ensure(
+        length == stream.entries.len() as u64,
+        "length of a stream",
+        length,
+        "must match the number of entries",
+    )?;
     stream.last_id = id(input)?;
     stream.entries_added = length;
     if code >= kind::STREAM_COUNTERS {
@@ -56,7 +61,7 @@ fn node<R: Read>(input: &mut Input<R>, stream: &mut Stream) -> Result<(), Error>
     let at_names = items.clone();
     (0..shared).try_for_each(|_| items.item().map(drop))?;
     let end = items.integer()?;
-    ensure(end == 0, "end of a node's head", end, "must be 0")?;
+    ensure(end == 0, "terminator of a stream node's header", end, "must be 0")?;
     let mut found = [0_u64; 2];
     while items.has_more()? {
         let began = items.taken;
@@ -82,7 +87,7 @@ fn node<R: Read>(input: &mut Input<R>, stream: &mut Stream) -> Result<(), Error>
             stream.entries.push((id, fields));
         }
     }
-    ensure(found == announced, "node", Id(base), "must have as many entries as it announces")
+    ensure(found == announced, "node", Id(base), "must have as many entries as its header declares")
 }
 
 fn group<R: Read>(input: &mut Input<R>, code: u8, stream: &Stream) -> Result<Group, Error> {
@@ -95,7 +100,7 @@ fn group<R: Read>(input: &mut Input<R>, code: u8, stream: &Stream) -> Result<Gro
     input.many(|input| {
         let id = u128::from_be_bytes(input.array()?);
         let pending = Pending { id, delivered_ms: input.time()?.unwrap_or(0), deliveries: input.number()? };
-        ensure(unowned.insert(id, pending).is_none(), "pending entry", Id(id), "must be there once only")
+        ensure(unowned.insert(id, pending).is_none(), "pending entry", Id(id), "must be unique")
     })?;
     let mut consumers = input.many(|input| {
         let (name, seen_ms) = (input.string()?, input.time()?.unwrap_or(0));
@@ -126,7 +131,13 @@ fn claim<R: Read>(
     let mut claimed = Vec::new();
     for _ in 0..input.number()? {
         let id = u128::from_be_bytes(input.array()?);
-        let refusal = || Error::invalid("pending entry", Id(id), "must be its group's, and of one consumer");
+        let refusal = || {
+            Error::invalid(
+                "pending entry",
+                Id(id),
+                "must be in its group's pending list and belong to exactly one consumer",
+            )
+        };
         claimed.push(unowned.remove(&id).ok_or_else(refusal)?);
     }
     Ok(claimed)

@@ -6,8 +6,11 @@
 /// # Errors
 /// What the rule is.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let rule =
-        || format!("must be a number of bytes, or one with k, kb, m, mb, g, gb, t or tb, got {text:?}");
+    let rule = || {
+        format!(
+            "must be a number of bytes, optionally with the unit k, kb, m, mb, g, gb, t or tb, got {text:?}"
+        )
+    };
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);
     let number: u64 = number.parse().map_err(|_| rule())?;

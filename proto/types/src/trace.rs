@@ -31,7 +31,8 @@ impl FromStr for TraceParent {
                 Ok(TraceParent { trace, span: span as u64, is_sampled: flags & 1 == 1 })
             }
             _ => Err(
-                "a traceparent must be 2, 32, 16 and 2 hexadecimal digits with hyphens between, and no id 0",
+                "a traceparent must be 2, 32, 16 and 2 hexadecimal digits separated by hyphens, and neither \
+                 id may be all zeros",
             ),
         }
     }

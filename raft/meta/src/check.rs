@@ -27,7 +27,7 @@ impl ClusterState {
             let empty = self.nodes.is_empty() && self.partitions.is_empty() && self.tenants.is_empty();
             let unset = self.users.is_empty() && self.config.is_empty();
             let unset = unset && self.roles.is_empty() && self.models.is_empty();
-            return rule(empty && unset, || "something exists without a cluster".into());
+            return rule(empty && unset, || "the metadata has entries but no cluster".into());
         };
         self.check_cluster(info)?;
         self.check_members()?;
@@ -36,7 +36,7 @@ impl ClusterState {
         self.check_roles()?;
         self.check_models()?;
         rule(self.libraries.keys().all(|tenant| self.tenants.contains_key(tenant)), || {
-            "libraries of no tenant".to_owned()
+            "function libraries belong to an unknown tenant".to_owned()
         })?;
         for (id, partition) in self.numbered() {
             self.check_partition(partition).map_err(|broken| format!("partition {id}: {broken}"))?;
@@ -46,7 +46,7 @@ impl ClusterState {
 
     fn check_cluster(&self, info: &ClusterInfo) -> Checked {
         let copies = info.copies;
-        rule((1..=MAX_COPIES).contains(&copies), || format!("{copies} copies"))?;
+        rule((1..=MAX_COPIES).contains(&copies), || format!("invalid replication factor {copies}"))?;
         let (count, due) = (self.partitions.len(), usize::from(info.partitions.get()));
         rule(count == due, || format!("{count} partitions instead of {due}"))
     }
@@ -54,12 +54,16 @@ impl ClusterState {
     fn check_members(&self) -> Checked {
         let mut names = BTreeSet::new();
         for (&id, member) in &self.nodes {
-            rule(member.id == id, || format!("node {id} calls itself {}", member.id))?;
+            rule(member.id == id, || format!("node {id} is stored with id {}", member.id))?;
             rule(id < self.next_node_id, || format!("node {id} has an id that was not issued"))?;
             let understood = member.metadata_version;
-            rule(understood >= OLDEST_WRITTEN, || format!("node {id} understands version {understood}"))?;
+            rule(understood >= OLDEST_WRITTEN, || {
+                format!("node {id} has the invalid metadata version {understood}")
+            })?;
             if member.is_up() {
-                rule(member.incarnation > Incarnation(0), || format!("node {id} is up without a boot"))?;
+                rule(member.incarnation > Incarnation(0), || {
+                    format!("node {id} is up without an incarnation")
+                })?;
                 rule(names.insert(&member.name), || format!("two nodes named {} are up", member.name))?;
             }
         }
@@ -69,26 +73,30 @@ impl ClusterState {
     fn check_partition(&self, partition: &PartitionState) -> Checked {
         let PartitionState { epoch, primary, replicas, in_sync, version, lost, lost_at_ms, .. } = partition;
         rule(primary.is_none() || partition.last_holders.is_empty(), || {
-            "last holders beside a primary".into()
+            "it has both a primary and last holders".into()
         })?;
         for node in partition.last_holders.iter().map(|holder| &holder.node).chain(&partition.former_replicas)
         {
-            rule(self.nodes.contains_key(node), || format!("node {node} held it, but is no member"))?;
+            rule(self.nodes.contains_key(node), || format!("last holder {node} is not a member"))?;
         }
         let seats: BTreeSet<_> = replicas.iter().collect();
-        rule(seats.len() == replicas.len(), || format!("seats {replicas:?} are not distinct"))?;
-        rule(seats.len() <= MAX_SEATS, || format!("{} seats", seats.len()))?;
+        rule(seats.len() == replicas.len(), || format!("assigned replicas {replicas:?} are not distinct"))?;
+        rule(seats.len() <= MAX_SEATS, || format!("too many assigned replicas: {}", seats.len()))?;
         for &node in &seats {
-            rule(self.nodes.contains_key(node), || format!("a seat of node {node}, which is no member"))?;
+            rule(self.nodes.contains_key(node), || {
+                format!("a replica is assigned to node {node}, which is not a member")
+            })?;
         }
         for &replica in in_sync {
-            rule(seats.contains(&replica.node), || format!("{replica} is in sync without a seat"))?;
+            rule(seats.contains(&replica.node), || {
+                format!("{replica} is in sync, but is not an assigned replica")
+            })?;
             rule(self.is_live(replica), || format!("{replica} is in sync, but not live"))?;
         }
         if let Some(primary) = primary {
             rule(in_sync.contains(primary), || format!("primary {primary} is not in sync"))?;
             rule(replicas.first() == Some(&primary.node), || {
-                format!("primary {primary} is not in the first seat")
+                format!("primary {primary} is not the first assigned replica")
             })?;
         }
         let served = !in_sync.is_empty() || *lost > 0;
@@ -96,14 +104,14 @@ impl ClusterState {
             "it was served in epoch or version 0".into()
         })?;
         rule(*lost <= epoch.0, || format!("lost {lost} times by epoch {epoch}"))?;
-        rule((*lost > 0) == lost_at_ms.is_some(), || "count and time of loss disagree".into())
+        rule((*lost > 0) == lost_at_ms.is_some(), || "the loss count and the loss time disagree".into())
     }
 
     fn check_tenants(&self) -> Checked {
         rule(self.tenants.contains_key(&TenantId::default()), || "there is no default tenant".into())?;
         let mut names = BTreeSet::new();
         for (&id, tenant) in &self.tenants {
-            rule(tenant.id == id, || format!("tenant {id} calls itself {}", tenant.id))?;
+            rule(tenant.id == id, || format!("tenant {id} is stored with id {}", tenant.id))?;
             rule(id < self.next_tenant_id, || format!("tenant {id} has an id that was not issued"))?;
             rule(names.insert(&tenant.name), || format!("two tenants are named {}", tenant.name))?;
         }
@@ -113,7 +121,7 @@ impl ClusterState {
     fn check_users(&self) -> Checked {
         let mut hashes = BTreeSet::new();
         for (name, user) in &self.users {
-            rule(user.name == *name, || format!("user {name} calls itself {}", user.name))?;
+            rule(user.name == *name, || format!("user {name} is stored with name {}", user.name))?;
             let (tenant, count) = (user.tenant, user.tokens.len());
             rule(self.tenants.contains_key(&tenant), || format!("user {name}: there is no tenant {tenant}"))?;
             rule(count <= MAX_TOKENS, || format!("user {name} has {count} tokens"))?;
@@ -133,7 +141,7 @@ impl ClusterState {
             rule(token < self.next_fencing_token, || format!("role {role}: token {token} was not issued"))?;
             rule(tokens.insert(token), || format!("token {token} was issued twice"))?;
             let holder = lease.holder;
-            rule(self.nodes.contains_key(&holder.node), || format!("role {role}: {holder} is no member"))?;
+            rule(self.nodes.contains_key(&holder.node), || format!("role {role}: {holder} is not a member"))?;
         }
         Ok(())
     }
@@ -146,8 +154,10 @@ impl ClusterState {
             let is_trial = *status == ModelStatus::Trial;
             rule(trial.is_some() == is_trial, || format!("{} is {status}, and trial is {trial:?}", name()))?;
             if is_trial || *status == ModelStatus::Production {
-                rule(document.is_some(), || format!("{} is {status} and not there", name()))?;
-                rule(deciding.insert((tenant, status)), || format!("{}: another is {status}, too", name()))?;
+                rule(document.is_some(), || format!("{} is {status}, but has no document", name()))?;
+                rule(deciding.insert((tenant, status)), || {
+                    format!("{}: another model of the tenant is also {status}", name())
+                })?;
             }
         }
         Ok(())

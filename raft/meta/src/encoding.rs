@@ -24,7 +24,8 @@ pub enum DecodeError {
     NoEnvelope(#[source] serde_json::Error),
     /// A newer version of the program wrote it.
     #[error(
-        "it was written in version {found} of the metadata, and this program reads versions up to {newest}: upgrade it"
+        "the data has metadata version {found}, but this release reads versions up to {newest}: upgrade \
+         this node"
     )]
     TooNew {
         /// The version it names.
@@ -33,7 +34,7 @@ pub enum DecodeError {
         newest: u32,
     },
     /// No release wrote that version.
-    #[error("no release wrote version {0} of the metadata")]
+    #[error("metadata version {0} was never written by any release")]
     NoSuchVersion(u32),
     /// It is not what its version says it should be.
     #[error("malformed version {version}: {source}")]
@@ -51,7 +52,8 @@ pub enum DecodeError {
 /// A command cannot be written in the version that all members read.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "version {level} of the metadata cannot say {what}, and members of this cluster read no newer one: upgrade them"
+    "metadata version {level} cannot record {what}, and some members of this cluster read no newer version: \
+     upgrade them"
 )]
 pub struct NotYet {
     /// What it cannot say.

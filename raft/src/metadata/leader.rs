@@ -57,7 +57,7 @@ impl MetaRaft {
                     return Ok((committed.index, response));
                 }
                 Some(propose_reply::Result::NotLeader(hint)) => leader = known(hint.leader),
-                None => return Err(ProposeError::Unknown("an empty answer".into())),
+                None => return Err(ProposeError::Unknown("the leader sent an empty reply".into())),
             }
         }
         Err(ProposeError::Unavailable("the leader keeps changing".into()))
@@ -78,7 +78,7 @@ impl MetaRaft {
             match reply.result {
                 Some(read_index_reply::Result::Index(index)) => return Ok(index),
                 Some(read_index_reply::Result::NotLeader(hint)) => leader = known(hint.leader),
-                None => return Err(ProposeError::Unavailable("an empty answer".into())),
+                None => return Err(ProposeError::Unavailable("the leader sent an empty reply".into())),
             }
         }
         Err(ProposeError::Unavailable("the leader keeps changing".into()))
@@ -107,7 +107,9 @@ impl MetaRaft {
         };
         let size = serde_json::to_vec(&proposal).map_or(usize::MAX, |encoded| encoded.len());
         if size > MAX_PROPOSAL_BYTES {
-            let text = format!("the command takes {size} bytes of the log, over {MAX_PROPOSAL_BYTES}");
+            let text = format!(
+                "the command needs {size} bytes in the Raft log, and the limit is {MAX_PROPOSAL_BYTES}"
+            );
             return Err(ProposeError::Invalid(text));
         }
         if self.silent.load(SeqCst) {
@@ -119,7 +121,9 @@ impl MetaRaft {
             // Whoever led may have stored the entry before it was deposed, and somebody may have a copy.
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) if led => {
                 let next = forward.leader_id;
-                Err(ProposeError::Unknown(format!("leadership was lost on the way, to {next:?}")))
+                Err(ProposeError::Unknown(format!(
+                    "leadership passed to {next:?} while the command was in flight"
+                )))
             }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Ok(not_leader(&forward)),
             Err(error) => Err(ProposeError::Unknown(error.to_string())),

@@ -232,7 +232,7 @@ impl MetaRaft {
             let (index, response) = self.propose_anywhere(proposal, limit).await?;
             self.agreed(index, response).await
         };
-        let elapsed = |_| ProposeError::Unknown(format!("no answer within {limit:?}"));
+        let elapsed = |_| ProposeError::Unknown(format!("no reply within {limit:?}"));
         tokio::time::timeout(limit, work).await.map_err(elapsed)?
     }
 
@@ -257,7 +257,7 @@ impl MetaRaft {
                 }
             }
         };
-        let elapsed = |_| ProposeError::Unknown(format!("no answer within {limit:?}"));
+        let elapsed = |_| ProposeError::Unknown(format!("no reply within {limit:?}"));
         tokio::time::timeout(limit, work).await.map_err(elapsed)?
     }
 
@@ -270,7 +270,7 @@ impl MetaRaft {
         }
         match response {
             Response::Applied(result) => Ok(Agreed { index, outcome: result? }),
-            Response::Stale => Err(ProposeError::Unavailable("the term is over".into())),
+            Response::Stale => Err(ProposeError::Unavailable("the leader's term has ended".into())),
             Response::Internal => Err(ProposeError::Unknown(format!("entry {index} is not a command"))),
         }
     }
@@ -287,7 +287,7 @@ impl MetaRaft {
             let index = self.read_index_anywhere(limit).await?;
             self.applied(index).await
         };
-        let elapsed = |_| ProposeError::Unavailable(format!("no answer within {limit:?}"));
+        let elapsed = |_| ProposeError::Unavailable(format!("no reply within {limit:?}"));
         tokio::time::timeout(limit, work).await.map_err(elapsed)?
     }
 
@@ -341,7 +341,7 @@ impl MetaRaft {
                 return fatal.to_string();
             }
             if metrics.changed().await.is_err() {
-                return "raft stopped".to_owned();
+                return "Raft stopped".to_owned();
             }
         }
     }
@@ -349,7 +349,7 @@ impl MetaRaft {
     /// Stops the member.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "raft did not stop cleanly");
+            tracing::warn!(%error, "Raft did not stop cleanly");
         }
     }
 
@@ -357,7 +357,7 @@ impl MetaRaft {
     async fn applied(&self, index: u64) -> Result<Published, ProposeError> {
         let mut published = self.published.clone();
         let seen = published.wait_for(|published| published.index >= index).await;
-        seen.map(|published| published.clone()).map_err(|_| ProposeError::Unknown("raft stopped".into()))
+        seen.map(|published| published.clone()).map_err(|_| ProposeError::Unknown("Raft stopped".into()))
     }
 }
 

@@ -84,7 +84,7 @@ impl MetaRaft {
         if self.leadership().term == term
             && let Err(error) = self.raft.trigger().elect().await
         {
-            tracing::debug!(%error, "this member cannot stand for election");
+            tracing::debug!(%error, "this member cannot start an election");
         }
     }
 }

@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// No answer in time: the receiver may or may not have acted.
-    #[error("no answer from {addr} within {limit:?}")]
+    #[error("no reply from {addr} within {limit:?}")]
     TimedOut {
         /// Who was called.
         addr: String,

@@ -111,7 +111,7 @@ async fn carry(
 ) -> Result<Response<Body>, Error> {
     let fate = courier.fate(&addr, request.uri().path());
     if fate.unknown {
-        return Ok(Status::unimplemented("this program does not know it").into_http());
+        return Ok(Status::unimplemented("this release does not implement the method").into_http());
     }
     if !fate.late.is_zero() {
         tokio::time::sleep(fate.late).await;

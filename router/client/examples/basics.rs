@@ -35,7 +35,7 @@ async fn main() -> Result<(), CallError> {
         Err(error @ CallError::Server(_)) => println!("refused: {error}"),
         Err(error) if error.may_repeat() => println!("try again: {error}"),
         // An increment that was lost on the way may have happened.
-        Err(error @ CallError::Ambiguous { .. }) => println!("look before you repeat: {error}"),
+        Err(error @ CallError::Ambiguous { .. }) => println!("check the outcome before you retry: {error}"),
         other => println!("{other:?}"),
     }
     client.del(["greeting", "session", "a", "b", "c"]).await?;

@@ -101,7 +101,7 @@ pub(crate) async fn connect(
     match tokio::time::timeout(limit, connecting).await {
         Ok(Ok(channel)) => Ok(InterceptedService::new(channel, bearer)),
         Ok(Err(error)) => Err(unreachable(causes(&error))),
-        Err(_) => Err(unreachable(format!("no answer within {limit:?}"))),
+        Err(_) => Err(unreachable(format!("no reply within {limit:?}"))),
     }
 }
 

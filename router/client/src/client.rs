@@ -269,7 +269,7 @@ fn os_rng() -> Box<dyn Rng> {
     let mut seed = [0; 8];
     let drawn = rustls::crypto::ring::default_provider().secure_random.fill(&mut seed);
     if drawn.is_err() {
-        tracing::warn!("the operating system gave no randomness: pauses are drawn alike");
+        tracing::warn!("cannot get random bytes from the operating system: retry jitter uses a fixed seed");
     }
     Box::new(SplitMix64::new(u64::from_le_bytes(seed)))
 }

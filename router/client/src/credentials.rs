@@ -52,7 +52,7 @@ impl Credentials {
                 let text = std::fs::read_to_string(path).map_err(|error| named(&error))?;
                 let text = Secret::new(text);
                 match text.expose().trim() {
-                    "" => Err(named(&"must hold a token")),
+                    "" => Err(named(&"must contain a token")),
                     token => Ok(Some(Login { user: user.clone(), token: Secret::new(token) })),
                 }
             }
@@ -68,7 +68,7 @@ mod tests {
     fn a_token_file_is_read_each_time() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let credentials = Credentials::File { user: Some("app".into()), path: file.path().to_owned() };
-        assert!(credentials.read().err().unwrap().contains("must hold a token"));
+        assert!(credentials.read().err().unwrap().contains("must contain a token"));
         for token in ["predis_a", "predis_b"] {
             std::fs::write(file.path(), format!("{token}\n")).unwrap();
             let login = credentials.read().unwrap().unwrap();

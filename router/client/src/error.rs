@@ -14,7 +14,7 @@ pub enum CallError {
     Server(String),
     /// There was no answer in time. The call was not carried out, or may be carried out twice without harm. A write
     /// may still take effect later, until then nobody knows.
-    #[error("no answer within {limit:?}{}", because(.last.as_ref()))]
+    #[error("no reply within {limit:?}{}", because(.last.as_ref()))]
     Deadline {
         /// The time that the call had.
         limit: Duration,
@@ -32,7 +32,7 @@ pub enum CallError {
     CrossSlot(#[from] CrossSlot),
     /// The client gave up trying: too many calls are being repeated. The call was not carried out, or may be carried
     /// out twice without harm.
-    #[error("{cause}, and too much is being repeated already")]
+    #[error("{cause}, and the retry budget is exhausted")]
     Unavailable {
         /// What went wrong last.
         cause: Setback,
@@ -44,7 +44,7 @@ pub enum CallError {
     #[error("'{0}' cannot be sent over a shared connection")]
     Stateful(&'static str),
     /// The node answered something that is no answer to the command.
-    #[error("unexpected answer to '{0}'")]
+    #[error("unexpected reply to '{0}'")]
     Unexpected(&'static str),
 }
 
@@ -84,19 +84,19 @@ pub enum Setback {
         addr: Arc<str>,
     },
     /// The node did not answer for so long that the connection was given up.
-    #[error("{addr} does not answer")]
+    #[error("{addr} is not responding")]
     Silent {
         /// Where to.
         addr: Arc<str>,
     },
     /// So much went wrong with a node that it is left alone for a moment.
-    #[error("{addr} is left alone after failures")]
+    #[error("the circuit breaker for {addr} is open after repeated failures")]
     LeftAlone {
         /// Where it is.
         addr: Arc<str>,
     },
     /// A node cannot serve now; its error line.
-    #[error("{addr} answers: {line}")]
+    #[error("{addr} replied: {line}")]
     Refused {
         /// Where it is.
         addr: Arc<str>,
@@ -104,13 +104,13 @@ pub enum Setback {
         line: String,
     },
     /// Nobody serves the partition.
-    #[error("nobody serves partition {0}")]
+    #[error("partition {0} has no primary")]
     Unserved(PartitionId),
     /// The cluster has no node that is up, as far as is known.
     #[error("no node is up")]
     NoNode,
     /// The call was sent and not answered in time.
-    #[error("no answer within {0:?}")]
+    #[error("no reply within {0:?}")]
     Unanswered(Duration),
 }
 
@@ -145,6 +145,6 @@ mod tests {
             assert_eq!(error.may_repeat(), may, "{error}");
         }
         let said = CallError::Deadline { limit, last: Some(cause) }.to_string();
-        assert_eq!(said, "no answer within 1s: a:1 closed the connection");
+        assert_eq!(said, "no reply within 1s: a:1 closed the connection");
     }
 }

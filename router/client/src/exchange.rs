@@ -34,7 +34,7 @@ pub async fn exchange(addr: &str, tls: Option<&Tls>, request: &[u8], limit: Dura
 pub async fn http_get(addr: &str, tls: Option<&Tls>, path: &str, limit: Duration) -> io::Result<String> {
     let said = exchange(addr, tls, format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes(), limit).await?;
     let (head, body) =
-        said.split_once("\r\n\r\n").ok_or_else(|| io::Error::other("the answer is not HTTP"))?;
+        said.split_once("\r\n\r\n").ok_or_else(|| io::Error::other("the response is not HTTP"))?;
     if head.split(' ').nth(1) == Some("200") {
         Ok(body.to_owned())
     } else {

@@ -102,7 +102,7 @@ impl Follower {
     pub(crate) async fn run(mut self, mut stream: Stream, views: watch::Sender<Arc<View>>) {
         while !views.is_closed() {
             let reason = self.read(&mut stream, &views).await;
-            tracing::debug!(addr = %stream.addr, reason, "follows the topology elsewhere");
+            tracing::debug!(addr = %stream.addr, reason, "switching the topology stream to another node");
             stream = self.reopen(&stream.addr, &views).await;
         }
     }
@@ -118,13 +118,13 @@ impl Follower {
                     behind = Some(Instant::now() + BEHIND);
                     continue;
                 }
-                () = sleep_until(suspicion), if behind.is_some() => return "it is behind",
+                () = sleep_until(suspicion), if behind.is_some() => return "the topology is out of date",
             };
             let message = match message {
                 Ok(Ok(Some(message))) => message,
-                Ok(Ok(None)) => return "it ended",
-                Ok(Err(_)) => return "it failed",
-                Err(_) => return "it is silent",
+                Ok(Ok(None)) => return "the stream ended",
+                Ok(Err(_)) => return "the stream failed",
+                Err(_) => return "the stream timed out",
             };
             if message.version == stream.version {
                 continue;
@@ -137,8 +137,8 @@ impl Follower {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::warn!(addr = %stream.addr, %error, "a node sends a topology that is none");
-                    return "it sends nonsense";
+                    tracing::warn!(addr = %stream.addr, %error, "a node sent an invalid topology");
+                    return "the node sent an invalid topology";
                 }
             }
         }
@@ -152,7 +152,7 @@ impl Follower {
                 let Ok((view, stream)) = self.open(&addr).await else { continue };
                 let known = views.borrow().clone();
                 if view.topology.cluster != known.topology.cluster {
-                    tracing::warn!(%addr, "a node is of another cluster now");
+                    tracing::warn!(%addr, "a node now belongs to a different cluster");
                     continue;
                 }
                 if is_newer(&view, &known) {
@@ -198,12 +198,14 @@ impl Follower {
             let first = messages.message().await?;
             Ok::<_, tonic::Status>((first, messages))
         };
-        let opened = timeout(limit, opening).await.map_err(|_| other(format!("no view within {limit:?}")))?;
+        let opened = timeout(limit, opening)
+            .await
+            .map_err(|_| other(format!("no topology received within {limit:?}")))?;
         let (first, messages) = opened.map_err(|status| match status.code() {
             Code::Unauthenticated | Code::PermissionDenied => NoStream::Auth(status.message().to_owned()),
             _ => other(status.message().to_owned()),
         })?;
-        let first = first.ok_or_else(|| other("it knows no topology".to_owned()))?;
+        let first = first.ok_or_else(|| other("the node has no topology yet".to_owned()))?;
         let version = first.version;
         let view = View::try_from(first).map_err(|error| other(error.to_string()))?;
         Ok((Arc::new(view), Stream { addr: addr.to_owned(), version, messages }))

@@ -118,16 +118,17 @@ impl fmt::Debug for Tls {
 async fn handshake(config: Arc<ClientConfig>, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
     let host = host_of(addr);
     let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-        io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} cannot be the name of a certificate"))
+        io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a valid TLS server name"))
     })?;
     Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
 }
 
 fn certificates(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let found = read.map_err(|error| refused(what, path, error, "must be certificates in PEM"))?;
+    let found =
+        read.map_err(|error| refused(what, path, error, "must contain certificates in PEM format"))?;
     if found.is_empty() {
-        let rule = "must hold at least one certificate in PEM";
+        let rule = "must contain at least one certificate in PEM format";
         return Err(TlsError::Malformed { what, path: path.to_owned(), rule });
     }
     Ok(found)
@@ -135,7 +136,7 @@ fn certificates(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'s
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_file(path)
-        .map_err(|error| refused(KEY, path, error, "must hold a private key in PEM"))
+        .map_err(|error| refused(KEY, path, error, "must contain a private key in PEM format"))
 }
 
 fn refused(what: &'static str, path: &Path, error: pem::Error, rule: &'static str) -> TlsError {

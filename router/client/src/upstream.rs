@@ -248,7 +248,7 @@ impl Upstream {
                 source.end();
             }
             if let Some(upstream) = upstream.upgrade().filter(|_| unanswered) {
-                tracing::debug!(addr = %upstream.addr, "lost a connection with calls under way");
+                tracing::debug!(addr = %upstream.addr, "lost a connection with requests in flight");
                 upstream.failed();
             }
         });

@@ -58,7 +58,7 @@ impl TryFrom<TopologyView> for View {
             .map_err(|_| bad("cluster", &message.cluster, "must be 32 hexadecimal digits"))?;
         let owners = message.owners.len();
         if owners != usize::from(partitions.get()) {
-            return Err(bad("owners", &owners, "must be one a partition"));
+            return Err(bad("owners", &owners, "must have one entry per partition"));
         }
         let colocated_in = match message.colocated_in {
             None => None,

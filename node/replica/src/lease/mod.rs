@@ -79,7 +79,7 @@ pub struct Renewal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Refusal {
     /// The node asked does not lead, or not any more. Another may grant.
-    #[error("the node asked is not the leader")]
+    #[error("the node is not the Raft leader")]
     NotLeader,
     /// The leader does not know the node, or not yet this incarnation of it. It may later.
     #[error("the leader does not know this incarnation")]
@@ -88,7 +88,7 @@ pub enum Refusal {
     #[error("a later incarnation of this node exists")]
     OldIncarnation,
     /// The leader held this incarnation to be dead and gave, or is giving, its partitions away: it is over.
-    #[error("this incarnation was judged dead")]
+    #[error("this incarnation was declared dead")]
     Judged,
 }
 

@@ -24,8 +24,8 @@ async fn one_has_the_right_at_a_time_and_the_audit_has_it() {
     for restore in [false, true] {
         let refused = begin(&rig, restore, 0).await.unwrap_err();
         assert_eq!(refused.code(), Code::FailedPrecondition);
-        let words =
-            "a backup is under way, through node 1: one at a time; if it has died, its right ends in 30 s";
+        let words = "a backup is in progress through node 1, and only one backup or restore can run at a time; \
+         if it has died, its lease expires in 30 s";
         assert_eq!(refused.message(), words);
     }
     rig.clock.advance_ms(29_000);
@@ -37,7 +37,7 @@ async fn one_has_the_right_at_a_time_and_the_audit_has_it() {
     let second = begin(&rig, true, 0).await.unwrap();
     assert!(second > token);
     let refused = begin(&rig, false, token).await.unwrap_err();
-    assert!(refused.message().starts_with("a restore is under way"), "{refused}");
+    assert!(refused.message().starts_with("a restore is in progress"), "{refused}");
     end(&rig, true, second).await.unwrap();
     assert_eq!(begin(&rig, false, token).await.unwrap(), token, "nobody has taken this right meanwhile");
     end(&rig, false, token).await.unwrap();
@@ -70,7 +70,7 @@ async fn a_right_ends_when_its_time_has_come_whoever_has_it() {
     rig.clock.advance_ms(31_000);
     assert!(begin(&rig, false, 0).await.unwrap() > token);
     let refused = begin(&rig, false, token).await.unwrap_err();
-    assert!(refused.message().starts_with("a backup is under way"), "{refused}");
+    assert!(refused.message().starts_with("a backup is in progress"), "{refused}");
     // A node that is taken to be dead holds nothing and gives nothing.
     let action = Action::NodeDown { node: NodeId(1), incarnation: Incarnation(1) };
     let command = predis_meta::MetaCommand { at_ms: START_MS, actor: "test".to_owned(), action };
@@ -88,7 +88,7 @@ async fn a_right_that_ran_out_is_of_no_use_beside_one_of_the_other_kind() {
     rig.clock.advance_ms(31_000);
     let backup = begin(&rig, false, 0).await.unwrap();
     let refused = rig.backup().write(write(restore)).await.unwrap_err();
-    let words = format!("token {restore} is not that of the restore under way, by what node 1 knows");
+    let words = format!("token {restore} does not match the restore in progress, according to node 1");
     assert_eq!((refused.code(), refused.message()), (Code::Aborted, words.as_str()));
     // Nor can it be renewed when the other has run out as well.
     rig.clock.advance_ms(31_000);
@@ -107,13 +107,13 @@ async fn without_the_right_nothing_is_read_or_written() {
     for wrong in [0, token + 1] {
         let refused = rig.backup().read(read(wrong)).await.err().unwrap();
         assert_eq!(refused.code(), Code::Aborted);
-        let words = format!("token {wrong} is not that of the backup under way, by what node 1 knows");
+        let words = format!("token {wrong} does not match the backup in progress, according to node 1");
         assert_eq!(refused.message(), words);
     }
     assert_eq!(rig.backup().write(write(token)).await.unwrap_err().code(), Code::Aborted);
     // This node is between two lives.
     let refused = rig.backup().read(read(token)).await.err().unwrap();
-    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "this node does not serve"));
+    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "this node is not serving"));
     let refused = rig.backup().count(by("admin", CountBackupRequest {})).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     let refused = rig.backup().begin(by("operator", BeginBackupRequest::default())).await.unwrap_err();

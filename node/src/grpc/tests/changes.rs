@@ -30,8 +30,8 @@ async fn members_are_drained_and_called_back_while_somebody_is_left() {
     assert_eq!(alone, is(Code::FailedPrecondition, words));
     rig.join(2).await;
     let few = said(rig.cluster().set_mode(mode(1, "draining")).await);
-    let words = "mode: must be active, got draining: the nodes active and up besides node 1 must be 2, one for each \
-                 copy, got 1; let another node join or activate one first, or force it";
+    let words = "mode: must be active, got draining: the replication factor needs 2 nodes that are \
+                 active and up besides node 1, got 1; add or activate a node first, or force the change";
     assert_eq!(few, is(Code::FailedPrecondition, words));
     rig.cluster().set_mode(forced(1, "draining")).await.unwrap();
     assert_eq!(rig.state().node(NodeId(1)).unwrap().mode, Mode::Draining);
@@ -72,7 +72,7 @@ async fn a_majority_that_is_there_is_not_given_up() {
         let asked = rig.cluster().recover_majority(RecoverMajorityRequest { lost, confirm }).await;
         let (code, words) = said(asked);
         assert_eq!(code, Code::FailedPrecondition);
-        assert!(words.starts_with("node 1 heard of a leader"), "{words}");
+        assert!(words.starts_with("node 1 heard from a leader"), "{words}");
     }
     assert!(rig.state().node(NodeId(2)).unwrap().is_up());
 }
@@ -87,7 +87,10 @@ async fn where_data_is_at_home_others_do_not_make_up_for_a_copy() {
     let home = SetConfigRequest { name: "home-region".into(), value: Some("eu".into()) };
     rig.config().set(home).await.unwrap();
     let few = said(rig.cluster().set_mode(mode(2, false)).await).1;
-    assert!(few.contains("active and up in the home region eu besides node 2 must be 2"), "{few}");
+    assert!(
+        few.contains("needs 2 nodes that are active and up in the home region eu besides node 2"),
+        "{few}"
+    );
     rig.cluster().set_mode(mode(4, false)).await.unwrap();
     rig.cluster().set_mode(mode(5, false)).await.unwrap();
     rig.cluster().set_mode(mode(2, true)).await.unwrap();
@@ -172,7 +175,7 @@ async fn users_and_tokens_come_and_go() {
     assert_eq!(said(rig.create_user("", "ann", "", "admin").await).0, Code::AlreadyExists);
     let wrong = [
         ("bob", "", "owner", "role must be one of read_only read_write operator admin, got \"owner\""),
-        ("default", "", "admin", "name: must not be default: that is whoever need not authenticate"),
+        ("default", "", "admin", "name: must not be default, which is reserved for unauthenticated clients"),
         ("b b", "", "admin", "name: must be 1 to 64 letters, digits, '.', '_' or '-', got b b"),
     ];
     for (name, tenant, role, words) in wrong {

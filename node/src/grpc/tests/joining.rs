@@ -22,7 +22,8 @@ async fn whoever_reads_less_than_the_cluster_writes_is_refused() {
     let rig = Rig::new().await;
     let refused = rig.asks_to_join("old", VERSION - 1).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    let words = "the cluster's metadata is of version 7, the node understands 6: upgrade the node";
+    let words =
+        "the cluster metadata has version 7, but the node supports only versions up to 6: upgrade the node";
     assert_eq!(refused.message(), words);
     assert_eq!(rig.state().nodes().len(), 1, "nothing was agreed on");
 }

@@ -11,7 +11,7 @@ async fn authentication_is_not_required_before_somebody_could_pass_it() {
     let rig = Rig::new().await;
     let refused = rig.require_auth("", "yes").await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    let rule = "an enabled admin of the default tenant with a token that is valid must be left";
+    let rule = "at least one enabled admin of the default tenant with a valid token must be left";
     assert_eq!(refused.message(), format!("require-auth is yes: {rule}"));
     // Neither a lesser role nor another tenant's admin will do.
     let acme = predis_proto::admin::CreateTenantRequest { name: "acme".into(), ..Default::default() };

@@ -31,11 +31,11 @@ async fn who_is_given_up_has_to_be_named_and_to_be_down() {
     let home = SetConfigRequest { name: "home-region".into(), value: Some("eu".into()) };
     rig.config().set(home).await.unwrap();
     let itself = said(rig.cluster().recover(ask("eu", &[])).await);
-    assert_eq!(itself, is(Code::InvalidArgument, "region: must be another one than the home, got \"eu\""));
+    assert_eq!(itself, is(Code::InvalidArgument, "region: must not be the home region, got \"eu\""));
     let nobody = said(rig.cluster().recover(ask("ap", &[])).await);
     assert_eq!(nobody, is(Code::FailedPrecondition, "region: must have a member that is up, got \"ap\""));
     rig.agree(Action::NodeDown { node: NodeId(3), incarnation: Incarnation(1) }).await;
-    let rule = "lost: must name the members of the home eu that are down: 3 node-3";
+    let rule = "lost: must name the members of the home region eu that are down: 3 node-3";
     for named in [&[][..], &[2], &[2, 3], &[3, 9]] {
         assert_eq!(said(rig.cluster().recover(ask("us", named)).await), is(Code::InvalidArgument, rule));
     }
@@ -46,7 +46,7 @@ async fn who_is_given_up_has_to_be_named_and_to_be_down() {
     rig.agree(Action::NodeDown { node: NodeId(2), incarnation: Incarnation(1) }).await;
     rig.clock.advance_ms(1);
     let by_default = RecoverRequest { confirm: false, ..ask("us", &[2, 3]) };
-    let words = "confirm: must be true to have it done, or dry_run to hear what would be lost";
+    let words = "confirm: must be true to run the recovery; set dry_run to preview what would be lost";
     assert_eq!(said(rig.cluster().recover(by_default.clone()).await), is(Code::InvalidArgument, words));
     rig.cluster().recover(RecoverRequest { dry_run: true, ..by_default }).await.unwrap();
     rig.cluster().recover(RecoverRequest { dry_run: true, ..ask("us", &[2, 3]) }).await.unwrap();
@@ -88,7 +88,8 @@ async fn where_copies_lie_stays_while_partitions_wait_for_a_decision() {
     let rig = waiting().await;
     for (name, value) in [("home-region", "us"), ("home-region", "none"), ("region-copies", "0")] {
         let words = format!(
-            "{name}: must stay while partitions wait for an operator, 1 do: predis ctl cluster recover comes first"
+            "{name}: cannot be changed while 1 partitions wait for an operator: run predis ctl cluster recover \
+             first"
         );
         assert_eq!(said(rig.set(name, value).await), is(Code::FailedPrecondition, &words));
     }
@@ -99,11 +100,11 @@ async fn where_copies_lie_stays_while_partitions_wait_for_a_decision() {
 #[tokio::test]
 async fn a_region_that_became_the_home_too_early_can_be_recovered_still() {
     let rig = waiting().await;
-    let silent = is(Code::Unavailable, "node 3 does not say what it has");
+    let silent = is(Code::Unavailable, "node 3 did not report its replicas");
     assert_eq!(said(rig.cluster().recover(ask("us", &[2])).await), silent);
     let (key, value) = ("home-region".to_owned(), Some("us".to_owned()));
     rig.agree(Action::SetConfig { key, value, expect: Expect::Any }).await;
     assert_eq!(said(rig.cluster().recover(ask("us", &[2])).await), silent);
     let unnamed = said(rig.cluster().recover(ask("us", &[])).await);
-    assert_eq!(unnamed.1, "lost: must name the members of the home eu that are down: 2 node-2");
+    assert_eq!(unnamed.1, "lost: must name the members of the home region eu that are down: 2 node-2");
 }

@@ -23,7 +23,7 @@ async fn a_stream_ends_when_the_node_stops_and_a_message_is_refused_where_no_lif
     let rig = Rig::new().await;
     let mut idle = rig.converse(0).await.unwrap();
     let refused = rig.converse(1).await.unwrap().message().await.unwrap_err();
-    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "this node does not serve"));
+    assert_eq!((refused.code(), refused.message()), (Code::Unavailable, "this node is not serving"));
     rig.stop.send_replace(true);
     assert!(idle.message().await.unwrap().is_none());
 }

@@ -29,16 +29,16 @@ fn a_key_that_others_may_read_is_refused() {
 #[test]
 fn what_a_file_does_not_hold_is_said() {
     for (name, content, field, rule) in [
-        ("ca.crt", "", "tls.authority", "holds none"),
+        ("ca.crt", "", "tls.authority", "must contain a certificate"),
         ("ca.crt", "-----BEGIN CERTIFICATE-----\nAAAA\n", "tls.authority", "must be PEM"),
         (
             "ca.crt",
             "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
             "tls.authority",
-            "not the certificate",
+            "not a CA certificate",
         ),
-        ("node.crt", "hello", "tls.certificate", "holds none"),
-        ("node.key", "", "tls.key", "one private key in PEM form"),
+        ("node.crt", "hello", "tls.certificate", "must contain a certificate"),
+        ("node.key", "", "tls.key", "one unencrypted private key in PEM format"),
     ] {
         let rig = Rig::new(ClientCertificates::Optional);
         fs::write(rig.directory.path().join(name), content).unwrap();
@@ -71,14 +71,14 @@ fn a_broken_key_is_not_quoted() {
 fn a_certificate_that_others_would_refuse_is_refused() {
     type Make = fn(&Rig) -> Issued;
     let cases: [(Make, &str); 5] = [
-        (|_| Authority::new().issue(Kind::Member, ALWAYS), "is not of this cluster's authority"),
+        (|_| Authority::new().issue(Kind::Member, ALWAYS), "is not signed by this cluster's CA"),
         (|rig| rig.authority.issue(Kind::Member, 0..NOW_S - 2 * DAY_S), "expired 2 days ago"),
         (
             |rig| rig.authority.issue(Kind::Member, NOW_S + 3_600..NOW_S + DAY_S),
-            "is not valid yet, but in 60 min",
+            "is not valid yet, and becomes valid in 60 min",
         ),
         (|rig| rig.issue(Kind::Server), "member.predis.internal is not among its DNS names"),
-        (|rig| rig.issue(Kind::Client), "is not made for this use"),
+        (|rig| rig.issue(Kind::Client), "is not valid for this purpose"),
     ];
     for (make, expected) in cases {
         let rig = Rig::new(ClientCertificates::Optional);
@@ -90,5 +90,5 @@ fn a_certificate_that_others_would_refuse_is_refused() {
     let Issued { key, .. } = rig.issue(Kind::Member);
     fs::write(rig.directory.path().join("node.key"), key).unwrap();
     let said = said(&rig);
-    assert!(said.contains("tls.key") && said.contains("do not belong together"), "{said}");
+    assert!(said.contains("tls.key") && said.contains("do not match"), "{said}");
 }

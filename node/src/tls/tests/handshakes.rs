@@ -73,14 +73,14 @@ async fn a_certificate_that_proves_nothing_is_refused_even_where_none_is_require
     let other = Authority::new();
     type Make<'a> = &'a dyn Fn(&Rig) -> Issued;
     let cases: [(Make<'_>, &str); 5] = [
-        (&|_| other.issue(Kind::Client, ALWAYS), "is not of this cluster's authority"),
-        (&|_| other.issue(Kind::Member, ALWAYS), "is not of this cluster's authority"),
+        (&|_| other.issue(Kind::Client, ALWAYS), "is not signed by this cluster's CA"),
+        (&|_| other.issue(Kind::Member, ALWAYS), "is not signed by this cluster's CA"),
         (&|rig| rig.authority.issue(Kind::Client, 0..yesterday - DAY_S), "expired 2 days ago"),
         (
             &|rig| rig.authority.issue(Kind::Client, tomorrow..tomorrow + DAY_S),
-            "is not valid yet, but in 24 h",
+            "is not valid yet, and becomes valid in 24 h",
         ),
-        (&|rig| rig.issue(Kind::Server), "is not made for this use"),
+        (&|rig| rig.issue(Kind::Server), "is not valid for this purpose"),
     ];
     for (make, expected) in cases {
         let rig = Rig::new(ClientCertificates::Optional);

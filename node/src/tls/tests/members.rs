@@ -65,8 +65,8 @@ async fn a_server_that_is_no_member_of_this_cluster_is_none() {
     let rig = Rig::new(ClientCertificates::Optional);
     assert_eq!(rig.meet(rig.issue(Kind::Member)).await, Ok(()));
     for (presented, expected) in [
-        (rig.issue(Kind::Server), "is not a member's"),
-        (Authority::new().issue(Kind::Member, ALWAYS), "is not of this cluster's authority"),
+        (rig.issue(Kind::Server), "is not a member certificate"),
+        (Authority::new().issue(Kind::Member, ALWAYS), "is not signed by this cluster's CA"),
         (rig.authority.issue(Kind::Member, 0..NOW_S - 3 * DAY_S), "expired 3 days ago"),
     ] {
         let said = rig.meet(presented).await.unwrap_err();

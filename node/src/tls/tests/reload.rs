@@ -43,7 +43,7 @@ async fn a_broken_file_keeps_the_old_certificate() {
     let next = rig.issue(Kind::Member);
     next.write(rig.directory.path(), "node");
     fs::write(rig.directory.path().join("node.crt"), rig.issue(Kind::Member).certificate).unwrap();
-    assert!(said(&rig).contains("do not belong together"));
+    assert!(said(&rig).contains("do not match"));
     assert_eq!(rig.presented(&rig.authority).await.2, old);
     next.write(rig.directory.path(), "node");
     rig.tls.reload().unwrap();
@@ -65,5 +65,5 @@ async fn one_authority_takes_over_from_another() {
     rig.presented(&next).await;
     // What the old one signed is worth nothing any more.
     rig.issue(Kind::Member).write(rig.directory.path(), "node");
-    assert!(said(&rig).contains("is not of this cluster's authority"));
+    assert!(said(&rig).contains("is not signed by this cluster's CA"));
 }

@@ -106,10 +106,10 @@ fn what_no_server_holds_is_refused() {
     shared.groups[0].consumers.push(second);
     for (payload, rule) in [
         (dump(&Object::List(Vec::new())), "must not be empty"),
-        (dump(&Object::Set(words("a b a"))), "once only"),
+        (dump(&Object::Set(words("a b a"))), "must be unique"),
         (dump(&Object::SortedSet(vec![("a".into(), f64::NAN)])), "must be a number"),
         (dump(&Object::Stream(Stream { last_id: 1, ..stream(PLAIN[0]) })), "last id"),
-        (dump(&Object::Stream(shared)), "once only"),
+        (dump(&Object::Stream(shared)), "must be unique"),
         (seal(b"\x01\x80\x00\x40\x00\x01".to_vec(), 6), "4194304 elements"),
         (seal(b"\x00\x80\x20\x00\x00\x01".to_vec(), 6), "536870912 bytes"),
         (seal(b"\x00\x00".to_vec(), 15), "version or checksum"),

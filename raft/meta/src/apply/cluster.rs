@@ -36,7 +36,7 @@ pub(super) fn create(
     let all = placement.len() == usize::from(info.partitions.get());
     ensure(all, "placement", placement.len(), "must have an entry for every partition")?;
     let known = placement.iter().all(|seats| seats.is_empty() || seats[..] == [founder.id]);
-    ensure(known, "placement", "another node", "must seat nobody but the founder")?;
+    ensure(known, "placement", "another node", "must assign replicas only to the bootstrap node")?;
     let begun = begun_with(at_ms, (tenant, users), config)?;
 
     let primary = Replica { node: founder.id, incarnation };

@@ -340,7 +340,7 @@ impl ClusterState {
 
     pub(super) fn of_next(next: &next::ClusterState) -> Result<ClusterState, Unsayable> {
         if !next.models.is_empty() {
-            return Err(Unsayable("which models there are"));
+            return Err(Unsayable("models"));
         }
         let down = || -> serde_json::Result<ClusterState> {
             Ok(ClusterState {
@@ -368,6 +368,6 @@ impl MetaCommand {
     }
 
     pub(super) fn of_next(next: &next::MetaCommand) -> Result<MetaCommand, Unsayable> {
-        same(next).map_err(|_| Unsayable("what becomes of models"))
+        same(next).map_err(|_| Unsayable("changes to models"))
     }
 }

@@ -23,7 +23,7 @@ impl Backward for V6<ClusterState> {
 
     fn backward(&self) -> Result<V5<ClusterState>, Unsayable> {
         if !self.0.libraries.is_empty() {
-            return Err(Unsayable("which functions there are"));
+            return Err(Unsayable("functions"));
         }
         Ok(V5(self.0.clone()))
     }
@@ -43,7 +43,7 @@ impl Backward for V6<MetaCommand> {
 
     fn backward(&self) -> Result<V5<MetaCommand>, Unsayable> {
         match &self.0.action {
-            Action::ChangeLibraries { .. } => Err(Unsayable("which functions there are")),
+            Action::ChangeLibraries { .. } => Err(Unsayable("functions")),
             Action::Place { changes }
                 if changes.iter().any(|change| matches!(change.kind, PlacementKind::Resume { .. })) =>
             {

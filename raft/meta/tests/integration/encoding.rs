@@ -60,8 +60,7 @@ fn a_newer_version_is_refused_by_name() {
     assert_ne!(body, newer);
     let error = decode_state(newer.as_bytes()).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 8, newest: VERSION }));
-    let words =
-        "it was written in version 8 of the metadata, and this program reads versions up to 7: upgrade it";
+    let words = "the data has metadata version 8, but this release reads versions up to 7: upgrade this node";
     assert_eq!(error.to_string(), words);
     let error = decode_command(br#"{"version":9,"body":{}}"#).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 9, newest: VERSION }));
@@ -110,15 +109,19 @@ fn a_state_that_breaks_a_rule_is_refused() {
     for (from, to, broken) in [
         ("\"incarnation\":3},\"replicas\"", "\"incarnation\":2},\"replicas\"", "partition 0: primary 2/2"),
         ("\"next_node_id\":3", "\"next_node_id\":2", "node 2 has an id that was not issued"),
-        ("\"replicas\":[1,2]", "\"replicas\":[1,1]", "partition 3: seats"),
-        ("\"replicas\":[1,2]", "\"replicas\":[1,9]", "partition 3: a seat of node 9"),
-        ("\"replicas\":[1,2]", "\"replicas\":[2,1]", "partition 3: primary 1/1 is not in the first seat"),
+        ("\"replicas\":[1,2]", "\"replicas\":[1,1]", "partition 3: assigned replicas"),
+        ("\"replicas\":[1,2]", "\"replicas\":[1,9]", "partition 3: a replica is assigned to node 9"),
+        (
+            "\"replicas\":[1,2]",
+            "\"replicas\":[2,1]",
+            "partition 3: primary 1/1 is not the first assigned replica",
+        ),
         ("\"status\":\"up\"", "\"status\":\"down\"", "is in sync, but not live"),
         ("\"partitions\":4", "\"partitions\":8", "4 partitions instead of 8"),
         ("\"next_fencing_token\":2", "\"next_fencing_token\":1", "role trainer: token 1 was not issued"),
         ("\"applied_index\":17", "\"applied_index\":2", "was not applied"),
         ("\"name\":\"shop\"", "\"name\":\"default\"", "two tenants are named default"),
-        ("\"ann\":{\"name\":\"ann\"", "\"ann\":{\"name\":\"bob\"", "user ann calls itself bob"),
+        ("\"ann\":{\"name\":\"ann\"", "\"ann\":{\"name\":\"bob\"", "user ann is stored with name bob"),
         ("\"name\":\"ann\",\"tenant\":1", "\"name\":\"ann\",\"tenant\":7", "user ann: there is no tenant 7"),
         ("\"id\":\"new\"", "\"id\":\"me\"", "user ann has two tokens named me"),
         (&"0b".repeat(32), &"ff".repeat(32), "user root: token first exists twice"),
@@ -136,7 +139,7 @@ fn users_without_a_cluster_are_refused() {
     let user = r#""users":{"a":{"name":"a","tenant":0,"role":"admin","enabled":true,"tokens":[],"created_at_ms":1}}"#;
     let changed = body.replace("\"users\":{}", user);
     let error = decode_state(changed.as_bytes()).unwrap_err().to_string();
-    assert_eq!(error, "inconsistent state: something exists without a cluster");
+    assert_eq!(error, "inconsistent state: the metadata has entries but no cluster");
 }
 
 /// An entry of the log holds the command as a text within JSON, in 116 KiB.
@@ -168,8 +171,8 @@ fn nothing_is_written_for_those_who_read_no_release() {
         assert!(decode_state(&state.encode_at(level).unwrap()).is_ok());
         assert_eq!(decode_command(&founding.encode_at(level).unwrap()).unwrap(), founding);
     }
-    let words = "version 3 of the metadata cannot say anything, and members of this cluster read no newer one: \
-                 upgrade them";
+    let words = "metadata version 3 cannot record anything, and some members of this cluster read no newer \
+                 version: upgrade them";
     assert_eq!(founding.encode_at(3).unwrap_err().to_string(), words);
     assert_eq!(state.encode_at(3).unwrap_err().to_string(), words);
 }

@@ -68,7 +68,7 @@ fn everything_of_earlier_versions_is_read_and_written_again() {
         assert_eq!(String::from_utf8(state.encode_at(level).unwrap()).unwrap() + "\n", text);
         let libraries = decode_command(&read("v6/commands/change_libraries.json")).unwrap();
         let unsayable = libraries.encode_at(level).err().map(|not_yet| not_yet.what);
-        assert_eq!(unsayable, (level < 6).then_some("which functions there are"));
+        assert_eq!(unsayable, (level < 6).then_some("functions"));
         let stopping = decode_command(&read("v7/commands/stopping.json")).unwrap();
         assert_eq!(stopping.encode_at(level).unwrap_err().what, "that a node is stopping");
     }
@@ -79,7 +79,7 @@ fn models_wait_until_all_members_know_of_them() {
     let action = Action::PromoteModel { id: "0a".repeat(32), reason: "it is better".into() };
     let command = MetaCommand { at_ms: 1, actor: "cli".into(), action };
     let not_yet = command.encode_at(4).unwrap_err().to_string();
-    assert!(not_yet.contains("cannot say what becomes of models"), "{not_yet}");
+    assert!(not_yet.contains("cannot record changes to models"), "{not_yet}");
     assert_eq!(decode_command(&command.encode_at(5).unwrap()).unwrap(), command);
 }
 
@@ -89,7 +89,7 @@ fn what_was_never_released_is_refused_by_name() {
     for version in 0..4 {
         let older = state.replacen("\"version\":4", &format!("\"version\":{version}"), 1);
         let error = decode_state(older.as_bytes()).unwrap_err();
-        assert_eq!(error.to_string(), format!("no release wrote version {version} of the metadata"));
+        assert_eq!(error.to_string(), format!("metadata version {version} was never written by any release"));
     }
     let boot = String::from_utf8(read("v4/commands/boot.json")).unwrap();
     let error = decode_command(boot.replacen("\"version\":4", "\"version\":3", 1).as_bytes()).unwrap_err();

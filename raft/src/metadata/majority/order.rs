@@ -75,12 +75,13 @@ impl MetaRaft {
             }
             Order::Undo { generation, before } => {
                 if let Some(before) = before.get(&self.node()).filter(|_| self.fence.own() == generation) {
-                    tracing::warn!(%generation, "the cluster does not go on without its majority");
+                    tracing::warn!(%generation, "majority recovery was cancelled on this member");
                     self.fence.begin(*before, self.log.begin(*before)).await.map_err(internal)?;
                 }
             }
             Order::GoOn(plan) => {
-                let begun_since = || Status::failed_precondition("another generation was begun meanwhile");
+                let begun_since =
+                    || Status::failed_precondition("another majority recovery has started in the meantime");
                 let _alone = self.fence.hold(plan.generation).await.ok_or_else(begun_since)?;
                 self.write_down(&plan).await?;
                 self.raft.trigger().elect().await.map_err(internal)?;
@@ -127,14 +128,17 @@ impl MetaRaft {
             return Ok(());
         }
         if generation.number() <= own.number() {
-            return Err(Status::failed_precondition(format!("this member is of generation {own} already")));
+            return Err(Status::failed_precondition(format!("this member is already in generation {own}")));
         }
         let standing = self.standing()?;
         if standing.is_led(self.node(), survivors, patience) {
-            let words = format!("it heard of a leader {} ms ago", standing.quiet_ms);
+            let words = format!("this member heard from a leader {} ms ago", standing.quiet_ms);
             return Err(Status::failed_precondition(words));
         }
-        tracing::warn!(%generation, "the cluster goes on without its majority");
+        tracing::warn!(
+            %generation,
+            "starting majority recovery: the cluster continues without the lost members"
+        );
         self.fence.begin(generation, self.log.begin(generation)).await.map_err(internal)
     }
 
@@ -156,7 +160,10 @@ impl MetaRaft {
             let command = MetaCommand { at_ms: plan.at_ms, actor: plan.actor.clone(), action };
             let index = next + 1 + payloads.len() as u64;
             if let Err(error) = foreseen.state.apply(index, &command) {
-                tracing::warn!(%error, "it will have no effect");
+                tracing::warn!(
+                    %error,
+                    "a command of the majority recovery will be rejected and have no effect"
+                );
             }
             let text = command.encode_at(foreseen.state.level()).map_err(internal)?;
             let command = String::from_utf8(text).map_err(internal)?;
@@ -210,10 +217,12 @@ impl MetaRaft {
             match self.raft.append_entries(request).await.map_err(internal)? {
                 AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => return Ok(()),
                 AppendEntriesResponse::HigherVote(vote) => term = vote.leader_id().term + 1,
-                AppendEntriesResponse::Conflict => return Err(Status::aborted("the log changed meanwhile")),
+                AppendEntriesResponse::Conflict => {
+                    return Err(Status::aborted("the Raft log changed during the recovery"));
+                }
             }
         }
-        Err(Status::aborted("others keep standing for election"))
+        Err(Status::aborted("other members keep starting elections"))
     }
 }
 

@@ -92,7 +92,7 @@ async fn read(
                 Ok(Some(reply)) => replies.push(reply),
                 Ok(None) => break,
                 Err(error) => {
-                    tracing::warn!(%error, "a node breaks the protocol");
+                    tracing::warn!(%error, "protocol error in a reply from a node");
                     return End::GaveUp;
                 }
             }
@@ -102,7 +102,7 @@ async fn read(
             input = BytesMut::from(&input[..]);
         }
         if queue.heard(&mut replies).is_err() {
-            tracing::warn!("a node answers what nobody asked");
+            tracing::warn!("a node sent a reply without a pending request");
             return End::GaveUp;
         }
         let missing = decoder.awaited_bytes().saturating_sub(input.len());

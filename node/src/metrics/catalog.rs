@@ -1,0 +1,276 @@
+//! The catalog of metrics: the name, type, unit, labels and HELP text of every family that a node exports.
+//!
+//! [`Page`](super::page::Page) writes only families that are declared here, and `docs/reference/metrics.md` is generated
+//! from the same declarations. A family that nothing exports is reported as dead code.
+
+/// The Prometheus type of a metric family.
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+impl Kind {
+    /// Returns the type as it is written in a `# TYPE` line.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Kind::Counter => "counter",
+            Kind::Gauge => "gauge",
+            Kind::Histogram => "histogram",
+        }
+    }
+}
+
+/// The description of one metric family.
+pub(super) struct Metric {
+    pub(super) name: &'static str,
+    pub(super) kind: Kind,
+    /// The label names of every sample, in order. A histogram's `le` is not listed.
+    pub(super) labels: &'static [&'static str],
+    pub(super) help: &'static str,
+}
+
+/// Declares a constant for each family and, for tests, `SECTIONS`, which lists all of them.
+macro_rules! catalog {
+    ($($section:literal {
+        $($constant:ident = $kind:ident($name:literal, $unit:literal, [$($label:literal),*]) $help:literal;)+
+    })+) => {
+        $($(
+            pub(super) const $constant: Metric =
+                Metric { name: $name, kind: Kind::$kind, labels: &[$($label),*], help: $help };
+        )+)+
+
+        /// The sections of the reference page: a heading, and each family with its unit.
+        #[cfg(test)]
+        pub(super) const SECTIONS: &[(&str, &[(Metric, &str)])] = &[$(($section, &[$(($constant, $unit)),+])),+];
+    };
+}
+
+catalog! {
+    "Process" {
+        BUILD_INFO = Gauge("predis_build_info", "none", ["version", "node"])
+            "Always 1. The labels give the Predis version and the id of this node.";
+        UPTIME_SECONDS = Gauge("predis_uptime_seconds", "seconds", [])
+            "Time since this incarnation of the node started serving.";
+        CPU_SECONDS_TOTAL = Counter("predis_cpu_seconds_total", "seconds", [])
+            "User and system CPU time used by the process.";
+        RESIDENT_MEMORY_BYTES = Gauge("predis_resident_memory_bytes", "bytes", [])
+            "Resident memory of the process.";
+        NODE_MEMORY_LIMIT_BYTES = Gauge("predis_node_memory_limit_bytes", "bytes", [])
+            "Configured memory limit for all keys on this node, including replicas. Absent if there is no \
+             limit.";
+        MAX_CLIENTS = Gauge("predis_max_clients", "connections", [])
+            "Configured maximum number of client connections.";
+    }
+
+    "Raft" {
+        RAFT_TERM = Gauge("predis_raft_term", "none", [])
+            "Current term of the Raft group that replicates the cluster metadata.";
+        RAFT_IS_LEADER = Gauge("predis_raft_is_leader", "0 or 1", [])
+            "1 if this node is the Raft leader.";
+        RAFT_HAS_LEADER = Gauge("predis_raft_has_leader", "0 or 1", [])
+            "1 if this node knows a Raft leader.";
+        RAFT_APPLIED_INDEX = Gauge("predis_raft_applied_index", "none", [])
+            "Index of the last Raft log entry that this node has applied.";
+    }
+
+    "Cluster" {
+        CLUSTER_NODES = Gauge("predis_cluster_nodes", "nodes", ["status"])
+            "Members of the cluster by status: up or down.";
+        CLUSTER_PARTITIONS = Gauge("predis_cluster_partitions", "partitions", ["primary"])
+            "Partitions that have a primary (yes) and that have none (no).";
+        PARTITIONS_LOST_TOTAL = Counter("predis_partitions_lost_total", "events", [])
+            "Times that a partition restarted empty or from out-of-date data, over the life of the cluster.";
+        CLOCK_OFFSET_SECONDS = Gauge("predis_clock_offset_seconds", "seconds", ["node"])
+            "How far a member's wall clock is ahead of the median of the members' clocks. Exported only by \
+             the Raft leader.";
+        ROUND_TRIP_SECONDS = Gauge("predis_round_trip_seconds", "seconds", ["peer"])
+            "Round trip to another member: the fastest reply in the last few seconds.";
+    }
+
+    "TLS" {
+        TLS_HANDSHAKES_TOTAL = Counter("predis_tls_handshakes_total", "handshakes", ["port", "result"])
+            "TLS handshakes by port (resp, proxy, grpc, metrics, or members for outgoing connections) and \
+             result: completed, refused (the peer's certificate was missing or invalid), rejected (the peer \
+             aborted, for example because it does not accept this node's certificate), protocol, closed or \
+             timed_out.";
+        TLS_CERTIFICATE_EXPIRES_TIMESTAMP_SECONDS =
+            Gauge("predis_tls_certificate_expires_timestamp_seconds", "Unix time", [])
+            "Expiry time of the certificate that this node presents on new connections.";
+    }
+
+    "Serving" {
+        LEASE_VALID = Gauge("predis_lease_valid", "0 or 1", [])
+            "1 if this node holds a valid lease, which it needs to serve its partitions.";
+        PARTITIONS_SERVING = Gauge("predis_partitions_serving", "partitions", [])
+            "Partitions that this node currently serves as primary.";
+        EFFECTS_TOTAL = Counter("predis_effects_total", "effects", ["kind"])
+            "Changes to keys made by commands, expiry and eviction, by kind: set, write, expire, deleted, \
+             expired, evicted or flush.";
+    }
+
+    "Keys" {
+        KEYS = Gauge("predis_keys", "keys", ["tenant"])
+            "Keys in the partitions of which this node is the primary.";
+        KEYS_EXPIRING = Gauge("predis_keys_expiring", "keys", ["tenant"])
+            "Keys with an expiry time in the partitions of which this node is the primary.";
+        KEYSPACE_HITS_TOTAL = Counter("predis_keyspace_hits_total", "keys", ["tenant"])
+            "Key lookups by read commands that found the key.";
+        KEYSPACE_MISSES_TOTAL = Counter("predis_keyspace_misses_total", "keys", ["tenant"])
+            "Key lookups by read commands that did not find the key.";
+        EXPIRED_KEYS_TOTAL = Counter("predis_expired_keys_total", "keys", ["tenant"])
+            "Keys removed because they expired.";
+        EVICTED_KEYS_TOTAL = Counter("predis_evicted_keys_total", "keys", ["tenant"])
+            "Keys evicted to free memory.";
+    }
+
+    "Memory" {
+        MEMORY_BUDGET_BYTES = Gauge("predis_memory_budget_bytes", "bytes", [])
+            "Memory budget of this node, which its tenants share. Absent if there is no limit.";
+        MEMORY_USED_BYTES = Gauge("predis_memory_used_bytes", "bytes", ["tenant"])
+            "Memory used by the tenant's keys in the partitions of which this node is the primary.";
+        MEMORY_LIMIT_BYTES = Gauge("predis_memory_limit_bytes", "bytes", ["tenant"])
+            "Current memory limit for the tenant's keys in the partitions of which this node is the \
+             primary. Absent if there is no limit.";
+        REPLICA_MEMORY_USED_BYTES = Gauge("predis_replica_memory_used_bytes", "bytes", ["tenant"])
+            "Memory used by the tenant's keys in the replicas that this node holds for other primaries.";
+        REPLICA_MEMORY_LIMIT_BYTES = Gauge("predis_replica_memory_limit_bytes", "bytes", ["tenant"])
+            "Target limit for the memory of the tenant's keys in the replicas that this node holds for \
+             other primaries. Absent if there is no limit.";
+    }
+
+    "Replication, as a primary" {
+        REPLICATION_LAG_ENTRIES = Gauge("predis_replication_lag_entries", "entries", [])
+            "Largest number of log entries by which an in-sync replica lags behind this node, over all of \
+             this node's partitions.";
+        REPLICATION_COPIES_BEING_MADE = Gauge("predis_replication_copies_being_made", "full syncs", [])
+            "Full syncs in progress from this node to other nodes.";
+        REPLICATION_LOG_BYTES = Gauge("predis_replication_log_bytes", "bytes", [])
+            "Size of the replication log and backlog: changes kept for replicas that have not received them \
+             yet or may need them to catch up.";
+        REPLICATION_PAGES_TOTAL = Counter("predis_replication_pages_total", "pages", [])
+            "Pages of keys sent to replicas in full syncs.";
+        REPLICATION_PAGE_SECONDS_TOTAL = Counter("predis_replication_page_seconds_total", "seconds", [])
+            "Total time for which partitions were locked to read pages for full syncs.";
+        REPLICATION_LONGEST_PAGE_SECONDS = Gauge("predis_replication_longest_page_seconds", "seconds", [])
+            "Longest time for which a partition was locked to read one page for a full sync.";
+    }
+
+    "Replication, as a replica" {
+        REPLICA_COPIES = Gauge("predis_replica_copies", "replicas", ["readable"])
+            "Replicas that this node holds for other primaries, by whether they can serve READONLY reads: \
+             yes or no.";
+        REPLICA_STALENESS_SECONDS = Gauge("predis_replica_staleness_seconds", "seconds", [])
+            "Upper bound on how far the stalest readable replica on this node lags behind its primary. \
+             Absent if no replica is readable.";
+        REPLICATION_APPLIED_TOTAL = Counter("predis_replication_applied_total", "entries", [])
+            "Log entries from other primaries that this node has applied to its replicas.";
+        REPLICATION_SPOILED_TOTAL = Counter("predis_replication_spoiled_total", "replicas", [])
+            "Replicas on this node that needed a new full sync because they could not apply a change.";
+        REPLICATION_PROMOTIONS_TOTAL = Counter("predis_replication_promotions_total", "replicas", [])
+            "Replicas on this node that were promoted to primary.";
+        REPLICATION_LOST_ENTRIES_TOTAL = Counter("predis_replication_lost_entries_total", "entries", [])
+            "Lower bound on the log entries lost in failovers: the old primary is known to have had them, \
+             and this node did not when it was promoted.";
+    }
+
+    "Clients" {
+        CONNECTED_CLIENTS = Gauge("predis_connected_clients", "connections", [])
+            "Open client connections.";
+        CONNECTIONS_TOTAL = Counter("predis_connections_total", "connections", ["result"])
+            "Client connections by result: accepted or refused.";
+        TENANT_CONNECTIONS = Gauge("predis_tenant_connections", "connections", ["tenant"])
+            "Open client connections of the tenant's users.";
+        TRACKING_CLIENTS = Gauge("predis_tracking_clients", "connections", [])
+            "Connections that use client-side caching (CLIENT TRACKING).";
+        CLIENTS_CUT_OFF_TOTAL = Counter("predis_clients_cut_off_total", "connections", [])
+            "Clients disconnected because they sent more than client_query_buffer_limit without reading \
+             their replies.";
+        NETWORK_BYTES_TOTAL = Counter("predis_network_bytes_total", "bytes", ["direction"])
+            "Bytes received from clients (in) and sent to clients (out).";
+    }
+
+    "Commands" {
+        COMMAND_DURATION_SECONDS = Histogram("predis_command_duration_seconds", "seconds", ["command"])
+            "Time from parsing a command to its reply. The time of a batch of pipelined commands is divided \
+             evenly among them. Buckets range from 1 microsecond to 4.194304 seconds.";
+        ERRORS_TOTAL = Counter("predis_errors_total", "replies", ["code"])
+            "Error replies by error code, such as MOVED or OOM.";
+        REFUSALS_TOTAL = Counter("predis_refusals_total", "requests", ["reason"])
+            "Connections and requests denied by access control, by reason: certificate, auth, command, \
+             tenant or quota.";
+        FORWARDED_COMMANDS_TOTAL = Counter("predis_forwarded_commands_total", "commands", [])
+            "Commands that the proxy endpoint forwarded. The node that executes such a command counts it \
+             too.";
+        NOTES_DROPPED_TOTAL = Counter("predis_notes_dropped_total", "messages", [])
+            "Cluster bus messages, such as published messages, that may not have reached another node.";
+        SPANS_DROPPED_TOTAL = Counter("predis_spans_dropped_total", "spans", [])
+            "Trace spans dropped because they were not collected in time.";
+    }
+
+    "Learned eviction" {
+        SHADOW_HIT_RATIO = Gauge("predis_shadow_hit_ratio", "ratio", ["tenant", "policy"])
+            "Hit ratio that the tenant would have had under this policy, as estimated by a shadow cache.";
+        SHADOW_GAIN_RATIO = Gauge("predis_shadow_gain_ratio", "ratio", ["tenant", "policy"])
+            "How much higher the tenant's recent hit ratio would have been under this policy.";
+        SHADOW_REQUESTS_TOTAL = Counter("predis_shadow_requests_total", "reads", ["tenant", "policy"])
+            "Sampled reads on which the shadow cache's estimate is based.";
+        SHADOW_ENTRIES = Gauge("predis_shadow_entries", "entries", ["tenant"])
+            "Number of entries that a shadow cache holds.";
+        SHADOW_DROPPED_TOTAL = Counter("predis_shadow_dropped_total", "requests", ["tenant"])
+            "Requests for sampled keys that learning and the shadow caches skipped so that no client had to \
+             wait.";
+        POLICY_STANDS_IN = Gauge("predis_policy_stands_in", "0 or 1", ["tenant"])
+            "1 while a fallback policy evicts instead of the learned policy because it has a better hit \
+             ratio.";
+        DRIFT_SCORE = Gauge("predis_drift_score", "none", ["tenant", "test"])
+            "How far the traffic has moved from its baseline, by drift test: ages, sizes, stability, \
+             predictions or loss.";
+        DRIFTS_TOTAL = Counter("predis_drifts_total", "events", ["tenant"])
+            "Times that the drift tests detected a change in the traffic.";
+        MODEL_KEYS_RATIO = Gauge("predis_model_keys_ratio", "ratio", ["tenant", "model", "status"])
+            "Fraction of the tenant's keys for which a verified model makes eviction decisions, by status: \
+             production, trial (in an experiment) or candidate.";
+        ACCESS_EVENTS_TOTAL = Counter("predis_access_events_total", "events", ["result"])
+            "Sampled commands for the access log, by result: taken by a collector, or dropped because they \
+             were not collected in time.";
+    }
+
+    "Local consumers" {
+        RING_BYTES = Gauge("predis_ring_bytes", "bytes", [])
+            "Memory used by the ring buffers of local consumers.";
+        LOOKUP_KEYS_TOTAL = Counter("predis_lookup_keys_total", "keys", ["source"])
+            "Keys in batch lookups of local consumers, by source: device, host or other_node.";
+    }
+
+    "Device tier" {
+        TIER_BYTES = Gauge("predis_tier_bytes", "bytes", ["tier"])
+            "Part of the memory budget used in each tier (device or host), including replicas.";
+        TIER_HITS_TOTAL = Counter("predis_tier_hits_total", "keys", ["tier"])
+            "Hits by the tier in which the value was stored.";
+        TIER_ARRIVALS_TOTAL = Counter("predis_tier_arrivals_total", "keys", ["tier"])
+            "String values promoted to the device tier or demoted to the host tier.";
+        DEVICE_KEYS = Gauge("predis_device_keys", "keys", [])
+            "String values stored on the device.";
+        DEVICE_UNLISTED_KEYS = Gauge("predis_device_unlisted_keys", "keys", [])
+            "String values on the device that did not fit into its hash table, so that lookups reach them \
+             through the host.";
+        DEVICE_USED_BYTES = Gauge("predis_device_used_bytes", "bytes", [])
+            "Device memory used by the slots that hold values.";
+        DEVICE_CAPACITY_BYTES = Gauge("predis_device_capacity_bytes", "bytes", [])
+            "Device memory available for slots.";
+        DEVICE_MOVES_TOTAL = Counter("predis_device_moves_total", "keys", [])
+            "String values moved within the device to free pages.";
+        DEVICE_BATCH_SIZE = Histogram("predis_device_batch_size", "operations", [])
+            "Number of operations in each batch submitted to the device.";
+        DEVICE_QUEUE_SECONDS = Histogram("predis_device_queue_seconds", "seconds", [])
+            "Time for which the first operation of a batch waited for the device.";
+        GPU_UTILIZATION_RATIO = Gauge("predis_gpu_utilization_ratio", "ratio", [])
+            "Utilization of the GPU by all processes, as reported by NVML.";
+        GPU_USED_BYTES = Gauge("predis_gpu_used_bytes", "bytes", [])
+            "GPU memory allocated by all processes, as reported by NVML.";
+        GPU_CAPACITY_BYTES = Gauge("predis_gpu_capacity_bytes", "bytes", [])
+            "Total GPU memory, as reported by NVML.";
+    }
+}
