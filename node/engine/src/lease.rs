@@ -1,103 +1,115 @@
-//! The node's lease as every request reads it: one word.
+//! The node's lease: the deadline until which the node may serve the partitions whose primary it is.
 //!
-//! Renewed by the agent, read before and after execution by whoever runs commands.
+//! The deadline is one atomic word, because every request reads it. The node's lease agent renews it, and the executor
+//! checks it both before it executes a command and before it releases the reply.
 
 use predis_types::{
     Clock,
     planted::{self, Bug},
 };
-use std::sync::{
-    Arc,
-    atomic::{AtomicI64, AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
-/// Stands for the end of a lease that was given up for good: no clock comes so far.
-const GIVEN_UP: u64 = u64::MAX - 1;
+/// The value of the deadline after the lease has been released permanently. No clock ever reaches this value.
+const RELEASED: u64 = u64::MAX - 1;
 
-/// When the lease ends; shared by all threads of a node.
+/// The deadline of the node's lease, shared by all threads of the node.
 pub struct Lease {
     clock: Arc<dyn Clock>,
+    /// The deadline in microseconds of the monotonic clock, 0 if there is no lease, or [`RELEASED`].
     until_us: AtomicU64,
-    /// The end by the wall clock, for the planted bug that believes in it.
+    /// The deadline on the wall clock. Only the planted bug `LeaseOnWallClock` uses it.
     until_wall_ms: AtomicU64,
-    clock_off_ms: AtomicI64,
+    /// The skew of the node's wall clock while leases are denied because of it, and 0 otherwise.
+    clock_skew_ms: AtomicI64,
 }
 
 impl Lease {
-    /// No lease yet.
+    /// Creates a lease that has not been granted yet.
     pub fn new(clock: Arc<dyn Clock>) -> Lease {
         Lease {
             clock,
             until_us: AtomicU64::new(0),
             until_wall_ms: AtomicU64::new(0),
-            clock_off_ms: AtomicI64::new(0),
+            clock_skew_ms: AtomicI64::new(0),
         }
     }
 
-    /// Sets the end, in microseconds of the node's monotonic clock; 0 gives the lease up until it is granted again.
+    /// Sets the deadline, in microseconds of the node's monotonic clock. 0 drops the lease until it is granted again. This
+    /// has no effect after [`Lease::release_permanently`].
     pub fn set(&self, until_us: u64) {
-        let stays = |before_us| (before_us != GIVEN_UP).then_some(until_us);
-        let set = self.until_us.fetch_update(Ordering::AcqRel, Ordering::Acquire, stays);
-        let Ok(before_us) = set else { return };
-        if planted::active(Bug::LeaseOnWallClock) && until_us != before_us {
-            let left_ms = until_us.saturating_sub(self.clock.mono_us()) / 1000;
-            self.until_wall_ms.store(self.clock.wall_ms() + left_ms, Ordering::Relaxed);
+        let unless_released = |previous_us| (previous_us != RELEASED).then_some(until_us);
+        let updated = self.until_us.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_released);
+        let Ok(previous_us) = updated else { return };
+        if planted::active(Bug::LeaseOnWallClock) && until_us != previous_us {
+            let remaining_ms = until_us.saturating_sub(self.clock.mono_us()) / 1000;
+            self.until_wall_ms.store(self.clock.wall_ms() + remaining_ms, Ordering::Relaxed);
         }
     }
 
-    /// Notes by how much the node's wall clock is wrong while leases are refused for it, 0 when they are not; gives what
-    /// was noted before.
-    pub fn set_clock_off_ms(&self, off_ms: i64) -> i64 {
-        self.clock_off_ms.swap(off_ms, Ordering::Relaxed)
+    /// Records the skew of the node's wall clock when a lease is denied because of it; 0 clears the skew. Returns the
+    /// previous value.
+    #[deprecated = "set_clock_skew_ms"]
+    pub fn set_clock_off_ms(&self, skew_ms: i64) -> i64 {
+        self.clock_skew_ms.swap(skew_ms, Ordering::Relaxed)
     }
 
-    /// Whether leases are refused because the node's wall clock is wrong.
+    /// Returns true if leases are being denied because the node's wall clock is wrong.
     pub fn is_clock_wrong(&self) -> bool {
-        self.clock_off_ms.load(Ordering::Relaxed) != 0
+        self.clock_skew_ms.load(Ordering::Relaxed) != 0
     }
 
-    /// Why there is none; for whoever asks whether the node is ready.
+    /// Returns the message that the readiness check reports while the lease is not valid.
+    #[deprecated = "not_ready_reason"]
     pub fn missing(&self) -> String {
-        match self.clock_off_ms.load(Ordering::Relaxed) {
+        match self.clock_skew_ms.load(Ordering::Relaxed) {
             0 => "the node has no lease".to_owned(),
-            off_ms => format!("the node has no lease: its clock is wrong by {off_ms} ms"),
+            skew_ms => format!("the node has no lease: its clock is wrong by {skew_ms} ms"),
         }
     }
 
-    /// Gives the lease up for good: whatever is granted from now on, this life serves nothing any more.
+    /// Releases the lease permanently. Later grants are ignored, so this incarnation never serves as a primary again.
+    #[deprecated = "release_permanently"]
     pub fn give_up(&self) {
-        self.until_us.store(GIVEN_UP, Ordering::Release);
+        self.until_us.store(RELEASED, Ordering::Release);
     }
 
-    /// How long it is still held, if it is not renewed; a moment at least.
-    pub fn remaining(&self) -> std::time::Duration {
-        let until = Some(self.until_us.load(Ordering::Acquire)).filter(|until| *until != GIVEN_UP);
-        let left_us = until.unwrap_or_default().saturating_sub(self.clock.mono_us());
-        std::time::Duration::from_micros(left_us.max(1_000))
+    /// Returns the time until the lease expires unless it is renewed. The result is at least one millisecond, so that a
+    /// loop that waits for this long does not spin.
+    pub fn remaining(&self) -> Duration {
+        let until_us = Some(self.until_us.load(Ordering::Acquire)).filter(|until_us| *until_us != RELEASED);
+        let remaining_us = until_us.unwrap_or_default().saturating_sub(self.clock.mono_us());
+        Duration::from_micros(remaining_us.max(1_000))
     }
 
-    /// For how long it has been over, in microseconds; `None`: there was none in this life, or it was given up.
+    /// Returns how long ago the lease expired, in microseconds, or 0 if it is still valid. Returns `None` if this
+    /// incarnation never had a lease, or has dropped or released it.
+    #[deprecated = "expired_for_us"]
     pub fn over_for_us(&self) -> Option<u64> {
-        let until =
-            Some(self.until_us.load(Ordering::Acquire)).filter(|until| *until > 0 && *until != GIVEN_UP)?;
-        Some(self.clock.mono_us().saturating_sub(until))
+        let until_us = self.until_us.load(Ordering::Acquire);
+        (until_us > 0 && until_us != RELEASED).then(|| self.clock.mono_us().saturating_sub(until_us))
     }
 
-    /// Whether the node holds its lease at this moment.
+    /// Returns true if the node holds its lease now.
     pub fn is_valid(&self) -> bool {
         self.is_valid_at(self.clock.mono_us())
     }
 
-    /// The same for whoever has just read the node's monotonic clock, in microseconds.
+    /// Like [`Lease::is_valid`], for a caller that has just read the monotonic clock. `now_us` is in microseconds.
     pub fn is_valid_at(&self, now_us: u64) -> bool {
-        let until = self.until_us.load(Ordering::Acquire);
+        let until_us = self.until_us.load(Ordering::Acquire);
         if planted::active(Bug::LeaseIgnored) {
-            return until > 0;
+            return until_us > 0;
         }
         if planted::active(Bug::LeaseOnWallClock) {
             return self.clock.wall_ms() < self.until_wall_ms.load(Ordering::Relaxed);
         }
-        until != GIVEN_UP && now_us < until
+        until_us != RELEASED && now_us < until_us
     }
 }
 
@@ -107,7 +119,7 @@ mod tests {
     use predis_types::ManualClock;
 
     #[test]
-    fn ends_at_its_end() {
+    fn expires_at_its_deadline_and_cannot_be_renewed_after_release() {
         let clock = Arc::new(ManualClock::new(0));
         let lease = Lease::new(clock.clone());
         assert!(!lease.is_valid());
@@ -125,6 +137,6 @@ mod tests {
         assert!(lease.is_valid());
         lease.give_up();
         lease.set(90_000);
-        assert!(!lease.is_valid() && lease.over_for_us().is_none(), "it comes too late");
+        assert!(!lease.is_valid() && lease.over_for_us().is_none(), "a grant after the release is ignored");
     }
 }

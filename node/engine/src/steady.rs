@@ -1,12 +1,16 @@
-//! The time that keys expire by: what the wall clock showed when it was known to be right, and as much as has passed since.
+//! Steady time, the clock by which keys expire.
+//!
+//! Wall clocks can jump in either direction, but a key's time to live must not be affected. Steady time therefore starts
+//! from one reading of the wall clock, taken when that clock is known to be correct, and then advances with the monotonic
+//! clock. Each lease renewal synchronizes it with the Raft leader's, so that a key expires at the same time on every node.
 //!
 //! ```text
-//! wall clock, once --> steady time --> goes on with the monotonic clock --> keys expire
-//!                          ^                      wall clock, when it has stayed --> EXPIREAT, EXPIRETIME
-//!                          '-- the leader's, with each lease: so that a key expires at the same moment on every node
+//! wall clock, read once --> steady time --> advances with the monotonic clock --> key expiry
+//!                             ^      '----> plus the wall clock's offset -------> EXPIREAT, EXPIRETIME
+//!                             '-- the Raft leader's steady time, with each lease renewal
 //! ```
-//! Wall clocks jump, back as well: a key with a time to live goes at its time all the same. What clients say and are told
-//! in time since the Unix epoch is by the wall clock, as it has shown for a while.
+//! Clients send and receive Unix timestamps by the wall clock. These are converted with an offset that follows the wall
+//! clock only after it has been stable for a few seconds.
 
 use predis_types::{
     Clock, lock,
@@ -17,81 +21,95 @@ use std::sync::{
     atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
-/// What the wall clock may be off without being followed: so what is said of a key is the same each time.
+/// The wall clock's offset is not updated for differences up to this size, so that `EXPIRETIME` returns the same value for
+/// a key every time.
 const WALL_TOLERANCE_MS: i64 = 20;
 
-/// For how long the wall clock has to stay where it jumped to before that is believed, in microseconds.
-const WALL_STAYS_US: u64 = 3_000_000;
+/// How long the wall clock must be stable after a jump before the new offset is accepted, in microseconds.
+const WALL_SETTLE_US: u64 = 3_000_000;
 
-/// What the wall clock may move meanwhile, by drifting.
+/// How far the wall clock may drift during [`WALL_SETTLE_US`]. A larger difference counts as another jump.
 const WALL_DRIFT_MS: i64 = 100;
 
-/// By how much a node may be off the leader before it is set right: less than keys may notice.
+/// How far a node's steady time may differ from the leader's before it is corrected, in microseconds. A difference of this
+/// size is too small to matter for key expiry.
 const LEADER_TOLERANCE_US: i64 = 50_000;
 
-/// By how much it is set right with each lease while it has keys: more than clocks drift apart until the next one.
-const STEP_US: i64 = 5_000;
+/// The largest correction per lease renewal on a node that has keys, in microseconds. It is more than clocks drift apart
+/// between two renewals.
+const MAX_SLEW_US: i64 = 5_000;
 
-/// A time as a moment of the monotonic clock has it.
+/// A reading of steady time, with the offset that converts it to wall-clock time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated = "SteadyTimestamp"]
 pub struct Told {
     /// The steady time, in milliseconds.
     pub steady_ms: u64,
-    /// By how much the wall clock is ahead of it.
+    /// How far the wall clock is ahead of the steady time, in milliseconds.
     pub wall_ahead_ms: i64,
 }
 
-/// Steady time of one node.
+/// The steady time of one node.
 pub struct SteadyTime {
     clock: Arc<dyn Clock>,
-    /// By how much it is ahead of the monotonic clock.
-    ahead_us: AtomicI64,
-    /// Whether it is the cluster's: with a lease, which nobody gets whose wall clock is wrong.
-    agreed: AtomicBool,
+    /// How far steady time is ahead of the monotonic clock.
+    offset_us: AtomicI64,
+    /// Whether this is the cluster's steady time. A node synchronizes when it gets a lease, which is never granted to a node
+    /// whose wall clock is wrong.
+    synchronized: AtomicBool,
+    /// The accepted offset of the wall clock from steady time.
     wall_ahead_ms: AtomicI64,
-    jump: Mutex<Option<Jump>>,
+    /// A jump of the wall clock that has been observed but not accepted yet.
+    pending_jump: Mutex<Option<WallClockJump>>,
 }
 
-/// Where the wall clock has jumped to, and when.
+/// An observed jump of the wall clock.
 #[derive(Clone, Copy)]
-struct Jump {
+struct WallClockJump {
+    /// How far the wall clock was ahead of steady time after the jump.
     wall_ahead_ms: i64,
+    /// When the jump was first observed, on the monotonic clock.
     since_us: u64,
 }
 
 impl SteadyTime {
-    /// As the wall clock shows now, until it is known what is right.
+    /// Creates a steady time that starts at the current wall-clock time. It is provisional until it is synchronized.
     pub fn new(clock: Arc<dyn Clock>) -> SteadyTime {
-        let ahead_us = AtomicI64::new(wall_ahead_us(&*clock));
+        let offset_us = AtomicI64::new(wall_offset_us(&*clock));
         SteadyTime {
             clock,
-            ahead_us,
-            agreed: AtomicBool::new(false),
+            offset_us,
+            synchronized: AtomicBool::new(false),
             wall_ahead_ms: AtomicI64::new(0),
-            jump: Mutex::default(),
+            pending_jump: Mutex::default(),
         }
     }
 
-    /// At a moment of the monotonic clock.
+    /// Returns the steady time at `mono_us`, a reading of the monotonic clock in microseconds.
     pub fn at(&self, mono_us: u64) -> Told {
         if planted::active(Bug::ExpiryOnWallClock) {
             return Told { steady_ms: self.clock.wall_ms(), wall_ahead_ms: 0 };
         }
-        let steady_us = mono_us.saturating_add_signed(self.ahead_us.load(Relaxed));
+        let steady_us = mono_us.saturating_add_signed(self.offset_us.load(Relaxed));
         Told { steady_ms: steady_us / 1000, wall_ahead_ms: self.wall_ahead_ms.load(Relaxed) }
     }
 
-    /// Whether it is the cluster's.
+    /// Returns true if this node's steady time is known to be the cluster's.
+    #[deprecated = "is_synchronized"]
     pub fn is_agreed(&self) -> bool {
-        self.agreed.load(Relaxed)
+        self.synchronized.load(Relaxed)
     }
 
-    /// What others may go by, in milliseconds; 0 as long as this is not known to be the cluster's.
+    /// Returns the steady time at `mono_us` in milliseconds, for sending to other nodes. Returns 0 if this node is not
+    /// synchronized yet, so that other nodes do not adopt its time.
+    #[deprecated = "synchronized_ms_at"]
     pub fn agreed_at(&self, mono_us: u64) -> u64 {
         if self.is_agreed() { self.at(mono_us).steady_ms } else { 0 }
     }
 
-    /// A member says its time to this one, which leads, or 0. A leader that has only just started takes it over.
+    /// Handles the steady time in a member's lease renewal, which is 0 if the member is not synchronized. A leader that has
+    /// just started and is not synchronized itself adopts the member's time.
+    #[deprecated = "adopt_from_member"]
     pub fn learn(&self, steady_ms: u64) {
         if steady_ms > 0 && !self.is_agreed() {
             let now_us = self.clock.mono_us();
@@ -99,63 +117,78 @@ impl SteadyTime {
         }
     }
 
-    /// There is a lease and nobody to follow: the wall clock is right, which it need not have been when the node started.
+    /// Sets steady time from the wall clock, unless it is already synchronized.
+    ///
+    /// Call it when a lease is granted and no other node has supplied a time. The grant shows that the wall clock is correct
+    /// now, which it may not have been when the node started.
+    #[deprecated = "adopt_wall_clock"]
     pub fn begin(&self) {
-        if !self.agreed.swap(true, Relaxed) {
-            self.ahead_us.store(wall_ahead_us(&*self.clock), Relaxed);
+        if !self.synchronized.swap(true, Relaxed) {
+            self.offset_us.store(wall_offset_us(&*self.clock), Relaxed);
             self.wall_ahead_ms.store(0, Relaxed);
         }
     }
 
-    /// Now, in milliseconds.
+    /// Returns the current steady time, in milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.at(self.clock.mono_us()).steady_ms
     }
 
-    /// Looks at the wall clock; to be called several times a second.
+    /// Compares the wall clock with steady time, and accepts a new offset once it has been stable for long enough. Call it
+    /// several times per second.
+    #[deprecated = "poll_wall_clock"]
     pub fn look(&self) {
         let now_us = self.clock.mono_us();
-        let wall_ahead_ms = signed(self.clock.wall_ms()).saturating_sub(signed(self.at(now_us).steady_ms));
-        let mut jump = lock(&self.jump);
-        let off = |from_ms: i64| wall_ahead_ms.saturating_sub(from_ms).saturating_abs();
-        *jump = match *jump {
-            _ if off(self.wall_ahead_ms.load(Relaxed)) <= WALL_TOLERANCE_MS => None,
-            Some(jump) if off(jump.wall_ahead_ms) > WALL_DRIFT_MS => {
-                Some(Jump { wall_ahead_ms, since_us: now_us })
+        let wall_ahead_ms = to_i64(self.clock.wall_ms()).saturating_sub(to_i64(self.at(now_us).steady_ms));
+        let mut pending_jump = lock(&self.pending_jump);
+        let distance_ms = |offset_ms: i64| wall_ahead_ms.saturating_sub(offset_ms).saturating_abs();
+        *pending_jump = match *pending_jump {
+            // The wall clock has not jumped, or has jumped back.
+            _ if distance_ms(self.wall_ahead_ms.load(Relaxed)) <= WALL_TOLERANCE_MS => None,
+            // The wall clock has jumped again, so the settling period restarts.
+            Some(jump) if distance_ms(jump.wall_ahead_ms) > WALL_DRIFT_MS => {
+                Some(WallClockJump { wall_ahead_ms, since_us: now_us })
             }
-            Some(jump) if now_us.saturating_sub(jump.since_us) >= WALL_STAYS_US => {
+            Some(jump) if now_us.saturating_sub(jump.since_us) >= WALL_SETTLE_US => {
                 self.wall_ahead_ms.store(wall_ahead_ms, Relaxed);
                 None
             }
             Some(jump) => Some(jump),
-            None => Some(Jump { wall_ahead_ms, since_us: now_us }),
+            None => Some(WallClockJump { wall_ahead_ms, since_us: now_us }),
         };
     }
 
-    /// The leader said its steady time in an answer that was asked for and came at these moments of the monotonic clock. A
-    /// node without keys takes that over; one with keys comes nearer, so slowly that none of them notices.
-    pub fn follow(&self, leader_ms: u64, (asked_us, came_us): (u64, u64), has_keys: bool) {
-        let middle_us = asked_us.midpoint(came_us);
-        let own_us = middle_us.saturating_add_signed(self.ahead_us.load(Relaxed));
-        let off_us = signed(leader_ms.saturating_mul(1000)).saturating_sub(signed(own_us));
-        self.agreed.store(true, Relaxed);
-        if off_us.saturating_abs() <= LEADER_TOLERANCE_US {
+    /// Synchronizes with `leader_ms`, the steady time in the leader's reply to a request that was sent at `sent_us` and
+    /// answered at `received_us` on the monotonic clock.
+    ///
+    /// A node without keys adopts the leader's time at once. A node with keys approaches it in small steps, so that no time
+    /// to live changes noticeably.
+    #[deprecated = "sync_with_leader"]
+    pub fn follow(&self, leader_ms: u64, (sent_us, received_us): (u64, u64), has_keys: bool) {
+        // As in NTP, assume that the leader read its clock halfway through the round trip.
+        let midpoint_us = sent_us.midpoint(received_us);
+        let local_us = midpoint_us.saturating_add_signed(self.offset_us.load(Relaxed));
+        let error_us = to_i64(leader_ms.saturating_mul(1000)).saturating_sub(to_i64(local_us));
+        self.synchronized.store(true, Relaxed);
+        if error_us.saturating_abs() <= LEADER_TOLERANCE_US {
             return;
         }
-        let by_us = if has_keys { off_us.clamp(-STEP_US, STEP_US) } else { off_us };
-        self.ahead_us.fetch_add(by_us, Relaxed);
+        let correction_us = if has_keys { error_us.clamp(-MAX_SLEW_US, MAX_SLEW_US) } else { error_us };
+        self.offset_us.fetch_add(correction_us, Relaxed);
         if !has_keys {
-            self.wall_ahead_ms.fetch_sub(by_us / 1000, Relaxed);
+            // Steady time has jumped but the wall clock has not. Compensate, so that Unix timestamps keep their meaning.
+            self.wall_ahead_ms.fetch_sub(correction_us / 1000, Relaxed);
         }
     }
 }
 
-/// By how much the wall clock is ahead of the monotonic one.
-fn wall_ahead_us(clock: &dyn Clock) -> i64 {
-    signed(clock.wall_us()).saturating_sub(signed(clock.mono_us()))
+/// Returns how far the wall clock is ahead of the monotonic clock, in microseconds.
+fn wall_offset_us(clock: &dyn Clock) -> i64 {
+    to_i64(clock.wall_us()).saturating_sub(to_i64(clock.mono_us()))
 }
 
-fn signed(number: u64) -> i64 {
+/// Converts `number` to a signed integer, saturating at `i64::MAX`.
+fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
@@ -167,12 +200,13 @@ mod tests {
     const START_MS: u64 = 1_000_000_000;
     const HOUR_MS: i64 = 3_600_000;
 
-    fn started() -> (Arc<ManualClock>, SteadyTime) {
+    fn setup() -> (Arc<ManualClock>, SteadyTime) {
         let clock = Arc::new(ManualClock::new(START_MS));
         (clock.clone(), SteadyTime::new(clock))
     }
 
-    fn passes(clock: &ManualClock, time: &SteadyTime, ms: u64) {
+    /// Advances the clock by `ms`, polling the wall clock every 100 ms.
+    fn advance(clock: &ManualClock, time: &SteadyTime, ms: u64) {
         for _ in 0..ms / 100 {
             clock.advance_ms(100);
             time.look();
@@ -180,66 +214,66 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_jumps_changes_no_time_to_live() {
-        let (clock, time) = started();
+    fn wall_clock_jumps_do_not_affect_steady_time() {
+        let (clock, time) = setup();
         for jump in [HOUR_MS, -HOUR_MS, -HOUR_MS, HOUR_MS] {
             let before = time.now_ms();
             clock.jump_ms(jump);
-            passes(&clock, &time, 1_000);
+            advance(&clock, &time, 1_000);
             assert_eq!(time.now_ms(), before + 1_000);
-            assert_eq!(time.at(0).wall_ahead_ms, 0, "it may be wrong for a moment only");
+            assert_eq!(time.at(0).wall_ahead_ms, 0, "a brief jump does not change the offset");
         }
     }
 
     #[test]
-    fn what_a_wrong_clock_showed_at_the_start_is_forgotten_at_the_first_lease() {
-        let (clock, time) = started();
+    fn first_lease_replaces_the_wall_clock_reading_from_startup() {
+        let (clock, time) = setup();
         clock.jump_ms(-HOUR_MS);
         assert_eq!(time.agreed_at(0), 0);
         time.begin();
-        let right_ms = START_MS - HOUR_MS as u64;
-        assert_eq!((time.now_ms(), time.agreed_at(0)), (right_ms, right_ms));
+        let correct_ms = START_MS - HOUR_MS as u64;
+        assert_eq!((time.now_ms(), time.agreed_at(0)), (correct_ms, correct_ms));
         clock.jump_ms(HOUR_MS);
         time.begin();
-        assert_eq!(time.now_ms(), right_ms, "later the wall clock changes nothing");
+        assert_eq!(time.now_ms(), correct_ms, "the wall clock is adopted only once");
     }
 
     #[test]
-    fn a_leader_that_has_just_started_learns_the_time_from_others() {
-        let (_, time) = started();
+    fn new_leader_adopts_the_time_of_a_member() {
+        let (_, time) = setup();
         time.learn(0);
         assert!(!time.is_agreed());
         time.learn(START_MS + 5_000);
         time.begin();
         time.learn(START_MS + 9_000);
-        assert_eq!(time.agreed_at(0), START_MS + 5_000, "the first who knows it");
+        assert_eq!(time.agreed_at(0), START_MS + 5_000, "the first synchronized member sets the time");
     }
 
     #[test]
-    fn a_wall_clock_that_stays_is_believed() {
-        let (clock, time) = started();
+    fn lasting_wall_clock_jump_changes_the_offset() {
+        let (clock, time) = setup();
         clock.jump_ms(-HOUR_MS);
-        passes(&clock, &time, 4_000);
+        advance(&clock, &time, 4_000);
         assert_eq!(time.at(0).wall_ahead_ms, -HOUR_MS);
         assert_eq!(time.now_ms(), START_MS + 4_000);
         clock.jump_ms(10);
-        passes(&clock, &time, 10_000);
-        assert_eq!(time.at(0).wall_ahead_ms, -HOUR_MS, "a little is not followed");
+        advance(&clock, &time, 10_000);
+        assert_eq!(time.at(0).wall_ahead_ms, -HOUR_MS, "a jump within the tolerance is ignored");
     }
 
     #[test]
-    fn a_node_takes_over_the_leaders_time_and_slowly_while_it_has_keys() {
-        let (clock, time) = started();
+    fn syncs_with_the_leader_at_once_without_keys_and_gradually_with_keys() {
+        let (clock, time) = setup();
         clock.advance_ms(200);
         let leader_ms = START_MS + 100 + 10_000;
         time.follow(leader_ms, (0, 200_000), false);
         assert_eq!(time.now_ms(), START_MS + 10_200);
-        passes(&clock, &time, 100);
-        assert_eq!(time.at(0).wall_ahead_ms, -10_000, "what EXPIREAT means is the same as before");
+        advance(&clock, &time, 100);
+        assert_eq!(time.at(0).wall_ahead_ms, -10_000, "EXPIREAT timestamps keep their meaning");
         let before = time.now_ms();
         time.follow(before + 1_000, (300_000, 300_000), true);
         assert_eq!(time.now_ms(), before + 5);
         time.follow(before + 40, (300_000, 300_000), true);
-        assert_eq!(time.now_ms(), before + 5, "as near as it need be");
+        assert_eq!(time.now_ms(), before + 5, "a difference within the tolerance is not corrected");
     }
 }

@@ -1,33 +1,33 @@
-//! For whom commands are carried out.
+//! The client on whose behalf commands are executed.
 
 use predis_resp::{Protocol, Role};
 use predis_types::{Database, TenantId};
 
-/// What a partition has to know of a client.
+/// The part of a client's session that affects how its commands are executed.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
-    /// Whose keys it means.
+    /// The tenant whose keys the commands access.
     pub tenant: TenantId,
-    /// In which of its databases.
+    /// The database that the client has selected.
     pub database: Database,
-    /// How it is answered.
+    /// The RESP version in which replies are encoded.
     pub protocol: Protocol,
-    /// What its scripts may do.
+    /// The client's role, which limits the commands that its scripts may call.
     pub role: Role,
-    /// Whether all keys of its tenant are in one partition.
+    /// Whether all keys of the tenant are stored in one partition.
     pub is_colocated: bool,
-    /// Whether its reads leave keys as they are: not used, and not removed when their time has come.
+    /// Whether reads leave keys untouched: they do not count as accesses for eviction, and do not remove expired keys.
     pub no_touch: bool,
-    /// By which it is known, if it keeps copies of keys.
+    /// The client's ID if it uses client-side caching (`CLIENT TRACKING`).
     pub tracking_id: Option<u64>,
-    /// The same, if it keeps copies of what it reads now.
+    /// The client's ID if the keys that it reads with the current commands are tracked for invalidation.
     pub tracked_reader: Option<u64>,
-    /// Whether it may wait for a long command. A connection that a proxy shares between clients may not.
+    /// Whether the client may wait for a long-running command. A connection that a proxy shares between clients may not.
     pub may_block: bool,
 }
 
 impl Caller {
-    /// A client that has chosen nothing but its protocol.
+    /// Creates a read-write caller in the first database, without tracking.
     pub fn new(tenant: TenantId, protocol: Protocol) -> Caller {
         Caller {
             tenant,

@@ -1,30 +1,46 @@
-//! A long command takes the shard out of its partition, and runs without the lock.
+//! Lets a long-running command take the shard out of its partition and run without the partition's lock.
 //!
 //! ```text
 //! lock -> check out (an empty shard stays behind) -> unlock -> run -> lock -> check in -> replicate
 //! ```
-//! Replication, metadata updates and statistics go on meanwhile. Other commands wait, and keep no thread while they do.
+//! Replication, metadata updates and statistics continue in the meantime. Other commands on the partition wait without
+//! blocking a thread.
 
-use super::{copy::Pools, partition::LockedPartition};
+use super::{local_replica::Pools, partition::LockedPartition};
 use predis_shard::{Shard, Stats};
 use predis_types::{Database, TenantId};
 use std::sync::Arc;
 
-/// What a partition knows of its shard while that is checked out.
-pub(crate) struct Busy {
-    /// In microseconds of the node's monotonic clock.
+/// The record that a partition keeps of its shard while the shard is checked out.
+pub(crate) struct CheckoutRecord {
+    /// When the shard was checked out, in microseconds of the node's monotonic clock.
     pub(crate) since_us: u64,
-    /// As of that moment.
-    tenants: Vec<(TenantId, Stats, [usize; Database::COUNT])>,
+    /// The statistics of each tenant at the time of the checkout.
+    tenants: Vec<TenantSnapshot>,
 }
 
-/// A shard that is checked out.
+/// A tenant's statistics in one shard.
+struct TenantSnapshot {
+    tenant: TenantId,
+    stats: Stats,
+    database_sizes: [usize; Database::COUNT],
+}
+
+impl CheckoutRecord {
+    fn snapshot(&self, tenant: TenantId) -> Option<&TenantSnapshot> {
+        self.tenants.iter().find(|snapshot| snapshot.tenant == tenant)
+    }
+}
+
+/// A checked-out shard, with the memory pools that account for its keys.
 pub(crate) struct Checkout {
     pub(crate) shard: Shard,
     pub(crate) pools: Pools,
-    busy: Arc<Busy>,
+    /// Identifies this checkout: the partition takes the shard back only if it still holds the same record.
+    record: Arc<CheckoutRecord>,
 }
 
+/// Returns the number of keys in each of the tenant's databases.
 fn database_sizes(shard: &Shard, tenant: TenantId) -> [usize; Database::COUNT] {
     std::array::from_fn(|number| {
         Database::new(number as i64).map_or(0, |database| shard.len_of(tenant, database))
@@ -34,55 +50,62 @@ fn database_sizes(shard: &Shard, tenant: TenantId) -> [usize; Database::COUNT] {
 impl LockedPartition {
     /// Takes the shard out and leaves `empty` in its place. Returns `None` if the partition has no shard.
     pub(crate) fn check_out(&mut self, empty: Shard, since_us: u64) -> Option<Box<Checkout>> {
-        let copy = self.replica.as_mut()?;
-        let shard = std::mem::replace(&mut copy.shard, empty);
-        let tenants =
-            shard.tenants().map(|tenant| (tenant, shard.stats(tenant), database_sizes(&shard, tenant)));
-        let busy = Arc::new(Busy { since_us, tenants: tenants.collect() });
-        self.busy = Some(busy.clone());
-        Some(Box::new(Checkout { shard, pools: std::mem::take(&mut copy.pools), busy }))
+        let replica = self.replica.as_mut()?;
+        let shard = std::mem::replace(&mut replica.shard, empty);
+        let tenants = shard.tenants().map(|tenant| TenantSnapshot {
+            tenant,
+            stats: shard.stats(tenant),
+            database_sizes: database_sizes(&shard, tenant),
+        });
+        let record = Arc::new(CheckoutRecord { since_us, tenants: tenants.collect() });
+        self.busy = Some(record.clone());
+        Some(Box::new(Checkout { shard, pools: std::mem::take(&mut replica.pools), record }))
     }
 
-    /// Puts a shard back.
+    /// Puts a checked-out shard back into the partition.
     ///
     /// # Errors
-    /// Returns the shard if the partition has moved to another primary meanwhile.
+    /// Returns the checkout if the partition has moved to another primary in the meantime.
     pub(crate) fn check_in(&mut self, checkout: Box<Checkout>) -> Result<(), Box<Checkout>> {
-        let is_expected = self.busy.take_if(|busy| Arc::ptr_eq(busy, &checkout.busy)).is_some();
-        let Some(copy) = self.replica.as_mut().filter(|_| is_expected) else { return Err(checkout) };
-        (copy.shard, copy.pools) = (checkout.shard, checkout.pools);
+        let is_expected = self.busy.take_if(|record| Arc::ptr_eq(record, &checkout.record)).is_some();
+        let Some(replica) = self.replica.as_mut().filter(|_| is_expected) else { return Err(checkout) };
+        let Checkout { shard, pools, .. } = *checkout;
+        replica.shard = shard;
+        replica.pools = pools;
         Ok(())
     }
 
-    /// The tenants that have used the shard, wherever it is.
+    /// Returns the tenants that have used the shard, whether or not the shard is checked out.
     pub(crate) fn tenants(&self) -> Vec<TenantId> {
         match &self.busy {
-            Some(busy) => busy.tenants.iter().map(|(tenant, ..)| *tenant).collect(),
-            None => self.replica.iter().flat_map(|copy| copy.shard.tenants()).collect(),
+            Some(record) => record.tenants.iter().map(|snapshot| snapshot.tenant).collect(),
+            None => self.replica.iter().flat_map(|replica| replica.shard.tenants()).collect(),
         }
     }
 
-    /// A tenant's statistics. Those of a shard that is checked out are from before the command.
+    /// Returns a tenant's statistics. While the shard is checked out, they are those from the time of the checkout.
     pub(crate) fn stats(&self, tenant: TenantId) -> Stats {
         let stats = match &self.busy {
-            Some(busy) => busy.tenants.iter().find(|(of, ..)| *of == tenant).map(|(_, stats, _)| *stats),
-            None => self.replica.as_ref().map(|copy| copy.shard.stats(tenant)),
+            Some(record) => record.snapshot(tenant).map(|snapshot| snapshot.stats),
+            None => self.replica.as_ref().map(|replica| replica.shard.stats(tenant)),
         };
         stats.unwrap_or_default()
     }
 
-    /// How many keys each of a tenant's databases has, as [`LockedPartition::stats`] counts.
+    /// Returns the number of keys in each of a tenant's databases. While the shard is checked out, the numbers are those
+    /// from the time of the checkout.
     pub(crate) fn database_sizes(&self, tenant: TenantId) -> [usize; Database::COUNT] {
         let sizes = match &self.busy {
-            Some(busy) => busy.tenants.iter().find(|(of, ..)| *of == tenant).map(|(.., sizes)| *sizes),
-            None => self.replica.as_ref().map(|copy| database_sizes(&copy.shard, tenant)),
+            Some(record) => record.snapshot(tenant).map(|snapshot| snapshot.database_sizes),
+            None => self.replica.as_ref().map(|replica| database_sizes(&replica.shard, tenant)),
         };
         sizes.unwrap_or_default()
     }
 
-    /// The memory that each tenant's keys take, in bytes, as [`LockedPartition::stats`] counts.
+    /// Returns the memory usage in bytes of each tenant that has keys, according to [`LockedPartition::stats`].
+    #[deprecated = "bytes_by_tenant"]
     pub(crate) fn sizes(&self) -> Vec<(TenantId, u64)> {
-        let sizes = self.tenants().into_iter().map(|tenant| (tenant, self.stats(tenant)));
-        sizes.filter(|(_, stats)| stats.keys > 0).map(|(tenant, stats)| (tenant, stats.cost)).collect()
+        let stats = self.tenants().into_iter().map(|tenant| (tenant, self.stats(tenant)));
+        stats.filter(|(_, stats)| stats.keys > 0).map(|(tenant, stats)| (tenant, stats.cost)).collect()
     }
 }

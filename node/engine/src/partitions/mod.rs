@@ -1,27 +1,27 @@
-//! This node's partitions, each behind its lock, and what it takes to decide about them: who the node is, its clock and its
-//! lease.
+//! The node's partitions, each behind its own lock, and the node state that decides whether a partition may be served:
+//! the node's identity, clock and lease.
 //!
-//! Nobody holds the locks of two partitions. Knows neither tenants nor commands.
+//! No thread ever holds the locks of two partitions. This module does not manage tenants or execute commands.
 
 mod caller;
+mod capture;
 mod checkout;
-mod copy;
-mod here;
-mod moment;
+mod local_replica;
 mod partition;
 mod queue;
-mod tap;
+mod table;
+mod timestamp;
 mod waiters;
 
-pub use here::Partitions;
-pub use queue::Queue;
-
 pub use caller::Caller;
-pub(super) use checkout::Checkout;
-pub(super) use copy::{Admission, Following, LocalReplica, Pools, PrimaryState, Stream};
-pub(super) use here::Circumstances;
-pub(super) use moment::Moment;
 pub use partition::LongScript;
+pub use queue::Queue;
+pub use table::Partitions;
+
+pub(super) use capture::{TAP_BYTES, Tap};
+pub(super) use checkout::Checkout;
+pub(super) use local_replica::{Admission, Following, LocalReplica, PageId, Pools, PrimaryState, Stream};
 pub(super) use partition::{LockedPartition, Partition};
-pub(super) use tap::{TAP_BYTES, Tap};
+pub(super) use table::Circumstances;
+pub(super) use timestamp::Moment;
 pub(super) use waiters::{Waiter, Waiters};

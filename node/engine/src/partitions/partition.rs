@@ -1,12 +1,12 @@
-//! One partition on this node: who holds it, this node's copy and its hand-over, behind one lock.
+//! One partition on this node: its ownership, the local replica and any switchover, all behind one lock.
 //!
 //! ```text
-//!   Partition --lock--> Guarded { owner, copy: (shard, stream, the pools its keyspaces are on), hand_over }
+//! Partition --lock--> LockedPartition { owner, replica: { shard, pools, role }, switchover, ... }
 //! ```
-//! Nobody holds the locks of two partitions. Decides nothing: `predis_replica` does.
+//! No thread ever holds the locks of two partitions. This file only holds state; `predis_replica` makes the decisions.
 
-use super::checkout::Busy;
-use super::copy::{LocalReplica, PrimaryState, Stream};
+use super::checkout::CheckoutRecord;
+use super::local_replica::{LocalReplica, PrimaryState, Stream};
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
@@ -16,141 +16,164 @@ use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A task that has waited this long for a lock gives its worker's other tasks to another thread.
-const WORKER_WAIT: Duration = Duration::from_millis(5);
+/// How long a task blocks its runtime worker on a partition's lock. After that, the worker's other tasks are handed to
+/// another thread.
+const MAX_WORKER_BLOCK: Duration = Duration::from_millis(5);
 
-/// Background work skips a partition whose lock it has not got after this long.
-const BACKGROUND_WAIT: Duration = Duration::from_millis(250);
+/// How much longer background work waits for a partition's lock before it skips the partition.
+const BACKGROUND_LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A script that has let go of the lock in the middle of its step. What it wrote is in the shard and not yet told to anybody, so
-/// nothing else reads or changes the partition.
+/// A long-running script that has released the partition's lock in the middle of its operation.
+///
+/// The script's writes are in the shard but have not been replicated yet, so nothing else may read or change the partition
+/// until the script ends.
 #[derive(Debug)]
 pub struct LongScript {
-    /// Whose it is.
+    /// The tenant that runs the script.
     pub tenant: TenantId,
-    /// The request that runs it.
+    /// The arguments of the command that started the script.
     pub args: Vec<bytes::Bytes>,
-    /// When it began, in microseconds of the node's monotonic clock.
+    /// When the script started, in microseconds of the node's monotonic clock.
     pub since_us: u64,
+    /// Whether the script was started by `FCALL` or `FCALL_RO`.
     pub(crate) is_function: bool,
+    /// Whether the script has written. A client cannot kill a script that has.
     pub(crate) has_written: AtomicBool,
+    /// Whether the script has been asked to stop.
     pub(crate) is_killed: AtomicBool,
 }
 
-/// What the lock guards.
+/// The state that a partition's lock protects.
 pub(crate) struct LockedPartition {
-    /// As last applied.
+    /// The partition's primary and epoch, according to the cluster metadata that was applied last.
     pub(crate) owner: Ownership,
+    /// This node's replica of the partition, if it holds one.
     pub(crate) replica: Option<LocalReplica>,
-    /// One that is finished is dropped.
+    /// The switchover in progress. It is removed when it finishes.
     pub(crate) switchover: Option<HandOver>,
+    /// Set while a long-running script occupies the partition.
     pub(crate) script: Option<Arc<LongScript>>,
-    /// Set while a long command has taken the shard out of the partition.
-    pub(crate) busy: Option<Arc<Busy>>,
-    /// Whether eviction has skipped the partition, which then has to offer its keys again.
+    /// Set while a long-running command has checked the shard out of the partition.
+    #[deprecated = "checkout"]
+    pub(crate) busy: Option<Arc<CheckoutRecord>>,
+    /// Whether eviction has skipped the partition. If so, the partition must offer its keys for eviction again.
+    #[deprecated = "skipped_by_eviction"]
     pub(crate) is_withdrawn: bool,
+    /// The blocking commands that wait for keys of this partition.
     pub(crate) waiters: Waiters,
-    word: u64,
+    rng_state: u64,
 }
 
 impl LockedPartition {
-    /// What `predis_replica` decides requests by.
+    /// Returns the local state from which `predis_replica` decides whether a request may be served.
     #[inline]
-    pub(crate) fn local(&self, identity: Replica, lease_valid: bool, now_us: u64) -> Local {
-        let hold = match self.switchover.as_ref().map(|hand_over| hand_over.hold(self.owner.epoch, now_us)) {
+    pub(super) fn local_state(&self, identity: Replica, lease_valid: bool, now_us: u64) -> Local {
+        let epoch = self.owner.epoch;
+        let hold = match self.switchover.as_ref().map(|switchover| switchover.hold(epoch, now_us)) {
+            // Requests wait for a long-running command or script, just as they wait for a switchover.
             None | Some(Hold::Open) if self.is_occupied() => Hold::Wait,
             hold => hold.unwrap_or(Hold::Open),
         };
-        Local { identity, lease_valid, hold, shard: self.primary().map(|leading| leading.lead.epoch()) }
+        Local { identity, lease_valid, hold, shard: self.primary().map(|primary| primary.lead.epoch()) }
     }
 
-    /// What `predis_replica` decides about the copy by.
+    /// Returns the summary from which `predis_replica` decides what becomes of the local replica when the cluster metadata
+    /// changes, or `None` if there is no local replica.
+    #[deprecated = "replica_summary"]
     pub(crate) fn held(&self) -> Option<Held> {
         let drained = self.switchover.as_ref().is_some_and(HandOver::is_drained);
         Some(match &self.replica.as_ref()?.stream {
-            Stream::Lead(PrimaryState { lead, .. }) => Held {
-                epoch: lead.epoch(),
-                lost: lead.members().lost,
+            Stream::Lead(primary) => Held {
+                epoch: primary.lead.epoch(),
+                lost: primary.lead.members().lost,
                 whole: true,
                 clean: false,
                 role: Role::Lead { drained },
             },
-            Stream::Follow(following) => Held {
-                epoch: following.follow.epoch(),
-                lost: following.lost,
-                whole: following.follow.is_whole(),
-                clean: following.fresh.is_clean(&following.follow),
+            Stream::Follow(replica) => Held {
+                epoch: replica.follow.epoch(),
+                lost: replica.lost,
+                whole: replica.follow.is_whole(),
+                clean: replica.fresh.is_clean(&replica.follow),
                 role: Role::Follow,
             },
         })
     }
 
-    /// The stream of a copy that is the primary's.
+    /// Returns the replication state if the local replica is the primary.
     pub(crate) fn primary(&self) -> Option<&PrimaryState> {
         self.replica.as_ref().and_then(LocalReplica::leading)
     }
 
-    /// The stream of a copy that is the primary's in this epoch.
+    /// Returns the replication state if the local replica is the primary in `epoch`.
+    #[deprecated = "primary_in_epoch"]
     pub(crate) fn leading_in(&mut self, epoch: Epoch) -> Option<&mut PrimaryState> {
-        let leading = self.replica.as_mut().and_then(LocalReplica::leading_mut);
-        leading.filter(|leading| leading.lead.epoch() == epoch)
+        let primary = self.replica.as_mut().and_then(LocalReplica::leading_mut);
+        primary.filter(|primary| primary.lead.epoch() == epoch)
     }
 
-    /// Somebody waits until replicas have everything.
+    /// Has pending changes sent to the partition's replicas without delay. Call it before waiting for their
+    /// acknowledgements.
+    #[deprecated = "request_flush"]
     pub(crate) fn hurry(&self) {
-        self.primary().into_iter().flat_map(|leading| &leading.queues).for_each(|queue| queue.hurry());
+        self.primary().into_iter().flat_map(|primary| &primary.queues).for_each(|queue| queue.hurry());
     }
 
-    /// Whether the copy is the primary's and everybody in sync has all that it has.
+    /// Returns true if the local replica is the primary and every in-sync replica has all of its changes.
     pub(crate) fn is_drained(&self) -> bool {
-        self.primary().is_some_and(|leading| leading.lead.lag() == 0)
+        self.primary().is_some_and(|primary| primary.lead.lag() == 0)
     }
 
-    /// Whether a script or a long command is in the middle of an operation, without holding the lock.
+    /// Returns true if a long-running script or command is in the middle of an operation without holding the lock.
     #[inline]
     pub(crate) fn is_occupied(&self) -> bool {
         self.script.is_some() || self.busy.is_some()
     }
 
-    /// When the operation that occupies it began, in microseconds.
+    /// Returns when the operation that occupies the partition started, in microseconds of the monotonic clock.
     pub(crate) fn occupied_since_us(&self) -> Option<u64> {
-        self.script.as_ref().map(|script| script.since_us).or(self.busy.as_ref().map(|busy| busy.since_us))
+        let script_since_us = self.script.as_ref().map(|script| script.since_us);
+        script_since_us.or(self.busy.as_ref().map(|checkout| checkout.since_us))
     }
 
-    /// Whether it has to stay as it is: it is occupied, or in a switchover.
+    /// Returns true if the partition's data must not change, because the partition is occupied or in a switchover.
+    #[deprecated = "is_frozen"]
     pub(crate) fn is_stopped(&self) -> bool {
         self.switchover.is_some() || self.is_occupied()
     }
 
-    /// The copy, if this node may change it on its own account: the primary's, and not stopped.
+    /// Returns the local replica if background work, such as expiry, may change it: it is the primary and is not frozen.
+    #[deprecated = "writable_primary"]
     pub(crate) fn own(&mut self) -> Option<&mut LocalReplica> {
-        let stopped = self.is_stopped();
-        self.replica.as_mut().filter(|copy| !stopped && copy.leading().is_some())
+        let is_frozen = self.is_stopped();
+        self.replica.as_mut().filter(|replica| !is_frozen && replica.leading().is_some())
     }
 
-    /// A random word.
+    /// Returns the next number from the partition's pseudo-random generator.
     pub(crate) fn random(&mut self) -> u64 {
-        self.word = mix64(self.word);
-        self.word
+        self.rng_state = mix64(self.rng_state);
+        self.rng_state
     }
 }
 
-/// One partition as this node has it.
+/// One partition on this node: the lock, and the signals that are used without it.
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
-    guarded: Mutex<LockedPartition>,
-    /// Wakes the requests that a hand-over or a script holds.
+    state: Mutex<LockedPartition>,
+    /// Wakes the requests that wait for a switchover or a long-running operation to end.
     pub(crate) released: Notify,
-    /// Wakes the replies that wait until what they saw is committed.
+    /// Wakes the replies that wait until the writes they observed are committed.
     pub(crate) committed: Notify,
-    /// Whether there is a hand-over: written under the lock, read without to find the few that move.
+    /// Whether a switchover is in progress. It is written under the lock, and read without the lock to find the few
+    /// partitions that are in a switchover.
+    #[deprecated = "in_switchover"]
     pub(crate) moving: AtomicBool,
 }
 
 impl Partition {
-    /// A partition of which nothing is known yet. `word` seeds its random words.
-    pub(crate) fn new(id: PartitionId, word: u64) -> Partition {
-        let guarded = LockedPartition {
+    /// Creates a partition with no known owner and no local replica. `seed` seeds its pseudo-random generator.
+    pub(crate) fn new(id: PartitionId, seed: u64) -> Partition {
+        let state = LockedPartition {
             owner: Ownership::default(),
             replica: None,
             switchover: None,
@@ -158,32 +181,36 @@ impl Partition {
             busy: None,
             is_withdrawn: false,
             waiters: Waiters::default(),
-            word,
+            rng_state: seed,
         };
         Partition {
             id,
-            guarded: Mutex::new(guarded),
+            state: Mutex::new(state),
             released: Notify::new(),
             committed: Notify::new(),
             moving: AtomicBool::new(false),
         }
     }
 
+    /// Locks the partition. The caller must not hold the lock of another partition.
     #[inline]
     pub(crate) fn lock(&self) -> MutexGuard<'_, LockedPartition> {
-        self.guarded.try_lock().unwrap_or_else(|| self.lock_contended())
+        self.state.try_lock().unwrap_or_else(|| self.lock_contended())
     }
 
-    /// Long commands release the lock, but not all long work can be predicted. However many tasks then wait here, the runtime
-    /// keeps its workers for the other partitions.
+    /// Waits for the lock without starving the runtime.
+    ///
+    /// Long-running commands release the lock, but not all long work can be predicted. A task that waits too long therefore
+    /// gives up its worker, so the runtime can serve other partitions however many tasks wait here.
     #[cold]
     fn lock_contended(&self) -> MutexGuard<'_, LockedPartition> {
-        self.guarded.try_lock_for(WORKER_WAIT).unwrap_or_else(|| block_in_place(|| self.guarded.lock()))
+        self.state.try_lock_for(MAX_WORKER_BLOCK).unwrap_or_else(|| block_in_place(|| self.state.lock()))
     }
 
-    /// Locks it for background work; `None` if it stays locked.
+    /// Locks the partition for background work. Returns `None` if the lock is still held after
+    /// [`BACKGROUND_LOCK_TIMEOUT`].
     pub(crate) fn lock_unless_busy(&self) -> Option<MutexGuard<'_, LockedPartition>> {
-        let soon = self.guarded.try_lock_for(WORKER_WAIT);
-        soon.or_else(|| block_in_place(|| self.guarded.try_lock_for(BACKGROUND_WAIT)))
+        let first_attempt = self.state.try_lock_for(MAX_WORKER_BLOCK);
+        first_attempt.or_else(|| block_in_place(|| self.state.try_lock_for(BACKGROUND_LOCK_TIMEOUT)))
     }
 }

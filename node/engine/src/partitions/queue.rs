@@ -1,7 +1,8 @@
-//! Which partitions have something to tell a replica: one queue for each life of each node that holds copies.
+//! Tracks which partitions have something to send to a replica, and decides when to send it.
 //!
-//! Marked under partitions' locks by whoever changes them, emptied by the one who sends. Does not know what there
-//! is to tell.
+//! There is one queue for each incarnation of each node to which this node replicates. Writers mark a partition while they
+//! hold its lock, and the replica's sender task takes the marks. The queue holds no data: the changes stay in each
+//! partition's log.
 
 use predis_types::{PartitionId, Replica};
 use std::{
@@ -14,31 +15,38 @@ use tokio::{
     time::{self, Instant, Interval, MissedTickBehavior},
 };
 
-/// How often it is told how much is committed, where nothing else is, and how long what is no change waits for company.
-const LAZY: Duration = Duration::from_millis(20);
+/// The interval at which low-priority work is sent if no change has carried it along: new commit positions, and
+/// partitions that were marked lazily.
+const TICK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long changes wait for company that nobody waits for: a message costs as much as many changes in it.
-const SOON: Duration = Duration::from_millis(5);
+/// How long changes are held back for batching when no client waits for them. Sending one more message costs as much as
+/// adding many changes to a message.
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 
-/// How many turns others get before a message goes, as long as each brings somebody who waits for it as well.
-const TURNS: usize = 4;
+/// The maximum number of times that the sender yields to other tasks before it sends a message. It yields again only if
+/// another flush was requested during the previous yield.
+const MAX_YIELDS: usize = 4;
 
-/// How urgent it is to tell something.
+/// Queue state: no changes are pending.
 const IDLE: u8 = 0;
-const MARKED: u8 = 1;
-const AWAITED: u8 = 2;
+/// Queue state: changes are pending, and may be held back for [`BATCH_DELAY`].
+const PENDING: u8 = 1;
+/// Queue state: a task waits for the replica's acknowledgement, so changes must not be held back.
+const FLUSH_REQUESTED: u8 = 2;
 
-/// Partitions, each once, in no order.
-struct Marks(Box<[AtomicU64]>);
+/// A set of partitions, stored as an atomic bitmap.
+struct PartitionSet(Box<[AtomicU64]>);
 
-impl Marks {
-    fn new(partitions: usize) -> Marks {
-        Marks((0..partitions.div_ceil(64)).map(|_| AtomicU64::new(0)).collect())
+impl PartitionSet {
+    fn new(partition_count: usize) -> PartitionSet {
+        PartitionSet((0..partition_count.div_ceil(64)).map(|_| AtomicU64::new(0)).collect())
     }
 
-    /// Whether it was not marked before. To be called while the partition is locked, as it is when what was marked is
-    /// looked at: then whoever finds it marked need not do anything.
-    fn mark(&self, partition: PartitionId) -> bool {
+    /// Adds a partition. Returns true if it was not in the set.
+    ///
+    /// Call this while the partition is locked. The sender takes the same lock after it has drained the set, so a caller
+    /// that finds the bit already set knows that the sender will see its change.
+    fn insert(&self, partition: PartitionId) -> bool {
         let bit = 1 << (partition.0 % 64);
         match self.0.get(usize::from(partition.0 / 64)) {
             Some(word) if word.load(Ordering::Relaxed) & bit == 0 => {
@@ -48,147 +56,163 @@ impl Marks {
         }
     }
 
-    fn take(&self, into: &mut Vec<PartitionId>) {
-        for (at, word) in (0u16..).zip(&self.0) {
+    /// Removes all partitions from the set and appends them to `partitions`.
+    fn drain_into(&self, partitions: &mut Vec<PartitionId>) {
+        for (index, word) in (0u16..).zip(&self.0) {
             let mut bits = if word.load(Ordering::SeqCst) == 0 { 0 } else { word.swap(0, Ordering::SeqCst) };
             while bits != 0 {
-                into.push(PartitionId(at * 64 + bits.trailing_zeros() as u16));
+                partitions.push(PartitionId(index * 64 + bits.trailing_zeros() as u16));
                 bits &= bits - 1;
             }
         }
     }
 }
 
-/// What there is to tell one replica.
+/// The partitions that have something to send to one replica.
+#[deprecated = "ReplicationQueue"]
 pub struct Queue {
-    /// Which.
+    /// The node and incarnation to which the messages are sent.
     pub to: Replica,
-    urgent: Marks,
-    lazy: Marks,
-    committed: Marks,
+    /// The partitions that wake the sender.
+    urgent: PartitionSet,
+    /// The partitions that are sent with the next urgent one, or at the next tick.
+    lazy: PartitionSet,
+    /// The partitions whose commit position has advanced. They are sent at the next tick.
+    committed: PartitionSet,
+    /// Wakes the sender.
     wake: Notify,
+    /// One of [`IDLE`], [`PENDING`] and [`FLUSH_REQUESTED`].
     state: AtomicU8,
     closed: AtomicBool,
+    /// Whether the replica's node has reported that it is shutting down.
     stopping: AtomicBool,
-    /// Until when it is not held against the replica that it does not answer, in microseconds of the node's clock.
-    excused_until_us: AtomicU64,
+    /// Until when the replica's acknowledgement timeout is suspended, in microseconds of the monotonic clock.
+    timeout_suspended_until_us: AtomicU64,
 }
 
 impl Queue {
-    pub(crate) fn new(to: Replica, partitions: usize) -> Queue {
+    pub(crate) fn new(to: Replica, partition_count: usize) -> Queue {
         Queue {
             to,
-            urgent: Marks::new(partitions),
-            lazy: Marks::new(partitions),
-            committed: Marks::new(partitions),
+            urgent: PartitionSet::new(partition_count),
+            lazy: PartitionSet::new(partition_count),
+            committed: PartitionSet::new(partition_count),
             wake: Notify::new(),
             state: AtomicU8::new(IDLE),
             closed: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
-            excused_until_us: AtomicU64::new(0),
+            timeout_suspended_until_us: AtomicU64::new(0),
         }
     }
 
-    /// There is something to tell, soon.
+    /// Marks a partition as having something to send, and wakes the sender. The sender may wait a few milliseconds to batch
+    /// it with other changes.
     pub fn mark(&self, partition: PartitionId) {
-        if self.urgent.mark(partition)
-            && self.state.compare_exchange(IDLE, MARKED, Ordering::SeqCst, Ordering::SeqCst).is_ok()
+        if self.urgent.insert(partition)
+            && self.state.compare_exchange(IDLE, PENDING, Ordering::SeqCst, Ordering::SeqCst).is_ok()
         {
             self.wake.notify_one();
         }
     }
 
-    /// Somebody waits until what there is to tell is heard.
+    /// Makes the sender skip the batching delay. Call it before waiting for the replica's acknowledgement.
+    #[deprecated = "request_flush"]
     pub(crate) fn hurry(&self) {
-        if self.state.load(Ordering::Relaxed) != AWAITED
-            && self.state.swap(AWAITED, Ordering::SeqCst) != AWAITED
+        if self.state.load(Ordering::Relaxed) != FLUSH_REQUESTED
+            && self.state.swap(FLUSH_REQUESTED, Ordering::SeqCst) != FLUSH_REQUESTED
         {
             self.wake.notify_one();
         }
     }
 
-    /// There is something to tell with the next that is told, or a little later.
+    /// Marks a partition without waking the sender. The partition is sent with the next urgent one, or at the next tick.
     pub(crate) fn mark_lazily(&self, partition: PartitionId) {
-        self.lazy.mark(partition);
+        self.lazy.insert(partition);
     }
 
-    /// More is committed: that goes with the partition's next change, or a little later by itself.
+    /// Records that a partition's commit position has advanced. The position is sent with the partition's next change, or
+    /// on its own at the next tick.
     pub(crate) fn mark_committed(&self, partition: PartitionId) {
-        self.committed.mark(partition);
+        self.committed.insert(partition);
     }
 
-    /// Does not hold it against the replica that it does not answer until then, in microseconds of the node's clock:
-    /// whatever partition it is about, one large message is in the way of all others.
+    /// Suspends the replica's acknowledgement timeout until `until_us`, in microseconds of the monotonic clock.
+    ///
+    /// One large message delays the acknowledgements of all partitions, which must not cost the replica its place in their
+    /// in-sync sets.
+    #[deprecated = "suspend_timeout_until"]
     pub fn excuse_until(&self, until_us: u64) {
-        self.excused_until_us.store(until_us, Ordering::Relaxed);
+        self.timeout_suspended_until_us.store(until_us, Ordering::Relaxed);
     }
 
-    /// Whether it may be late at this moment.
-    pub(crate) fn is_excused(&self, now_us: u64) -> bool {
-        now_us < self.excused_until_us.load(Ordering::Relaxed)
+    /// Returns true if the replica's acknowledgement timeout is suspended at `now_us`.
+    pub(crate) fn is_timeout_suspended(&self, now_us: u64) -> bool {
+        now_us < self.timeout_suspended_until_us.load(Ordering::Relaxed)
     }
 
-    /// Takes note of whether the replica's node is about to stop, as it says with its answers.
+    /// Records whether the replica's node is shutting down. The node reports this in every reply.
     pub fn set_stopping(&self, stopping: bool) {
         self.stopping.store(stopping, Ordering::Relaxed);
     }
 
-    /// Whether the replica's node is about to stop, as it last said.
+    /// Returns true if the replica's node reported in its last reply that it is shutting down.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
 
-    /// Nothing will ever be told any more.
+    /// Closes the queue permanently and wakes the sender, so that [`ReplicationQueue::next`] returns `None`.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.wake.notify_one();
     }
 
-    /// Whether nothing will ever be told any more.
+    /// Returns true if the queue has been closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// The ticks at which [`Queue::next`] gives what is not urgent, too; for all its calls.
+    /// Creates the timer at whose ticks [`ReplicationQueue::next`] also returns low-priority partitions. Pass the same
+    /// timer to every call.
     pub fn ticks() -> Interval {
-        let mut ticks = time::interval_at(Instant::now() + LAZY, LAZY);
+        let mut ticks = time::interval_at(Instant::now() + TICK_INTERVAL, TICK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
     }
 
-    /// The partitions that have something to tell, waited for until the next of its [`Queue::ticks`] at most; `None` when
-    /// there will be none.
+    /// Waits until a partition is marked or `ticks` fires, and returns the partitions to send, in ascending order. The list
+    /// may be empty. Returns `None` once the queue is closed.
     pub async fn next(&self, ticks: &mut Interval) -> Option<Vec<PartitionId>> {
-        let is_time = tokio::select! {
+        let is_tick = tokio::select! {
             biased;
             _ = ticks.tick() => true,
             () = self.wake.notified() => false,
         };
-        if !is_time && self.state.load(Ordering::SeqCst) == MARKED && !self.is_closed() {
-            let _ = time::timeout(SOON, self.wake.notified()).await;
+        // No task waits for these changes, so more can accumulate. A flush request ends the delay.
+        if !is_tick && self.state.load(Ordering::SeqCst) == PENDING && !self.is_closed() {
+            let _ = time::timeout(BATCH_DELAY, self.wake.notified()).await;
         }
-        // Others that are ready may have something to tell as well: a message costs as much as many changes in it.
-        for _ in 0..TURNS {
-            // So that whoever waits shows.
-            self.state.store(MARKED, Ordering::SeqCst);
+        // Other runnable tasks may be about to write. Letting them go first is cheaper than sending another message.
+        for _ in 0..MAX_YIELDS {
+            // Reset the state, so that a flush request made during the yield can be detected.
+            self.state.store(PENDING, Ordering::SeqCst);
             tokio::task::yield_now().await;
-            if self.state.load(Ordering::SeqCst) != AWAITED {
+            if self.state.load(Ordering::SeqCst) != FLUSH_REQUESTED {
                 break;
             }
         }
         if self.is_closed() {
             return None;
         }
-        // What came until now is taken: only what comes after this is woken for.
+        // Consume any stored wake-up: everything marked so far is taken below, so only later marks should wake the sender.
         pin!(self.wake.notified()).as_mut().enable();
         self.state.store(IDLE, Ordering::SeqCst);
         let mut partitions = Vec::new();
-        self.urgent.take(&mut partitions);
-        if is_time || !partitions.is_empty() {
-            self.lazy.take(&mut partitions);
+        self.urgent.drain_into(&mut partitions);
+        if is_tick || !partitions.is_empty() {
+            self.lazy.drain_into(&mut partitions);
         }
-        if is_time {
-            self.committed.take(&mut partitions);
+        if is_tick {
+            self.committed.drain_into(&mut partitions);
         }
         partitions.sort_unstable();
         partitions.dedup();
@@ -202,9 +226,11 @@ mod tests {
     use predis_types::{Incarnation, NodeId};
     use std::sync::Arc;
 
+    const REPLICA: Replica = Replica { node: NodeId(1), incarnation: Incarnation(1) };
+
     #[tokio::test(start_paused = true)]
-    async fn each_partition_once_and_the_lazy_ones_later() {
-        let queue = Queue::new(Replica { node: NodeId(1), incarnation: Incarnation(1) }, 130);
+    async fn returns_each_partition_once_and_defers_low_priority_marks() {
+        let queue = Queue::new(REPLICA, 130);
         for partition in [129, 3, 129, 64] {
             queue.mark(PartitionId(partition));
         }
@@ -213,11 +239,11 @@ mod tests {
         assert_eq!(queue.next(&mut ticks).await, ids(&[3, 64, 129]));
         queue.mark_lazily(PartitionId(7));
         queue.mark_committed(PartitionId(9));
-        assert_eq!(queue.next(&mut ticks).await, ids(&[7, 9]), "after a while");
+        assert_eq!(queue.next(&mut ticks).await, ids(&[7, 9]), "a tick returns low-priority marks");
         queue.mark_lazily(PartitionId(7));
         queue.mark_committed(PartitionId(9));
         queue.mark(PartitionId(8));
-        assert_eq!(queue.next(&mut ticks).await, ids(&[7, 8]), "in company");
+        assert_eq!(queue.next(&mut ticks).await, ids(&[7, 8]), "a lazy mark accompanies an urgent one");
         assert_eq!(queue.next(&mut ticks).await, ids(&[9]));
         assert_eq!(queue.next(&mut ticks).await, ids(&[]));
         queue.close();
@@ -225,22 +251,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_somebody_waits_for_is_told_at_once_and_the_rest_a_moment_later() {
-        let queue = Queue::new(Replica { node: NodeId(1), incarnation: Incarnation(1) }, 1);
+    async fn flush_request_skips_the_batch_delay() {
+        let queue = Queue::new(REPLICA, 1);
         let mut ticks = Queue::ticks();
-        for (awaited, after) in [(false, SOON), (true, Duration::ZERO), (false, SOON)] {
-            let begun = tokio::time::Instant::now();
+        for (flush, expected_delay) in [(false, BATCH_DELAY), (true, Duration::ZERO), (false, BATCH_DELAY)] {
+            let start = tokio::time::Instant::now();
             queue.mark(PartitionId(0));
-            if awaited {
+            if flush {
                 queue.hurry();
             }
             assert_eq!(queue.next(&mut ticks).await, Some(vec![PartitionId(0)]));
-            assert_eq!(begun.elapsed(), after);
+            assert_eq!(start.elapsed(), expected_delay);
         }
     }
 
-    /// Somebody who has something to tell and waits until it is heard; after them the next, up to partition 2.
-    fn come(queue: Arc<Queue>, partition: u16) {
+    /// Spawns a writer that marks `partition` and requests a flush. Each writer spawns the next one, up to partition 2.
+    fn spawn_writers(queue: Arc<Queue>, partition: u16) {
         tokio::spawn(async move {
             if partition > 0 {
                 tokio::task::yield_now().await;
@@ -248,17 +274,17 @@ mod tests {
             queue.mark(PartitionId(partition));
             queue.hurry();
             if partition < 2 {
-                come(queue, partition + 1);
+                spawn_writers(queue, partition + 1);
             }
         });
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_is_ready_and_waits_for_it_as_well_goes_along() {
-        let queue = Arc::new(Queue::new(Replica { node: NodeId(1), incarnation: Incarnation(1) }, 3));
-        let told = queue.clone();
-        let sender = tokio::spawn(async move { told.next(&mut Queue::ticks()).await });
-        come(queue, 0);
+    async fn runnable_writers_that_request_a_flush_share_one_message() {
+        let queue = Arc::new(Queue::new(REPLICA, 3));
+        let sender_queue = queue.clone();
+        let sender = tokio::spawn(async move { sender_queue.next(&mut Queue::ticks()).await });
+        spawn_writers(queue, 0);
         assert_eq!(sender.await.unwrap(), Some([0, 1, 2].map(PartitionId).to_vec()));
     }
 }

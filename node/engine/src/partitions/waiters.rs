@@ -1,4 +1,6 @@
-//! Blocking commands that wait for keys of a partition, in the order in which they came. Does not know when they are served.
+//! The blocking commands, such as `BLPOP`, that wait for keys of one partition, in order of arrival.
+//!
+//! The executor decides when a waiting command is served.
 
 use super::caller::Caller;
 use bytes::Bytes;
@@ -7,31 +9,43 @@ use predis_types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 
-/// One command. Dropping it has its client ask again.
+/// One blocked command. Dropping it closes the reply channel, which makes the client's task retry the command.
 pub(crate) struct Waiter {
     pub(crate) caller: Caller,
     pub(crate) spec: &'static CommandSpec,
-    /// With its keys as they are stored.
+    /// The command's arguments, with keys in the form in which the shard stores them.
     pub(crate) args: Vec<Bytes>,
+    /// Receives the command's reply when the command is served.
+    #[deprecated = "reply_sender"]
     pub(crate) answer: oneshot::Sender<Reply>,
 }
 
+/// Records that a waiter waits for a key. The field order sorts the waiters of each key by arrival.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct IndexEntry {
+    tenant: TenantId,
+    key: Bytes,
+    waiter_id: u64,
+}
+
 impl Waiter {
-    fn keys(&self, id: u64) -> impl Iterator<Item = (TenantId, Bytes, u64)> {
-        // Of two fixed keys, the second is where the element goes.
+    /// Returns one index entry for each key that the command waits for.
+    fn index_entries(&self, waiter_id: u64) -> impl Iterator<Item = IndexEntry> {
+        // A command with exactly two keys, such as `BLMOVE`, waits only for the first. The second is the destination.
         let count = if self.spec.keys.last == 2 { 1 } else { usize::MAX };
-        self.spec
-            .keys_of(&self.args)
-            .take(count)
-            .map(move |at| (self.caller.tenant, self.args[at].clone(), id))
+        self.spec.keys_of(&self.args).take(count).map(move |position| IndexEntry {
+            tenant: self.caller.tenant,
+            key: self.args[position].clone(),
+            waiter_id,
+        })
     }
 }
 
-/// Those of one partition.
+/// The blocked commands of one partition.
 #[derive(Default)]
 pub(crate) struct Waiters {
     by_id: BTreeMap<u64, Waiter>,
-    by_key: BTreeSet<(TenantId, Bytes, u64)>,
+    by_key: BTreeSet<IndexEntry>,
     last_id: u64,
 }
 
@@ -40,41 +54,47 @@ impl Waiters {
         self.by_id.is_empty()
     }
 
-    /// Its id, which never returns.
+    /// Adds a waiter and returns its ID. IDs increase and are never reused.
     pub(crate) fn add(&mut self, waiter: Waiter) -> u64 {
         self.last_id += 1;
-        self.by_key.extend(waiter.keys(self.last_id));
+        self.by_key.extend(waiter.index_entries(self.last_id));
         self.by_id.insert(self.last_id, waiter);
         self.last_id
     }
 
     pub(crate) fn remove(&mut self, id: u64) -> Option<Waiter> {
         let waiter = self.by_id.remove(&id)?;
-        for key in waiter.keys(id) {
-            self.by_key.remove(&key);
+        for entry in waiter.index_entries(id) {
+            self.by_key.remove(&entry);
         }
         Some(waiter)
     }
 
+    /// Drops all waiters, which makes their clients retry. The ID counter is kept, so that a client that removes its old
+    /// ID later cannot remove a new waiter.
     pub(crate) fn clear(&mut self) {
         *self = Waiters { last_id: self.last_id, ..Waiters::default() };
     }
 
-    /// The first that waits for a key and came after the one with this id.
-    pub(crate) fn next(&self, tenant: TenantId, key: &Bytes, after: u64) -> Option<(u64, &Waiter)> {
-        let (.., id) =
-            self.by_key.range((tenant, key.clone(), after + 1)..(tenant, key.clone(), u64::MAX)).next()?;
-        Some((*id, self.by_id.get(id)?))
+    /// Returns the earliest waiter for `key` whose ID is greater than `after_id`, together with its ID.
+    pub(crate) fn next(&self, tenant: TenantId, key: &Bytes, after_id: u64) -> Option<(u64, &Waiter)> {
+        let bound = |waiter_id| IndexEntry { tenant, key: key.clone(), waiter_id };
+        let id = self.by_key.range(bound(after_id + 1)..bound(u64::MAX)).next()?.waiter_id;
+        Some((id, self.by_id.get(&id)?))
     }
 
-    /// For how many keys a tenant's clients wait with some commands.
-    pub(crate) fn key_count(&self, tenant: TenantId, counts: fn(&CommandSpec) -> bool) -> usize {
-        let counted = self.by_key.iter().filter(|(of, _, id)| *of == tenant && counts(self.by_id[id].spec));
-        counted.map(|(_, key, _)| key).collect::<BTreeSet<_>>().len()
+    /// Returns the number of distinct keys that a tenant's clients wait for, counting only commands that `filter` accepts.
+    pub(crate) fn key_count(&self, tenant: TenantId, filter: fn(&CommandSpec) -> bool) -> usize {
+        let entries = self.entries_of(tenant).filter(|entry| filter(self.by_id[&entry.waiter_id].spec));
+        entries.map(|entry| &entry.key).collect::<BTreeSet<_>>().len()
     }
 
-    /// The keys that a tenant's clients wait for.
+    /// Returns the keys that a tenant's clients wait for. A key appears once for each of its waiters.
     pub(crate) fn keys(&self, tenant: TenantId) -> Vec<Bytes> {
-        self.by_key.iter().filter(|(of, ..)| *of == tenant).map(|(_, key, _)| key.clone()).collect()
+        self.entries_of(tenant).map(|entry| entry.key.clone()).collect()
+    }
+
+    fn entries_of(&self, tenant: TenantId) -> impl Iterator<Item = &IndexEntry> {
+        self.by_key.iter().filter(move |entry| entry.tenant == tenant)
     }
 }

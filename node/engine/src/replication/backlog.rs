@@ -1,7 +1,7 @@
 //! The replication backlog: changes that a primary keeps for a while after a replica has dropped out, so that the replica can
 //! catch up without a full sync.
 
-use super::tell::Replication;
+use super::primary::Replication;
 use crate::partitions::{LocalReplica, Partition, PrimaryState};
 use std::{
     cmp::Reverse,
@@ -9,64 +9,78 @@ use std::{
 };
 
 /// How long a backlog is kept, in microseconds.
-const KEPT_US: u64 = 30_000_000;
+const RETENTION_US: u64 = 30_000_000;
 
-/// The backlogs of a node take an eighth of its memory budget together, within these bounds.
-const MIN_BYTES: u64 = 4 << 20;
-const MAX_BYTES: u64 = 256 << 20;
+/// Together, a node's backlogs may use an eighth of its memory budget, but no less than this.
+const MIN_TOTAL_BYTES: u64 = 4 << 20;
 
-/// When backlogs are kept, and how large they may be.
+/// The most that a node's backlogs may use together. This is also the limit on a node without a memory budget.
+const MAX_TOTAL_BYTES: u64 = 256 << 20;
+
+/// Determines when backlogs are kept, and how large they may be.
 pub(super) struct BacklogLimits {
-    /// A partition with fewer replicas in sync than this is missing one.
+    /// A partition with fewer in-sync replicas than this, including its primary, is missing a replica.
     replication_factor: AtomicUsize,
-    /// For all partitions together.
+    /// The size limit for the backlogs of all partitions together.
     total_bytes: AtomicUsize,
 }
 
 impl Default for BacklogLimits {
     fn default() -> BacklogLimits {
-        BacklogLimits { replication_factor: 1.into(), total_bytes: (MIN_BYTES as usize).into() }
+        BacklogLimits { replication_factor: 1.into(), total_bytes: (MIN_TOTAL_BYTES as usize).into() }
+    }
+}
+
+/// The size and deadline of one partition's backlog.
+struct Backlog<'a> {
+    partition: &'a Partition,
+    bytes: usize,
+    until_us: u64,
+}
+
+impl Backlog<'_> {
+    /// Measures a partition's backlog. Returns `None` if the partition has none or stays locked.
+    fn measure(partition: &Partition) -> Option<Backlog<'_>> {
+        let locked = partition.lock_unless_busy()?;
+        let primary = locked.primary()?;
+        Some(Backlog { partition, bytes: primary.lead.log_bytes(), until_us: primary.backlog_until_us? })
     }
 }
 
 impl Replication {
-    /// Sets how many replicas a partition has when none is missing, its primary included.
+    /// Sets the number of replicas, including the primary, that a partition has when none is missing.
     pub fn set_replication_factor(&self, replicas: usize) {
         self.backlog.replication_factor.store(replicas, Relaxed);
     }
 
-    /// Starts a backlog if the partition is missing a replica. Call it after a replica may have dropped out.
-    pub(crate) fn start_backlog(&self, leading: &mut PrimaryState) {
+    /// Starts or extends a backlog if the partition is missing a replica. Call it after a replica may have dropped out.
+    pub(crate) fn start_backlog(&self, primary: &mut PrimaryState) {
         let now_us = self.partitions.clock.mono_us();
-        let is_missing = leading.lead.members().in_sync.len() < self.backlog.replication_factor.load(Relaxed);
-        leading.backlog_until_us = is_missing.then_some(now_us + KEPT_US).or(leading.backlog_until_us);
-        let bytes = leading.backlog_until_us.map_or(0, |_| self.backlog.total_bytes.load(Relaxed));
-        leading.lead.keep_backlog(bytes, now_us);
+        if primary.lead.members().in_sync.len() < self.backlog.replication_factor.load(Relaxed) {
+            primary.backlog_until_us = Some(now_us + RETENTION_US);
+        }
+        // A single partition may use the whole limit. `trim_backlogs` enforces the limit across partitions.
+        let limit_bytes = primary.backlog_until_us.map_or(0, |_| self.backlog.total_bytes.load(Relaxed));
+        primary.lead.keep_backlog(limit_bytes, now_us);
     }
 
-    /// Releases the backlogs whose time is over, and then the largest ones until the rest fit into their share of
-    /// `memory_bytes`, the node's budget.
+    /// Releases expired backlogs, and releases the largest backlogs until the rest fit into their share of `memory_bytes`,
+    /// the node's memory budget.
     pub fn trim_backlogs(&self, memory_bytes: Option<u64>) {
-        let limit = memory_bytes.map_or(MAX_BYTES, |bytes| (bytes / 8).clamp(MIN_BYTES, MAX_BYTES)) as usize;
-        self.backlog.total_bytes.store(limit, Relaxed);
+        let share = |budget: u64| (budget / 8).clamp(MIN_TOTAL_BYTES, MAX_TOTAL_BYTES);
+        let limit_bytes = memory_bytes.map_or(MAX_TOTAL_BYTES, share) as usize;
+        self.backlog.total_bytes.store(limit_bytes, Relaxed);
         let now_us = self.partitions.clock.mono_us();
-        let measure = |partition: &Partition| {
-            let guarded = partition.lock_unless_busy()?;
-            let leading = guarded.primary()?;
-            Some((leading.lead.log_bytes(), leading.backlog_until_us?))
-        };
-        let all = self.partitions.all().iter();
-        let mut backlogs: Vec<_> =
-            all.filter_map(|partition| Some((partition, measure(partition)?))).collect();
-        backlogs.sort_by_key(|(_, (bytes, _))| Reverse(*bytes));
-        let mut total: usize = backlogs.iter().map(|(_, (bytes, _))| bytes).sum();
-        for (partition, (bytes, until_us)) in backlogs {
-            if (total > limit || now_us >= until_us)
-                && let Some(leading) = partition.lock().replica.as_mut().and_then(LocalReplica::leading_mut)
+        let mut backlogs: Vec<_> = self.partitions.all().iter().filter_map(Backlog::measure).collect();
+        backlogs.sort_by_key(|backlog| Reverse(backlog.bytes));
+        let mut total_bytes: usize = backlogs.iter().map(|backlog| backlog.bytes).sum();
+        for Backlog { partition, bytes, until_us } in backlogs {
+            if (total_bytes > limit_bytes || now_us >= until_us)
+                && let Some(primary) = partition.lock().replica.as_mut().and_then(LocalReplica::leading_mut)
             {
-                leading.backlog_until_us = None;
-                leading.lead.keep_backlog(0, now_us);
-                total -= bytes;
+                primary.backlog_until_us = None;
+                primary.lead.keep_backlog(0, now_us);
+                total_bytes -= bytes;
             }
         }
     }

@@ -1,7 +1,9 @@
-//! Where effects go after they were carried out: the counters, the partition's stream, and whoever listens.
+//! Collects the effects of an operation for their consumers: the counters, the partition's replication stream, and the
+//! [`EffectSink`].
 //!
-//! Everything happens under the partition's lock, so a partition's effects arrive in the order in which they happened.
-//! Nothing is kept of them but what somebody is to be told. Does not know what is done with them.
+//! An effect is one modification of a shard, such as setting or deleting a key. Effects are collected and delivered under
+//! the partition's lock, so consumers receive a partition's effects in the order in which they happened. The content of an
+//! effect is copied only if a consumer needs it.
 
 use bytes::Bytes;
 use predis_changes::Draft;
@@ -9,10 +11,15 @@ use predis_shard::{DeleteReason, Effect, Effects, Event, Journal};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Receives the effects of every shard of a node.
+/// Receives the effects of every shard of a node. The server implements it for client-side caching, keyspace notifications
+/// and messages published by scripts.
+///
+/// The methods are called while a partition is locked, so they must not block.
 pub trait EffectSink: Send + Sync + 'static {
-    /// These happened, in this order, in one step, to the tenant's keys in the partition's shard of this epoch.
-    /// Never empty. `writer` is who caused them, if it keeps copies. Must return at once: the partition is locked.
+    /// Reports the effects of one operation on a tenant's keys, in order. `effects` is never empty.
+    ///
+    /// `epoch` is the epoch of the partition's shard. `writer` is the tracking ID of the client that caused the effects, if
+    /// that client uses client-side caching.
     fn effects(
         &self,
         partition: PartitionId,
@@ -22,38 +29,39 @@ pub trait EffectSink: Send + Sync + 'static {
         writer: Option<u64>,
     );
 
-    /// The tenant's key was read, or looked for, for a client that keeps copies. The partition is locked.
+    /// Reports that a client that uses client-side caching has read a key, whether or not the key exists.
     fn read(&self, _partition: PartitionId, _tenant: TenantId, _key: &[u8], _client: u64) {}
 
-    /// A client has the tenant's keys flushed, whether there are any or not. The partition is locked.
+    /// Reports that a client has flushed the tenant's keys in a partition, even if there were none.
     fn flushed(&self, _partition: PartitionId, _tenant: TenantId) {}
 
-    /// Whether it wants a tenant's keyspace notifications.
+    /// Returns true if the sink wants keyspace notifications for the tenant.
     fn is_notified(&self, _tenant: TenantId) -> bool {
         false
     }
 
-    /// Some of them. The partition is locked.
+    /// Delivers keyspace notifications for the tenant.
     fn events(&self, _tenant: TenantId, _events: &[Event<'_>]) {}
 
-    /// A script has published a message; how many got it here. The partition is locked.
+    /// Publishes a message on behalf of a script. Returns the number of subscribers on this node that received it.
     fn publish(&self, _tenant: TenantId, _is_sharded: bool, _channel: &[u8], _message: &[u8]) -> u64 {
         0
     }
 
-    /// Whether it has to hear of effects now.
+    /// Returns true if the sink currently needs effects. Otherwise operations can skip recording them.
     fn listens(&self) -> bool {
         true
     }
 
-    /// The partition's keys are no more what they were: its shard is gone.
+    /// Reports that this node no longer has the partition's primary shard, so any key of the partition may have changed.
     fn gone(&self, _partition: PartitionId) {}
 }
 
-/// The kinds of effects, by which they are counted.
-const KINDS: [&str; 7] = ["set", "write", "expire", "deleted", "expired", "evicted", "flush"];
+/// The names under which effects are counted.
+const KIND_NAMES: [&str; 7] = ["set", "write", "expire", "deleted", "expired", "evicted", "flush"];
 
-fn kind_of(effect: &Effect<&[u8]>) -> usize {
+/// Returns the index of an effect's kind in [`KIND_NAMES`].
+fn kind_index(effect: &Effect<&[u8]>) -> usize {
     match effect {
         Effect::Set { .. } => 0,
         Effect::Write { .. } | Effect::Edit { .. } => 1,
@@ -65,104 +73,110 @@ fn kind_of(effect: &Effect<&[u8]>) -> usize {
     }
 }
 
-/// How many effects there were since the node booted, by kind.
+/// The number of effects of each kind since the node booted.
 #[derive(Debug, Default)]
-pub struct EffectCounts([AtomicU64; KINDS.len()]);
+pub struct EffectCounts([AtomicU64; KIND_NAMES.len()]);
 
 impl EffectCounts {
-    /// Of all kinds.
+    /// Returns the number of effects of all kinds.
     pub fn total(&self) -> u64 {
         self.0.iter().map(|count| count.load(Relaxed)).sum()
     }
 
-    /// Each kind's name and number, always in the same order.
-    pub fn by_kind(&self) -> [(&'static str, u64); KINDS.len()] {
-        std::array::from_fn(|kind| (KINDS[kind], self.0[kind].load(Relaxed)))
+    /// Returns the name and count of each kind, always in the same order.
+    pub fn by_kind(&self) -> [(&'static str, u64); KIND_NAMES.len()] {
+        std::array::from_fn(|kind| (KIND_NAMES[kind], self.0[kind].load(Relaxed)))
     }
 }
 
-/// On whose keys a step was, and when.
+/// The tenant and time of the operation that produced a change.
 #[derive(Clone, Copy)]
 pub(crate) struct ChangeOrigin {
     pub(crate) tenant: TenantId,
-    /// Whether the tenant's replies wait until what they saw is committed.
+    /// Whether the tenant's replies wait until the writes they observed are committed.
     pub(crate) is_quorum: bool,
-    /// In microseconds of the node's monotonic clock.
+    /// The time of the operation, in microseconds of the node's monotonic clock.
     pub(crate) at_us: u64,
 }
 
-/// What one step did, as far as somebody has to know.
+/// The effects of one operation, in the forms that their consumers need. A batch reuses one buffer for all its operations.
 #[derive(Default)]
 pub(crate) struct EffectBuffer {
-    counts: [u64; KINDS.len()],
+    /// The number of effects of each kind.
+    counts: [u64; KIND_NAMES.len()],
     is_empty: bool,
-    /// How many fields all steps so far went over.
+    /// The number of collection elements that all operations with this buffer have visited. It is not reset between
+    /// operations.
+    #[deprecated = "elements_visited"]
     pub(crate) work: usize,
-    /// For replicas, if there are any.
+    /// The effects encoded as one change, if a replica, the backlog or a backup needs them.
     pub(crate) draft: Option<Draft>,
-    /// For the sink, if it listens, and for commands that wait.
+    /// The effects as a list, if the sink is listening or blocked commands are waiting.
     pub(crate) recorded: Option<Effects>,
-    /// Of how many of these the sink has had the events.
+    /// The number of effects in `recorded` whose keyspace notifications have already been sent to the sink.
     pub(crate) notified: usize,
-    /// Whose steps they are, if it keeps copies.
+    /// The tracking ID of the client that causes the effects, if it uses client-side caching.
     pub(crate) writer: Option<u64>,
 }
 
 impl EffectBuffer {
-    /// Of a step that is to be told as said.
-    pub(crate) fn new(is_told: bool, is_heard: bool) -> EffectBuffer {
+    /// Creates an empty buffer. Effects are encoded into `draft` if `encode` is true, and listed in `recorded` if `record`
+    /// is true.
+    pub(crate) fn new(encode: bool, record: bool) -> EffectBuffer {
         EffectBuffer {
-            counts: [0; KINDS.len()],
+            counts: [0; KIND_NAMES.len()],
             is_empty: true,
             work: 0,
             notified: 0,
             writer: None,
-            draft: is_told.then(Draft::default),
-            recorded: is_heard.then(Effects::new),
+            draft: encode.then(Draft::default),
+            recorded: record.then(Effects::new),
         }
     }
 
-    /// Begins with the next step, which is to be told as said.
+    /// Clears the buffer for the next operation. `encode` and `record` have the same meaning as in [`EffectBuffer::new`],
+    /// except that a form that an earlier operation enabled stays enabled.
     #[inline(always)]
-    pub(crate) fn begin(&mut self, is_told: bool, is_heard: bool) {
+    pub(crate) fn begin(&mut self, encode: bool, record: bool) {
         if !self.is_empty {
-            self.counts = [0; KINDS.len()];
-            (self.is_empty, self.notified) = (true, 0);
+            self.counts = [0; KIND_NAMES.len()];
+            self.is_empty = true;
+            self.notified = 0;
             self.draft.iter_mut().for_each(Draft::clear);
             self.recorded.iter_mut().for_each(Effects::clear);
         }
-        if is_told {
+        if encode {
             self.draft.get_or_insert_default();
         }
-        if is_heard {
+        if record {
             self.recorded.get_or_insert_default();
         }
     }
 
-    /// What was heard from the effect with this index on.
+    /// Returns the recorded effects from `index` onwards, or an empty slice if effects are not being recorded.
     pub(crate) fn recorded_from(&self, index: usize) -> &[Effect] {
-        self.recorded.as_ref().map_or(&[], |heard| &heard.as_slice()[index..])
+        self.recorded.as_ref().map_or(&[], |recorded| &recorded.as_slice()[index..])
     }
 
-    /// Whether nothing was done.
+    /// Returns true if the operation has had no effects.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
 
-    /// Whether a command has changed something. Removing expired keys on the way does not count.
+    /// Returns true if the operation has changed data. Removing expired keys that it encountered does not count.
     pub(crate) fn has_written(&self) -> bool {
-        KINDS.iter().zip(self.counts).any(|(kind, count)| count > 0 && *kind != "expired")
+        KIND_NAMES.iter().zip(self.counts).any(|(kind, count)| count > 0 && *kind != "expired")
     }
 
-    /// How much replicas are to be told, about.
+    /// Returns the approximate size of the change that will be replicated, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         self.draft.as_ref().map_or(0, Draft::size_bytes)
     }
 
-    /// Adds what was done to the counts.
-    pub(crate) fn count(&self, counts: &EffectCounts) {
-        for (count, sum) in self.counts.iter().zip(&counts.0).filter(|(count, _)| **count > 0) {
-            sum.fetch_add(*count, Relaxed);
+    /// Adds the operation's effects to the node's counters.
+    pub(crate) fn add_counts_to(&self, totals: &EffectCounts) {
+        for (count, total) in self.counts.iter().zip(&totals.0).filter(|(count, _)| **count > 0) {
+            total.fetch_add(*count, Relaxed);
         }
     }
 }
@@ -174,12 +188,12 @@ impl Journal for EffectBuffer {
 
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         self.is_empty = false;
-        self.counts[kind_of(effect)] += 1;
+        self.counts[kind_index(effect)] += 1;
         if let Some(draft) = &mut self.draft {
             draft.add(effect, owned);
         }
-        if let Some(heard) = &mut self.recorded {
-            heard.record(effect, owned);
+        if let Some(recorded) = &mut self.recorded {
+            recorded.record(effect, owned);
         }
     }
 }

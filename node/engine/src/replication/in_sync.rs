@@ -1,94 +1,204 @@
-//! Who should be in sync, partition by partition: looked at when what was heard, or a time that came, may change it.
+//! Determines when a partition's in-sync set should change.
+//!
+//! Partitions are not polled. A check is scheduled only when a write, a reply, a send failure or a metadata update means
+//! that the set may have to change, now or after a timeout.
 //!
 //! ```text
-//! an answer, a failure, a state -> plan_look -> Looks -> due -> changes -> (proposed by others) -> not_changed
+//! schedule_in_sync_check -> CheckSchedule -> wait_for_in_sync_checks -> check_in_sync_sets
+//!     -> the node proposes the changes through Raft -> in_sync_change_failed, unless they were committed
 //! ```
-//! Does not know how anything is agreed on.
 
-use super::tell::Replication;
+use super::primary::Replication;
 use crate::partitions::{Partition, PrimaryState};
 use predis_replica::{HandOver, SetChange};
-use predis_types::{NodeId, PartitionId, Replica};
-use std::collections::BTreeSet;
+use predis_types::{Clock, NodeId, PartitionId, Replica, lock};
+use std::{collections::BTreeSet, sync::Mutex, time::Duration};
+use tokio::sync::Notify;
 
-/// How soon it is looked again where nothing can be done now: a node without a lease may not speak for its partitions.
-const LATER_US: u64 = 50_000;
+/// The delay before a check is repeated when it cannot be concluded now, for example because the node has no lease. In
+/// microseconds.
+const RECHECK_DELAY_US: u64 = 50_000;
 
-/// What is due about an in-sync set.
+/// The action that a check of a partition's in-sync set calls for.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[deprecated = "InSyncAction"]
 pub enum Due {
-    /// A change, to be proposed.
+    /// Propose this change of the in-sync set.
+    #[deprecated = "Propose"]
     Change(SetChange),
-    /// Too many do not answer. If they are alive, the partition is better off with one of them: find out, and ask again.
+    /// So many replicas are unresponsive that removing them would leave fewer than `min-in-sync`. If they are alive, one of
+    /// them would be a better primary. Find out which replicas are alive, and check again with that information.
+    #[deprecated = "CheckLiveness"]
     Silence,
-    /// The partition is to be given to this node: see [`Replicas::step_aside`](crate::Copies::step_aside).
+    /// Give the partition to this node, whose replica is alive but does not reply to this primary.
     StepAside(NodeId),
 }
 
 impl Replication {
-    /// Has it looked at in time who should be in sync; after whatever concerns that.
-    pub(super) fn plan_look(&self, id: PartitionId, leading: &mut PrimaryState, now_us: u64) {
-        if let Some(at_us) = leading.lead.next_change(now_us) {
-            self.look_at(id, leading, at_us);
+    /// Schedules a check for the earliest time at which the partition's in-sync set may have to change. Call it after any
+    /// event that affects that time.
+    pub(super) fn schedule_in_sync_check(&self, id: PartitionId, primary: &mut PrimaryState, now_us: u64) {
+        if let Some(at_us) = primary.lead.next_change(now_us) {
+            self.schedule_check_at(id, primary, at_us);
         }
     }
 
-    fn look_at(&self, id: PartitionId, leading: &mut PrimaryState, at_us: u64) {
-        if leading.look_us.is_none_or(|planned_us| at_us < planned_us) {
-            leading.look_us = Some(at_us);
-            self.looks.note(at_us, id);
+    /// Schedules a check at `at_us`, unless one is already scheduled for that time or earlier.
+    fn schedule_check_at(&self, id: PartitionId, primary: &mut PrimaryState, at_us: u64) {
+        if primary.next_check_us.is_none_or(|scheduled_us| at_us < scheduled_us) {
+            primary.next_check_us = Some(at_us);
+            self.in_sync_checks.add(at_us, id);
         }
     }
 
-    /// Waits until changes of in-sync sets may be due; of which partitions, in order.
+    /// Waits until the in-sync set of at least one partition is due for a check. Returns those partitions in ascending
+    /// order.
+    #[deprecated = "wait_for_in_sync_checks"]
     pub async fn changes_due(&self) -> Vec<PartitionId> {
-        self.looks.due(self.partitions.clock.as_ref()).await
+        self.in_sync_checks.wait_until_due(self.partitions.clock.as_ref()).await
     }
 
-    /// What is due about these partitions' in-sync sets, as far as this node is their primary. Those that are `alive`
-    /// were heard of lately by others; `None`: that is not known yet.
-    pub fn changes(&self, of: &[PartitionId], alive: Option<&BTreeSet<Replica>>) -> Vec<(PartitionId, Due)> {
-        let (may_speak, now_us) = (self.partitions.lease.is_valid(), self.partitions.clock.mono_us());
-        let least = self.min_in_sync();
-        let due = |partition: &Partition| {
-            let mut guarded = partition.lock();
-            let owner = guarded.owner;
-            let moving = guarded.switchover.is_some();
-            let steps_aside = guarded.switchover.as_ref().is_some_and(HandOver::leaves);
-            let leading = guarded.leading_in(owner.epoch)?;
-            leading.look_us = None;
-            for queue in leading.queues.iter().filter(|queue| queue.is_excused(now_us)) {
-                leading.lead.excuse(queue.to, now_us);
+    /// Checks the in-sync sets of the partitions in `ids` whose primary is this node, and returns the actions to take.
+    ///
+    /// `alive` holds the replicas from which other nodes have heard recently, or is `None` if that is not known yet.
+    #[deprecated = "check_in_sync_sets"]
+    pub fn changes(&self, ids: &[PartitionId], alive: Option<&BTreeSet<Replica>>) -> Vec<(PartitionId, Due)> {
+        let lease_valid = self.partitions.lease.is_valid();
+        let now_us = self.partitions.clock.mono_us();
+        let min_in_sync = self.min_in_sync();
+        let check = |partition: &Partition| {
+            let mut locked = partition.lock();
+            let epoch = locked.owner.epoch;
+            let in_switchover = locked.switchover.is_some();
+            let is_stepping_aside = locked.switchover.as_ref().is_some_and(HandOver::leaves);
+            let primary = locked.leading_in(epoch)?;
+            primary.next_check_us = None;
+
+            // Restart the timeout of each replica whose replies are held up by a large message.
+            for queue in primary.queues.iter().filter(|queue| queue.is_timeout_suspended(now_us)) {
+                primary.lead.excuse(queue.to, now_us);
             }
-            if !may_speak || steps_aside {
-                self.look_at(partition.id, leading, now_us + LATER_US);
+            // A node without a lease may not act for its partitions, and a primary that is stepping aside must not remove
+            // the replica that is about to take over.
+            if !lease_valid || is_stepping_aside {
+                self.schedule_check_at(partition.id, primary, now_us + RECHECK_DELAY_US);
                 return None;
             }
-            let lives = |heir: &Replica| alive.is_none_or(|alive| alive.contains(heir));
-            let heirs = leading.heirs().filter(lives).collect();
-            let due = match leading.lead.heir(now_us, least, &heirs).filter(|_| !moving) {
+
+            // Until liveness is known, assume that all replicas are alive. The caller then has to find out only if the
+            // answer could make this primary step aside.
+            let may_be_alive = |replica: &Replica| alive.is_none_or(|alive| alive.contains(replica));
+            let candidates = primary.heirs().filter(may_be_alive).collect();
+            let action = match primary.lead.heir(now_us, min_in_sync, &candidates).filter(|_| !in_switchover)
+            {
                 Some(_) if alive.is_none() => Some(Due::Silence),
-                Some(heir) => Some(Due::StepAside(heir.node)),
-                None => leading.lead.change(now_us).map(Due::Change),
+                Some(successor) => Some(Due::StepAside(successor.node)),
+                None => primary.lead.change(now_us).map(Due::Change),
             };
-            match due {
+            match action {
+                // These actions leave the unresponsive replicas in the set, so a regular check would be due at once and
+                // would spin.
                 Some(Due::Silence | Due::StepAside(_)) => {
-                    self.look_at(partition.id, leading, now_us + LATER_US);
+                    self.schedule_check_at(partition.id, primary, now_us + RECHECK_DELAY_US);
                 }
-                _ => self.plan_look(partition.id, leading, now_us),
+                _ => self.schedule_in_sync_check(partition.id, primary, now_us),
             }
-            Some((partition.id, due?))
+            Some((partition.id, action?))
         };
-        of.iter().filter_map(|id| self.partitions.get(*id)).filter_map(due).collect()
+        ids.iter().filter_map(|id| self.partitions.get(*id)).filter_map(check).collect()
     }
 
-    /// A change that was due came to nothing for sure (`certain`), or may have.
-    pub fn not_changed(&self, id: PartitionId, change: &SetChange, certain: bool) {
+    /// Records that a proposed change of an in-sync set was not confirmed, and schedules a retry. `is_certain` is true if
+    /// the change is known not to have been applied, and false if its outcome is unknown.
+    #[deprecated = "in_sync_change_failed"]
+    pub fn not_changed(&self, id: PartitionId, change: &SetChange, is_certain: bool) {
         let Some(partition) = self.partitions.get(id) else { return };
-        if let Some(leading) = partition.lock().leading_in(change.epoch) {
+        if let Some(primary) = partition.lock().leading_in(change.epoch) {
             let now_us = self.partitions.clock.mono_us();
-            leading.lead.not_changed(change.epoch, change.version, certain, now_us);
-            self.plan_look(id, leading, now_us);
+            primary.lead.not_changed(change.epoch, change.version, is_certain, now_us);
+            self.schedule_in_sync_check(id, primary, now_us);
         }
+    }
+}
+
+/// One scheduled check. The field order sorts checks by time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ScheduledCheck {
+    /// When the check is due, in microseconds of the monotonic clock.
+    at_us: u64,
+    partition: PartitionId,
+}
+
+/// A timer queue for checks of in-sync sets. Checks are added while their partition is locked.
+#[derive(Default)]
+pub(super) struct CheckSchedule {
+    checks: Mutex<BTreeSet<ScheduledCheck>>,
+    /// Wakes the waiting task when a new check becomes the earliest one.
+    earliest_changed: Notify,
+}
+
+impl CheckSchedule {
+    /// Schedules a check of `partition` at `at_us`.
+    fn add(&self, at_us: u64, partition: PartitionId) {
+        let mut checks = lock(&self.checks);
+        let earliest = checks.first().copied();
+        checks.insert(ScheduledCheck { at_us, partition });
+        if checks.first().copied() != earliest {
+            self.earliest_changed.notify_one();
+        }
+    }
+
+    /// Waits until at least one check is due, and removes all checks that are. Returns their partitions in ascending order,
+    /// without duplicates.
+    async fn wait_until_due(&self, clock: &dyn Clock) -> Vec<PartitionId> {
+        loop {
+            let now_us = clock.mono_us();
+            let next_us = {
+                let mut checks = lock(&self.checks);
+                let cutoff = ScheduledCheck { at_us: now_us.saturating_add(1), partition: PartitionId(0) };
+                let later = checks.split_off(&cutoff);
+                let due = std::mem::replace(&mut *checks, later);
+                if !due.is_empty() {
+                    let partitions: BTreeSet<_> = due.into_iter().map(|check| check.partition).collect();
+                    return partitions.into_iter().collect();
+                }
+                checks.first().map(|check| check.at_us)
+            };
+            match next_us {
+                None => self.earliest_changed.notified().await,
+                Some(at_us) => {
+                    let delay = Duration::from_micros(at_us.saturating_sub(now_us));
+                    let _ = tokio::time::timeout(delay, self.earliest_changed.notified()).await;
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::ManualClock;
+    use std::sync::Arc;
+
+    #[tokio::test(start_paused = true)]
+    async fn schedule_returns_due_partitions_together_and_others_on_time() {
+        let schedule = Arc::new(CheckSchedule::default());
+        let clock = Arc::new(ManualClock::new(0));
+        for (at_us, partition) in [(0, 7), (0, 3), (0, 7), (5_000, 1)] {
+            schedule.add(at_us, PartitionId(partition));
+        }
+        assert_eq!(schedule.wait_until_due(&*clock).await, [3, 7].map(PartitionId));
+        let waiting = tokio::spawn({
+            let schedule = schedule.clone();
+            let clock = clock.clone();
+            async move { (schedule.wait_until_due(&*clock).await, schedule.wait_until_due(&*clock).await) }
+        });
+        tokio::task::yield_now().await;
+        clock.advance_ms(1);
+        schedule.add(1_000, PartitionId(9));
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        clock.advance_ms(4);
+        assert_eq!(waiting.await.unwrap(), (vec![PartitionId(9)], vec![PartitionId(1)]));
     }
 }

@@ -1,27 +1,25 @@
-//! The streams of the partitions whose primary this node is: each change goes out to replicas, to a backup that is being
-//! read, and to clients that keep copies.
+//! The primary's side of replication. Each change to a partition goes to the partition's replicas, to a backup in
+//! progress, and to the sink that serves client-side caching and keyspace notifications.
 //!
 //! ```text
-//! deliver -> Lead::append, queues marked      parts.rs -> (sent by others) -> copies/receive.rs on the other node
-//! answers.rs <- what it answered              in_sync.rs: who should be in sync by that
+//! effects.rs    an operation records its effects in an EffectBuffer
+//! primary.rs    Replication::deliver appends them to the log as one change, and marks each replica's queue
+//! messages.rs   a sender task builds the next message for its replica, and passes the replica's reply back
+//! in_sync.rs    replies and timeouts determine which replicas should be in the in-sync set
 //! ```
-//! Drives `predis_replica`'s streams under the partitions' locks. Does not know how anything travels, nor who changes keys.
+//! This module drives the state machines of `predis_replica` under the partitions' locks. The node provides the transport,
+//! and the `replicas` module is the receiving side.
 
-mod answers;
 mod backlog;
 mod effects;
 mod in_sync;
-mod looks;
-mod pace;
-mod parts;
-mod progress;
-mod tell;
+mod messages;
+mod primary;
+mod rate_limit;
 
-pub use answers::{Heard, Holders};
 pub use effects::{EffectCounts, EffectSink};
 pub use in_sync::Due;
-pub use parts::{Outgoing, Page};
-pub use progress::{Copying, Progress};
+pub use messages::{Heard, Outgoing, Page};
+pub use primary::{Copying, Holders, Progress, Replication, ReplicationCounts};
 
 pub(super) use effects::{ChangeOrigin, EffectBuffer};
-pub use tell::{Replication, ReplicationCounts};

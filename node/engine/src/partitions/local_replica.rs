@@ -1,0 +1,281 @@
+//! This node's replica of a partition: the shard with the data, the replication state of its role (primary or replica),
+//! and the memory pools that account for its keys.
+//!
+//! This file only holds state. The replication protocol's decisions are made in `predis_replica`.
+
+use super::{capture::Tap, queue::Queue, timestamp::Moment};
+use predis_changes::Changes;
+use predis_policy::Pool;
+use predis_replica::{Cursor, Follow, Freshness, Lead};
+use predis_shard::{Context, Shard, Unread};
+use predis_types::{PartitionId, Replica, TenantId};
+use smallvec::SmallVec;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The largest keyspace, in keys, that the first operation to access it migrates to a tenant's new pool. Larger keyspaces
+/// are migrated in the background.
+const MAX_INLINE_MIGRATION_KEYS: usize = 1_024;
+
+/// The role of a local replica, with the replication state of that role.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "there is only one per partition, and every write reads the larger variant"
+)]
+#[deprecated = "ReplicaRole"]
+pub(crate) enum Stream {
+    /// This node is the partition's primary.
+    #[deprecated = "Primary"]
+    Lead(PrimaryState),
+    /// This node replicates the partition from its primary.
+    #[deprecated = "Replica"]
+    Follow(Following),
+}
+
+/// Identifies one page of one full sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PageId {
+    /// The replica that receives the full sync.
+    pub(crate) replica: Replica,
+    /// The number of the full sync, among those that this primary has started in this epoch.
+    pub(crate) sync: u64,
+    /// The index of the page within the full sync.
+    pub(crate) index: u64,
+}
+
+/// The replication state of a partition's primary.
+pub(crate) struct PrimaryState {
+    /// The sending side of the replication stream: the log, each replica's position, and the commit position.
+    #[deprecated = "stream"]
+    pub(crate) lead: Lead<Changes>,
+    /// One queue per replica. The partition is marked in each queue when it has something to send.
+    pub(crate) queues: Vec<Arc<Queue>>,
+    /// Collects the partition's changes while a backup reads it. This is `None` most of the time.
+    #[deprecated = "capture"]
+    pub(crate) tap: Option<Tap>,
+    /// When the in-sync set is next checked, in microseconds of the monotonic clock. `None` means that no check is
+    /// scheduled; the next write, reply or metadata update schedules one if necessary.
+    pub(crate) next_check_us: Option<u64>,
+    /// The remainders of large collections with which a page of a full sync starts. They are kept for the page in flight,
+    /// which may be lost and read again, and for the page after it.
+    pub(crate) page_remainders: BTreeMap<PageId, Vec<Unread>>,
+    /// Until when the backlog is kept for a replica that has dropped out, in microseconds of the monotonic clock.
+    pub(crate) backlog_until_us: Option<u64>,
+    /// The replicas whose last reply was that they do not have enough free memory for a full sync.
+    pub(crate) out_of_memory: BTreeSet<Replica>,
+}
+
+impl PrimaryState {
+    /// Creates the state of a primary that is not attached to any replica's queue yet.
+    pub(crate) fn new(stream: Lead<Changes>) -> PrimaryState {
+        PrimaryState {
+            lead: stream,
+            queues: Vec::new(),
+            tap: None,
+            next_check_us: None,
+            page_remainders: BTreeMap::new(),
+            backlog_until_us: None,
+            out_of_memory: BTreeSet::new(),
+        }
+    }
+
+    /// Has new changes and the commit position sent to all replicas without delay. This matters in a switchover: under
+    /// quorum, the next primary can reply immediately only for changes that it knows to be committed.
+    #[deprecated = "flush_queues"]
+    pub(crate) fn tell_at_once(&self, id: PartitionId) {
+        for queue in &self.queues {
+            queue.mark(id);
+            queue.hurry();
+        }
+    }
+
+    /// Returns whether changes must be encoded, for a replica, the backlog or a backup.
+    #[deprecated = "records_changes"]
+    pub(crate) fn is_told(&self) -> bool {
+        self.tap.is_some() || self.lead.records_changes()
+    }
+
+    /// Returns the replicas that could take over the partition: those that are in sync and have not reported that they are
+    /// shutting down.
+    #[deprecated = "switchover_candidates"]
+    pub(crate) fn heirs(&self) -> impl Iterator<Item = Replica> + '_ {
+        let in_sync = &self.lead.members().in_sync;
+        let is_candidate = |queue: &&Arc<Queue>| in_sync.contains(&queue.to) && !queue.is_stopping();
+        self.queues.iter().filter(is_candidate).map(|queue| queue.to)
+    }
+}
+
+/// The replication state of a replica that is not the primary.
+#[deprecated = "ReplicaState"]
+pub(crate) struct Following {
+    /// The receiving side of the replication stream.
+    #[deprecated = "stream"]
+    pub(crate) follow: Follow<Changes>,
+    /// Tracks how stale the replica's data may be.
+    #[deprecated = "freshness"]
+    pub(crate) fresh: Freshness,
+    /// The position from which a full sync in progress has delivered no keys yet, or `None` if no full sync is in progress.
+    pub(crate) cursor: Option<Cursor>,
+    /// How many times the partition had lost its data and restarted when this replica was created.
+    pub(crate) lost: u64,
+    /// Whether the replica's data is known to fit into this node's memory.
+    pub(crate) admission: Admission,
+}
+
+/// Whether a replica's data is known to fit into this node's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    /// The replica is empty, and has not accepted anything from a primary yet.
+    Pending,
+    /// Memory is reserved for the replica's first sync.
+    Reserved,
+    /// The replica has its data.
+    Done,
+}
+
+impl Following {
+    /// Creates the state of a replica that already has its data and is not in a full sync.
+    pub(crate) fn complete(stream: Follow<Changes>, freshness: Freshness, lost: u64) -> Following {
+        Following { follow: stream, fresh: freshness, cursor: None, lost, admission: Admission::Done }
+    }
+
+    /// Returns true if the replica has not accepted a message from any primary yet.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.admission == Admission::Pending
+    }
+
+    /// Returns true if the replica has received neither a change nor a page of a full sync.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.cursor.is_none() && self.follow.last().0 == 0
+    }
+}
+
+/// The memory pool that accounts for each tenant's keys in one shard, sorted by tenant.
+///
+/// After a tenant gets a new pool, its entry refers to the previous pool until the keys have been migrated. Most nodes have
+/// a single tenant, so one entry is stored inline.
+#[derive(Default)]
+pub(crate) struct Pools(SmallVec<[(TenantId, Arc<Pool>); 1]>);
+
+impl Pools {
+    pub(crate) fn get(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
+        self.0.iter().find(|(owner, _)| *owner == tenant).map(|(_, pool)| pool)
+    }
+
+    /// Sets a tenant's pool and returns the previous one.
+    fn insert(&mut self, tenant: TenantId, pool: Arc<Pool>) -> Option<Arc<Pool>> {
+        match self.0.binary_search_by_key(&tenant, |(owner, _)| *owner) {
+            Ok(index) => Some(std::mem::replace(&mut self.0[index].1, pool)),
+            Err(index) => {
+                self.0.insert(index, (tenant, pool));
+                None
+            }
+        }
+    }
+
+    pub(crate) fn remove(&mut self, tenant: TenantId) -> Option<Arc<Pool>> {
+        let index = self.0.iter().position(|(owner, _)| *owner == tenant)?;
+        Some(self.0.remove(index).1)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (TenantId, &Arc<Pool>)> {
+        self.0.iter().map(|(tenant, pool)| (*tenant, pool))
+    }
+
+    /// Returns the tenants that have a pool, in ascending order.
+    pub(crate) fn tenants(&self) -> Vec<TenantId> {
+        self.0.iter().map(|(tenant, _)| *tenant).collect()
+    }
+}
+
+/// This node's replica of a partition, which may be the primary.
+pub(crate) struct LocalReplica {
+    pub(crate) shard: Shard,
+    pub(crate) pools: Pools,
+    #[deprecated = "role"]
+    pub(crate) stream: Stream,
+}
+
+impl LocalReplica {
+    /// Creates a replica from an empty shard. No tenant has a pool in it yet.
+    pub(crate) fn new(shard: Shard, role: Stream) -> LocalReplica {
+        LocalReplica { shard, pools: Pools::default(), stream: role }
+    }
+
+    /// Returns the shard and the context for an operation on a tenant's keys.
+    ///
+    /// `pool` must be the tenant's current pool, read while the partition is locked, so that a partition never returns to an
+    /// older pool. A small keyspace is migrated to `pool` immediately. A large one would take too long, so it stays in its
+    /// previous pool until background maintenance migrates it.
+    #[inline]
+    #[deprecated = "shard_and_context"]
+    pub(crate) fn on<'a>(
+        &'a mut self,
+        tenant: TenantId,
+        pool: &'a Arc<Pool>,
+        now: Moment,
+        rng: u64,
+    ) -> (&'a mut Shard, Context<'a>) {
+        if self.uses_pool(tenant, pool) {
+            return (&mut self.shard, now.context(tenant, rng, pool));
+        }
+        if self.shard.len(tenant) <= MAX_INLINE_MIGRATION_KEYS {
+            self.take_up(tenant, pool, now, rng);
+        }
+        (&mut self.shard, now.context(tenant, rng, self.pools.get(tenant).unwrap_or(pool)))
+    }
+
+    #[inline]
+    fn uses_pool(&self, tenant: TenantId, pool: &Arc<Pool>) -> bool {
+        self.pools.get(tenant).is_some_and(|in_use| Arc::ptr_eq(in_use, pool))
+    }
+
+    /// Migrates a tenant's keys to `pool`, the tenant's current pool. Returns the number of keys that were in another pool.
+    #[deprecated = "migrate_to_pool"]
+    pub(crate) fn take_up(&mut self, tenant: TenantId, pool: &Arc<Pool>, now: Moment, rng: u64) -> usize {
+        if self.uses_pool(tenant, pool) {
+            return 0;
+        }
+        let Some(previous) = self.pools.insert(tenant, pool.clone()) else { return 0 };
+        self.shard.set_policy(&now.context(tenant, rng, pool), &previous);
+        self.shard.len(tenant)
+    }
+
+    /// Returns the replication state if this node is the primary.
+    #[deprecated = "as_primary"]
+    pub(crate) fn leading(&self) -> Option<&PrimaryState> {
+        match &self.stream {
+            Stream::Lead(primary) => Some(primary),
+            Stream::Follow(_) => None,
+        }
+    }
+
+    /// Returns the mutable replication state if this node is the primary.
+    #[deprecated = "as_primary_mut"]
+    pub(crate) fn leading_mut(&mut self) -> Option<&mut PrimaryState> {
+        match &mut self.stream {
+            Stream::Lead(primary) => Some(primary),
+            Stream::Follow(_) => None,
+        }
+    }
+
+    /// Returns the replication state if this node is not the primary.
+    #[deprecated = "as_replica"]
+    pub(crate) fn following(&self) -> Option<&Following> {
+        match &self.stream {
+            Stream::Follow(replica) => Some(replica),
+            Stream::Lead(_) => None,
+        }
+    }
+
+    /// Returns the mutable replication state if this node is not the primary.
+    #[deprecated = "as_replica_mut"]
+    pub(crate) fn following_mut(&mut self) -> Option<&mut Following> {
+        match &mut self.stream {
+            Stream::Follow(replica) => Some(replica),
+            Stream::Lead(_) => None,
+        }
+    }
+}

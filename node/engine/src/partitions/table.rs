@@ -1,0 +1,218 @@
+//! The table of all partitions, with the node state that decides whether this node may serve each of them.
+//!
+//! The table has an entry for every partition of the cluster, whether or not this node holds a replica of it. Commands,
+//! replication and memory management are built on top of this table.
+
+use super::{
+    partition::{LockedPartition, Partition},
+    timestamp::Moment,
+};
+use crate::{lease::Lease, steady::SteadyTime};
+use predis_device::DeviceQueue;
+use predis_replica::{Decision, Local, decide};
+use predis_resp::CommandSpec;
+use predis_shard::{KeyHasher, Shard, Signposts, Tuning};
+use predis_types::{Clock, Epoch, PartitionCount, PartitionId, Replica, Rng, mix64, probe::Probe};
+use std::{pin::pin, sync::Arc};
+
+/// The node-wide state and services that all partitions share. [`Partitions`] describes the fields.
+#[deprecated = "NodeEnvironment"]
+pub(crate) struct Circumstances {
+    pub(crate) identity: Replica,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) time: Arc<SteadyTime>,
+    pub(crate) lease: Arc<Lease>,
+    pub(crate) probe: Arc<dyn Probe>,
+    pub(crate) device: Option<Arc<DeviceQueue>>,
+}
+
+/// This node's state for every partition of the cluster.
+pub struct Partitions {
+    count: PartitionCount,
+    hasher: KeyHasher,
+    /// The partitions, indexed by partition ID.
+    all: Box<[Partition]>,
+    /// For each partition, the addresses of its hash index, so that buckets can be prefetched without the lock.
+    prefetch_directories: Box<[Arc<Signposts>]>,
+    /// The data type parameters that all shards share, such as `hll-sparse-max-bytes`.
+    pub tuning: Arc<Tuning>,
+    /// This node's ID and incarnation.
+    pub(crate) identity: Replica,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// The time by which keys expire.
+    time: Arc<SteadyTime>,
+    /// The lease without which this node may not act as a primary.
+    pub(crate) lease: Arc<Lease>,
+    /// Receives the events that tests and the simulator observe.
+    pub(crate) probe: Arc<dyn Probe>,
+    /// The device that stores string values, if the node has one.
+    pub(crate) device: Option<Arc<DeviceQueue>>,
+}
+
+impl Partitions {
+    /// Creates a table in which this node holds no partition yet. `previous` is the table of the node's previous
+    /// incarnation, if that incarnation ran in this process.
+    pub(crate) fn new(
+        count: PartitionCount,
+        hasher: KeyHasher,
+        environment: Circumstances,
+        mut rng: Box<dyn Rng>,
+        previous: Option<&Partitions>,
+    ) -> Partitions {
+        let Circumstances { identity, clock, time, lease, probe, device } = environment;
+        let seed = rng.next_u64();
+        let new_partition = |id: PartitionId| Partition::new(id, mix64(seed ^ u64::from(id.0)));
+        let all: Box<[Partition]> = count.iter().map(new_partition).collect();
+        // Shards retained from the previous incarnation still refer to its prefetch directories and tuning, so both are
+        // reused.
+        let prefetch_directories = match previous {
+            Some(previous) => previous.prefetch_directories.clone(),
+            None => all.iter().map(|_| Arc::default()).collect(),
+        };
+        let tuning = previous.map_or_else(Arc::default, |previous| previous.tuning.clone());
+        Partitions {
+            count,
+            hasher,
+            all,
+            prefetch_directories,
+            tuning,
+            identity,
+            clock,
+            time,
+            lease,
+            probe,
+            device,
+        }
+    }
+
+    /// Returns the number of partitions in the cluster.
+    pub fn count(&self) -> PartitionCount {
+        self.count
+    }
+
+    /// Returns the device that stores string values, if the node has one.
+    pub fn device(&self) -> Option<&Arc<DeviceQueue>> {
+        self.device.as_ref()
+    }
+
+    /// Returns the partitions in which a request would be served right now, with their epochs, in ascending order.
+    ///
+    /// A partition is served if this node is its primary, has a shard of the current epoch and a valid lease, and is not
+    /// holding requests back, as it does during a switchover.
+    pub fn served(&self) -> Vec<(PartitionId, Epoch)> {
+        let lease_valid = self.lease.is_valid();
+        let if_served = |partition: &Partition| {
+            let locked = partition.lock();
+            match decide(&self.look_with(&locked, lease_valid), &locked.owner) {
+                Decision::Serve { epoch } => Some((partition.id, epoch)),
+                _ => None,
+            }
+        };
+        self.all.iter().filter_map(if_served).collect()
+    }
+
+    /// Returns the partitions that a long-running command or script occupies, each with the start time of that operation in
+    /// microseconds of the monotonic clock. This waits for the lock of every partition in turn.
+    pub fn busy(&self) -> Vec<(PartitionId, u64)> {
+        let if_busy = |partition: &Partition| Some((partition.id, partition.lock().occupied_since_us()?));
+        self.all.iter().filter_map(if_busy).collect()
+    }
+
+    /// Returns the hash under which shards index `key`.
+    #[inline(always)]
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.hasher.hash(key)
+    }
+
+    /// Returns the hash of a command's first key.
+    #[inline]
+    pub fn hash_of(&self, spec: &CommandSpec, args: &[&[u8]]) -> u64 {
+        self.hash(args.get(spec.keys.first).copied().unwrap_or_default())
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, id: PartitionId) -> Option<&Partition> {
+        self.all.get(usize::from(id.0))
+    }
+
+    pub(crate) fn all(&self) -> &[Partition] {
+        &self.all
+    }
+
+    /// Returns a partition's prefetch directory, which may be read without the partition's lock.
+    #[inline]
+    #[deprecated = "prefetch_directory"]
+    pub(crate) fn signposts(&self, id: PartitionId) -> Option<&Arc<Signposts>> {
+        self.prefetch_directories.get(usize::from(id.0))
+    }
+
+    /// Creates an empty shard for a partition, connected to this node's tuning, device and prefetch directory.
+    pub(crate) fn empty_shard(&self, id: PartitionId) -> Shard {
+        let shard = Shard::new(id, self.hasher)
+            .with_tuning(self.tuning.clone())
+            .with_tier(self.device.clone().map(|device| device as _));
+        match self.signposts(id) {
+            Some(directory) => shard.with_signposts(directory.clone()),
+            None => shard,
+        }
+    }
+
+    /// Returns the current time.
+    pub(crate) fn now(&self) -> Moment {
+        self.moment(self.clock.mono_us())
+    }
+
+    /// Returns the timestamp that corresponds to `mono_us`, a reading of the monotonic clock in microseconds.
+    #[deprecated = "timestamp_at"]
+    pub(crate) fn moment(&self, mono_us: u64) -> Moment {
+        Moment { told: self.time.at(mono_us), mono_us }
+    }
+
+    /// Decides whether a request for the partition would be served, redirected, held or rejected right now. This checks the
+    /// lease again.
+    pub(crate) fn decide(&self, locked: &LockedPartition) -> Decision {
+        decide(&self.look(locked), &locked.owner)
+    }
+
+    /// Returns the local state from which `predis_replica` decides whether the partition may be served. This checks the
+    /// lease again.
+    #[deprecated = "local_state"]
+    pub(crate) fn look(&self, locked: &LockedPartition) -> Local {
+        self.look_with(locked, self.lease.is_valid())
+    }
+
+    /// Like [`Partitions::local_state`], but uses the result of an earlier lease check.
+    #[inline(always)]
+    #[deprecated = "local_state_with_lease"]
+    pub(crate) fn look_with(&self, locked: &LockedPartition, lease_valid: bool) -> Local {
+        // Only a switchover needs the time, so the common case avoids reading the clock.
+        let now_us = if locked.switchover.is_some() { self.clock.mono_us() } else { 0 };
+        locked.local_state(self.identity, lease_valid, now_us)
+    }
+
+    /// Calls `check` under the partition's lock until it returns a value. `check` runs once immediately, and again whenever
+    /// the partition's commit position advances or the lease may have expired.
+    #[deprecated = "poll_on_commit"]
+    pub(crate) async fn with_each_commit<T>(
+        &self,
+        partition: &Partition,
+        mut check: impl FnMut(&LockedPartition) -> Option<T>,
+    ) -> T {
+        loop {
+            let mut committed = pin!(partition.committed.notified());
+            // Register for the notification before checking, so that a commit in between is not missed.
+            committed.as_mut().enable();
+            {
+                let locked = partition.lock();
+                if let Some(result) = check(&locked) {
+                    return result;
+                }
+                // The flush is requested here and not at each write, so that all writes of the caller's pipeline can
+                // share one message.
+                locked.hurry();
+            }
+            // An expiring lease sends no notification, so the wait must end when the lease does.
+            let _ = tokio::time::timeout(self.lease.remaining(), committed).await;
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Builds the messages that a primary sends to a replica, and processes the replica's replies.
+//!
+//! A message has one part for each partition that it covers. A part carries changes from the partition's log and, during a
+//! full sync, a page of keys. The node's sender tasks transmit the messages.
+
+use super::primary::Replication;
+use crate::partitions::{PageId, Partition, Queue};
+use bytes::Bytes;
+use predis_changes::{Changes, of_page, page};
+use predis_replica::{Ack, Cursor, Decision, Part, Row, decide};
+use predis_types::{Epoch, PartitionId, TenantId};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+/// A message with pages that takes longer than this, beyond the network round trip, makes full syncs back off.
+const BACKOFF_THRESHOLD: Duration = Duration::from_millis(5);
+
+/// Full syncs pause for this multiple of the time by which a message exceeded [`BACKOFF_THRESHOLD`].
+const BACKOFF_FACTOR: u64 = 3;
+
+/// The largest excess that counts towards the backoff. A slower message has met a process pause or a timeout, which says
+/// nothing about the load.
+const MAX_COUNTED_EXCESS: Duration = Duration::from_millis(250);
+
+/// The approximate encoded size of a part without its log entries and page, in bytes.
+const PART_OVERHEAD_BYTES: usize = 64;
+
+/// One partition's part of a replication message.
+#[deprecated = "PartitionUpdate"]
+pub struct Outgoing {
+    /// The partition that the part belongs to.
+    pub partition: PartitionId,
+    /// The log entries and stream positions.
+    pub part: Part<Changes>,
+    /// The page of a full sync that `part` announces, if any.
+    pub page: Option<Page>,
+    /// Whether the primary was allowed to serve the partition when it built this part. Only then can the replica use the
+    /// part to bound its staleness.
+    #[deprecated = "primary_was_serving"]
+    pub vouched: bool,
+    /// Whether the part is only a heartbeat and carries nothing new.
+    #[deprecated = "is_heartbeat"]
+    pub beat: bool,
+    /// The memory usage of each tenant's keys, in bytes. It is sent only to a replica that may need a full sync, so that the
+    /// replica can reserve memory.
+    #[deprecated = "bytes_by_tenant"]
+    pub sizes: Vec<(TenantId, u64)>,
+}
+
+impl Outgoing {
+    /// Returns the approximate encoded size, in bytes.
+    pub fn size_bytes(&self) -> usize {
+        PART_OVERHEAD_BYTES
+            + self.part.entries.row().size_bytes()
+            + self.page.as_ref().map_or(0, |page| page.change.len())
+    }
+}
+
+/// One page of a full sync: consecutive keys of one tenant, in hash order.
+pub struct Page {
+    /// An encoded change that sets the keys. It is empty if the page has no keys.
+    pub change: Bytes,
+    /// The position at which the full sync continues, or `None` if this is the last page.
+    pub next: Option<Cursor>,
+}
+
+/// A replica's reply to one partition's part of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated = "ReplicaReply"]
+pub enum Heard {
+    /// The replica processed the part, and reports its position.
+    Ack(Ack),
+    /// The replica ignored the part, because the partition is in another epoch according to its cluster metadata.
+    OtherEpoch(Epoch),
+    /// The replica ignored the part, because it does not have enough free memory for a full sync.
+    #[deprecated = "OutOfMemory"]
+    NoRoom,
+}
+
+impl Replication {
+    /// Builds the next message, of about `max_bytes` at most, for the replica of `queue`.
+    ///
+    /// `due` lists the partitions in the order in which to add them, each with whether to send a heartbeat if it has nothing
+    /// new. Returns the message's parts and the number of entries of `due` that were processed. The partitions that did not
+    /// fit are marked in the queue again.
+    #[deprecated = "build_message"]
+    pub fn parts(
+        &self,
+        queue: &Queue,
+        due: &[(PartitionId, bool)],
+        max_bytes: usize,
+    ) -> (Vec<Outgoing>, usize) {
+        let mut remaining_bytes = max_bytes;
+        let mut change_bytes = 0;
+        let mut processed = 0;
+        let mut updates = Vec::with_capacity(due.len());
+        // One lease check is enough. Every partition is read after the check, so its part reflects all changes that existed
+        // when the lease was found valid.
+        let lease_valid = self.partitions.lease.is_valid();
+        while let Some(&(id, heartbeat_due)) = due.get(processed).filter(|_| remaining_bytes > 0) {
+            processed += 1;
+            let Some(update) = self.build_update(id, queue, remaining_bytes, heartbeat_due, lease_valid)
+            else {
+                continue;
+            };
+            remaining_bytes = remaining_bytes.saturating_sub(update.size_bytes());
+            if !update.beat {
+                change_bytes += PART_OVERHEAD_BYTES + update.part.entries.row().size_bytes();
+            }
+            updates.push(update);
+        }
+        due[processed..].iter().for_each(|(id, _)| queue.mark(*id));
+        // When changes fill most of a message, batching has nothing more to gain, so the next message is not delayed. Pages
+        // are not counted, because a full sync can afford the delay.
+        if change_bytes > max_bytes / 2 {
+            queue.hurry();
+        }
+        (updates, processed)
+    }
+
+    /// Builds one partition's part for the replica of `queue`, with about `max_bytes` of log entries at most. Returns `None`
+    /// if there is nothing to send or this node is not the partition's primary.
+    fn build_update(
+        &self,
+        id: PartitionId,
+        queue: &Queue,
+        max_bytes: usize,
+        heartbeat_due: bool,
+        lease_valid: bool,
+    ) -> Option<Outgoing> {
+        let target = queue.to;
+        let within_rate = self.full_sync_limiter.allows(|| self.partitions.clock.mono_us());
+        let mut locked = self.partitions.get(id)?.lock();
+        // No page can be read from an occupied partition: its shard is checked out, or holds a script's unreplicated writes.
+        let may_send_page = within_rate && !locked.is_occupied();
+        let local_state = self.partitions.look_with(&locked, lease_valid);
+        let is_serving = matches!(decide(&local_state, &locked.owner), Decision::Serve { .. });
+        let replica = locked.replica.as_mut()?;
+        let stream = &mut replica.leading_mut()?.lead;
+        // A full sync that has to wait is retried no later than the queue's next tick.
+        if !may_send_page && stream.copies().any(|(syncing, _)| syncing == target) {
+            queue.mark_lazily(id);
+        }
+        let (part, has_news) = match stream.part_now(target, max_bytes, may_send_page) {
+            Some(part) => (part, true),
+            None => (stream.beat(target).filter(|_| heartbeat_due)?, false),
+        };
+        let mut update = Outgoing {
+            partition: id,
+            part,
+            page: None,
+            vouched: is_serving,
+            beat: !has_news,
+            sizes: Vec::new(),
+        };
+        let Some(head) = update.part.page else {
+            // The epoch history is sent only while the replica's position is unknown. Unless the replica is in sync, it may
+            // turn out to need a full sync, for which it must first reserve memory.
+            if !update.part.history.is_empty() && !stream.members().in_sync.contains(&target) {
+                update.sizes = locked.sizes();
+            }
+            return Some(update);
+        };
+
+        // Read the page under the same lock as the log entries, so that it shows the shard as of the last of those entries.
+        let started_us = self.partitions.clock.mono_us();
+        // A large collection spans several pages. The remainders with which this page starts are kept, because the page has
+        // to be read again if it is lost. The remainders of the replica's other pages are obsolete.
+        let page_id = PageId { replica: target, sync: head.copy, index: head.index };
+        let saved_remainders = &mut replica.leading_mut()?.page_remainders;
+        saved_remainders.retain(|saved_id, _| saved_id.replica != target || *saved_id == page_id);
+        let mut remainders = saved_remainders.get(&page_id).cloned().unwrap_or_default();
+        // Reading fails only if the device has failed, and then the node is about to exit.
+        let (tenant, effects, next) =
+            page(&replica.shard, head.from, &mut remainders, self.config.bytes_of_page(head.index)).ok()?;
+        if !remainders.is_empty() {
+            let next_page_id = PageId { index: head.index + 1, ..page_id };
+            replica.leading_mut()?.page_remainders.insert(next_page_id, remainders);
+        }
+        let at_ms = replica.shard.time_ms();
+        replica.leading_mut()?.lead.page_ends(target, head, next);
+        drop(locked);
+
+        let locked_us = self.partitions.clock.mono_us().saturating_sub(started_us);
+        self.counts.pages.fetch_add(1, Relaxed);
+        self.counts.page_us.fetch_add(locked_us, Relaxed);
+        self.counts.longest_page_us.fetch_max(locked_us, Relaxed);
+        // The values share their bytes with the shard, so copying them into the page can wait until the lock is released.
+        let change = of_page(tenant, at_ms, &effects);
+        self.full_sync_limiter.record_sent(change.len() as u64, started_us);
+        update.page = Some(Page { change, next });
+        Some(update)
+    }
+
+    /// Records how long a message with pages of a full sync took, excluding the network round trip. A long time means that
+    /// the nodes are busy, so full syncs pause for a while to give clients priority.
+    #[deprecated = "record_full_sync_latency"]
+    pub fn copying_took(&self, latency: Duration) {
+        let excess = latency.saturating_sub(BACKOFF_THRESHOLD).min(MAX_COUNTED_EXCESS);
+        let pause_us = BACKOFF_FACTOR * excess.as_micros() as u64;
+        self.full_sync_limiter.pause_until(self.partitions.clock.mono_us() + pause_us);
+    }
+
+    /// Processes the reply of the replica of `queue` to a message. Each item holds a partition, the epoch in which its part
+    /// was sent, and the reply to that part.
+    #[deprecated = "handle_replies"]
+    pub fn acknowledged(
+        &self,
+        queue: &Queue,
+        replies: impl IntoIterator<Item = (PartitionId, Epoch, Heard)>,
+    ) {
+        let now_us = self.partitions.clock.mono_us();
+        let record = |(id, epoch, reply)| self.record_reply(queue, id, epoch, Some(reply), now_us);
+        let advanced: Vec<&Partition> = replies.into_iter().filter_map(record).collect();
+        // Notify only after all replies are recorded, so that a task that waits for several partitions wakes up once.
+        advanced.into_iter().for_each(|partition| partition.committed.notify_waiters());
+        self.reply_received.notify_waiters();
+    }
+
+    /// Records that a part sent in `epoch` got no reply, so it is unknown whether the replica of `queue` received it.
+    #[deprecated = "handle_send_failure"]
+    pub fn unheard(&self, queue: &Queue, id: PartitionId, epoch: Epoch) {
+        if let Some(partition) = self.record_reply(queue, id, epoch, None, self.partitions.clock.mono_us()) {
+            partition.committed.notify_waiters();
+        }
+    }
+
+    /// Records a replica's reply to one part, or the lack of a reply if `reply` is `None`. Returns the partition if its
+    /// commit position has advanced.
+    fn record_reply(
+        &self,
+        queue: &Queue,
+        id: PartitionId,
+        epoch: Epoch,
+        reply: Option<Heard>,
+        now_us: u64,
+    ) -> Option<&Partition> {
+        let partition = self.partitions.get(id)?;
+        let mut locked = partition.lock();
+        let in_switchover = locked.switchover.is_some();
+        let primary = locked.leading_in(epoch)?;
+        let stream = &mut primary.lead;
+        let commit_advanced = match reply {
+            // The partition is not marked again: the next heartbeat retries.
+            Some(Heard::NoRoom) => {
+                primary.out_of_memory.insert(queue.to);
+                false
+            }
+            Some(Heard::Ack(ack)) => {
+                primary.out_of_memory.remove(&queue.to);
+                let commit_advanced = stream.answered(queue.to, ack, now_us);
+                if stream.has_more_for(queue.to) {
+                    queue.mark(id);
+                }
+                commit_advanced
+            }
+            // Even a failure can advance the commit position, because commits stop waiting for a replica that was only about
+            // to join the in-sync set.
+            Some(Heard::OtherEpoch(_)) | None => {
+                queue.mark_lazily(id);
+                stream.failed(queue.to, now_us)
+            }
+        };
+        // The new commit position is urgent only in a switchover, where the next primary needs it.
+        if commit_advanced && in_switchover {
+            primary.tell_at_once(id);
+        } else if commit_advanced {
+            primary.queues.iter().for_each(|queue| queue.mark_committed(id));
+        }
+        self.schedule_in_sync_check(id, primary, now_us);
+        if in_switchover && locked.is_drained() {
+            self.drained.notify_one();
+        }
+        commit_advanced.then_some(partition)
+    }
+
+    /// Returns a future that resolves when any replica next replies, or when the replica assignment is updated.
+    #[deprecated = "next_reply"]
+    pub fn heard(&self) -> tokio::sync::futures::Notified<'_> {
+        self.reply_received.notified()
+    }
+}

@@ -1,0 +1,376 @@
+//! The replication state that all partitions share: the queue of each replica, the settings and the counters.
+//!
+//! [`Replication::deliver`] turns the effects of one operation into one change and passes it to every consumer. This file
+//! also reports the progress of replication for `WAIT`, `INFO`, metrics and the admin API.
+
+use super::{
+    backlog::BacklogLimits,
+    effects::{ChangeOrigin, EffectBuffer, EffectCounts, EffectSink},
+    in_sync::CheckSchedule,
+    rate_limit::RateLimiter,
+};
+use crate::partitions::{LocalReplica, Partitions, PrimaryState, Queue};
+use predis_changes::{Changes, Draft};
+use predis_replica::{Cursor, Lead, StreamConfig};
+use predis_shard::{POSITION_BITS, Shard};
+use predis_types::{Epoch, PartitionId, Replica, Sequence, lock};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
+};
+use tokio::sync::{Notify, watch};
+
+/// Counters of replication events since the node booted.
+#[derive(Debug, Default)]
+pub struct ReplicationCounts {
+    /// The number of log entries from other primaries that this node has applied.
+    pub applied: AtomicU64,
+    /// The number of full sync pages that this node has sent.
+    pub pages: AtomicU64,
+    /// The total time for which partitions were locked to read pages, in microseconds.
+    pub page_us: AtomicU64,
+    /// The longest time for which a partition was locked to read one page, in microseconds.
+    pub longest_page_us: AtomicU64,
+    /// The number of local replicas that were promoted to primary.
+    pub promotions: AtomicU64,
+    /// The number of times that a local replica could not apply a change and needed a resync.
+    #[deprecated = "forced_resyncs"]
+    pub spoiled: AtomicU64,
+    /// The number of log entries that a previous primary was known to have, but that this node lacked when it was promoted.
+    pub lost: AtomicU64,
+}
+
+/// The replicas, not counting the primary, that have acknowledged a given change and all earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated = "AckCount"]
+pub struct Holders {
+    /// The number of replicas that have acknowledged the change.
+    pub count: usize,
+    /// Whether the partition has at least one replica and all of its replicas have acknowledged the change.
+    #[deprecated = "all_acknowledged"]
+    pub are_all: bool,
+}
+
+/// A summary of replication across the partitions whose primary is this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[deprecated = "ReplicationProgress"]
+pub struct Progress {
+    /// The largest number of log entries by which an in-sync replica of any partition is behind.
+    pub lag: u64,
+    /// The total number of entries that have been appended to the partitions' logs.
+    pub offset: u64,
+    /// The number of full syncs in progress.
+    #[deprecated = "full_syncs"]
+    pub copying: usize,
+    /// The memory that the logs use, in bytes.
+    pub log_bytes: usize,
+}
+
+/// A full sync from this node that is in progress or cannot start.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[deprecated = "FullSyncProgress"]
+pub struct Copying {
+    /// The partition that is being synced.
+    pub partition: PartitionId,
+    /// The replica that receives the data.
+    pub to: Replica,
+    /// The estimated fraction of the keys that the replica has received, from 0 to 1.
+    #[deprecated = "fraction_done"]
+    pub share: f64,
+    /// Whether the full sync cannot start because the partition does not fit into the memory of the replica's node.
+    #[deprecated = "out_of_memory"]
+    pub no_room: bool,
+}
+
+/// Replicates the partitions whose primary is this node.
+pub struct Replication {
+    pub(super) partitions: Arc<Partitions>,
+    /// The timeouts and size limits of replication streams.
+    pub(crate) config: StreamConfig,
+    effect_counts: EffectCounts,
+    sink: Option<Box<dyn EffectSink>>,
+    pub(crate) counts: ReplicationCounts,
+    /// The queue of each replica to which this node sends changes.
+    queues: Mutex<BTreeMap<Replica, Arc<Queue>>>,
+    /// Publishes the keys of `queues`, so that the node can run one sender task per replica.
+    replicas: watch::Sender<Vec<Replica>>,
+    /// Wakes the tasks that wait for acknowledgements, such as `WAIT`, when a replica has replied.
+    pub(super) reply_received: Notify,
+    /// The times at which in-sync sets must be checked.
+    pub(super) in_sync_checks: CheckSchedule,
+    /// Wakes the task that drives switchovers when the in-sync replicas of a partition in a switchover have all its changes.
+    pub(crate) drained: Notify,
+    /// Writes under quorum are rejected if a partition has fewer in-sync replicas than this, including the primary.
+    min_in_sync: AtomicUsize,
+    pub(super) backlog: BacklogLimits,
+    /// Limits the rate at which the pages of full syncs are sent.
+    pub(super) full_sync_limiter: RateLimiter,
+}
+
+impl Replication {
+    /// Creates the state of a node that has no replicas yet. If there is a `sink`, it receives the effects of operations.
+    pub(crate) fn new(
+        partitions: Arc<Partitions>,
+        config: StreamConfig,
+        sink: Option<Box<dyn EffectSink>>,
+    ) -> Replication {
+        Replication {
+            partitions,
+            config,
+            effect_counts: EffectCounts::default(),
+            sink,
+            counts: ReplicationCounts::default(),
+            queues: Mutex::default(),
+            replicas: watch::Sender::default(),
+            reply_received: Notify::new(),
+            in_sync_checks: CheckSchedule::default(),
+            drained: Notify::new(),
+            min_in_sync: AtomicUsize::new(1),
+            backlog: BacklogLimits::default(),
+            full_sync_limiter: RateLimiter::default(),
+        }
+    }
+
+    /// Sets the number of in-sync replicas, including the primary, below which writes under quorum are rejected.
+    pub fn set_min_in_sync(&self, replicas: usize) {
+        self.min_in_sync.store(replicas, Relaxed);
+    }
+
+    pub(crate) fn min_in_sync(&self) -> usize {
+        self.min_in_sync.load(Relaxed)
+    }
+
+    /// Returns true if the partition of `stream` has enough in-sync replicas to accept a write under quorum.
+    #[deprecated = "has_min_in_sync"]
+    pub(crate) fn has_enough(&self, stream: &Lead<Changes>) -> bool {
+        stream.members().in_sync.len() >= self.min_in_sync()
+    }
+
+    /// Limits the combined rate of all full syncs from this node. With `None`, pages are sent as fast as the replicas accept
+    /// them.
+    #[deprecated = "set_full_sync_rate"]
+    pub fn set_copy_rate(&self, bytes_per_second: Option<u64>) {
+        self.full_sync_limiter.set_rate(bytes_per_second);
+    }
+
+    /// Creates a buffer for the effects of an operation on `replica`, set up for the consumers that currently exist.
+    #[deprecated = "new_effect_buffer"]
+    pub(crate) fn ledger(&self, replica: &LocalReplica) -> EffectBuffer {
+        EffectBuffer::new(replica.leading().is_some_and(PrimaryState::is_told), self.is_heard())
+    }
+
+    /// Returns true if there is a sink and it currently needs effects.
+    #[inline]
+    #[deprecated = "is_sink_listening"]
+    pub(crate) fn is_heard(&self) -> bool {
+        self.sink.as_ref().is_some_and(|sink| sink.listens())
+    }
+
+    /// Returns the sink that is notified of effects, tracked reads and dropped shards.
+    #[inline]
+    pub(crate) fn sink(&self) -> Option<&dyn EffectSink> {
+        self.sink.as_deref()
+    }
+
+    /// Counts the effects of one operation. On a primary, also passes them as one change to the log, a backup in progress
+    /// and the sink. Call it before the partition is unlocked, so that changes stay in order.
+    pub(crate) fn deliver(
+        &self,
+        id: PartitionId,
+        replica: &mut LocalReplica,
+        origin: ChangeOrigin,
+        effects: &EffectBuffer,
+    ) {
+        if effects.is_empty() {
+            return;
+        }
+        effects.add_counts_to(&self.effect_counts);
+        let ChangeOrigin { tenant, is_quorum, at_us } = origin;
+        let at_ms = replica.shard.time_ms();
+        let Some(primary) = replica.leading_mut() else { return };
+
+        // There is no draft if no consumer needs the content. The log still advances its sequence number.
+        static EMPTY_DRAFT: Draft = Draft::new();
+        let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).of(tenant, at_ms);
+        primary.lead.append(at_us, |changes| changes.push(&change()));
+        if let Some(capture) = &mut primary.tap {
+            capture.add(&change());
+        }
+        // Without quorum, clients see the change before it is committed. The primary must not step aside until it is, or an
+        // acknowledged write would be lost.
+        if !is_quorum {
+            primary.lead.told();
+        }
+        primary.queues.iter().for_each(|queue| queue.mark(id));
+
+        if let (Some(sink), Some(recorded)) = (&self.sink, &effects.recorded) {
+            sink.effects(id, primary.lead.epoch(), tenant, recorded, effects.writer);
+            if sink.is_notified(tenant) {
+                sink.events(tenant, &predis_shard::events(None, effects.recorded_from(effects.notified)));
+            }
+        }
+        // The replicas now owe an acknowledgement, so their timeout must be checked. One scheduled check is enough, because
+        // each check schedules the next.
+        if primary.next_check_us.is_none() && primary.lead.has_followers() {
+            self.schedule_in_sync_check(id, primary, at_us);
+        }
+    }
+
+    /// Attaches a partition to the queues of its current replicas, marks it in each queue, and schedules a check of its
+    /// in-sync set. Call it when this node becomes the primary, and when the partition's replicas change.
+    #[deprecated = "attach_queues"]
+    pub(crate) fn tell_all(&self, id: PartitionId, primary: &mut PrimaryState) {
+        primary.queues = primary.lead.followers().map(|replica| self.get_or_create_queue(replica)).collect();
+        primary.queues.iter().for_each(|queue| queue.mark(id));
+        primary.out_of_memory.retain(|replica| primary.lead.members().seated.contains(replica));
+        self.schedule_in_sync_check(id, primary, self.partitions.clock.mono_us());
+    }
+
+    fn get_or_create_queue(&self, replica: Replica) -> Arc<Queue> {
+        let mut queues = lock(&self.queues);
+        let partition_count = self.partitions.all().len();
+        queues.entry(replica).or_insert_with(|| Arc::new(Queue::new(replica, partition_count))).clone()
+    }
+
+    /// Closes the queues of all replicas that are not in `active`, and publishes the resulting list of replicas to
+    /// [`Replication::watch_replicas`].
+    #[deprecated = "retain_queues"]
+    pub(crate) fn settle(&self, active: &BTreeSet<Replica>) {
+        let mut queues = lock(&self.queues);
+        queues.retain(|replica, queue| {
+            let keep = active.contains(replica);
+            if !keep {
+                queue.close();
+            }
+            keep
+        });
+        self.replicas.send_if_modified(|published| {
+            let changed = !published.iter().eq(queues.keys());
+            if changed {
+                *published = queues.keys().copied().collect();
+            }
+            changed
+        });
+        drop(queues);
+        // A task that waits for acknowledgements of a partition that has moved to another node would never get them.
+        self.reply_received.notify_waiters();
+    }
+
+    /// Subscribes to the list of replicas to which this node sends changes.
+    pub fn watch_replicas(&self) -> watch::Receiver<Vec<Replica>> {
+        self.replicas.subscribe()
+    }
+
+    /// Returns the number of replicas to which this node sends changes. A node counts once for all its partitions.
+    pub fn replica_count(&self) -> usize {
+        self.replicas.borrow().len()
+    }
+
+    /// Returns the queue of `replica`, or `None` if this node sends no changes to it.
+    pub fn queue_to(&self, replica: Replica) -> Option<Arc<Queue>> {
+        lock(&self.queues).get(&replica).cloned()
+    }
+
+    /// Has pending changes sent to all replicas without delay. Call it before waiting for their acknowledgements.
+    #[deprecated = "request_flush"]
+    pub fn hurry(&self) {
+        lock(&self.queues).values().for_each(|queue| queue.hurry());
+    }
+
+    /// Returns the partitions that this node replicates to `replica`.
+    #[deprecated = "partitions_replicated_to"]
+    pub fn told(&self, replica: Replica) -> Vec<PartitionId> {
+        let replicated = self.partitions.all().iter().filter(|partition| {
+            let locked = partition.lock();
+            locked.primary().is_some_and(|primary| primary.queues.iter().any(|queue| queue.to == replica))
+        });
+        replicated.map(|partition| partition.id).collect()
+    }
+
+    /// Returns the replication counters.
+    pub fn counts(&self) -> &ReplicationCounts {
+        &self.counts
+    }
+
+    /// Returns the counters for the effects of all shards.
+    pub fn effect_counts(&self) -> &EffectCounts {
+        &self.effect_counts
+    }
+
+    /// Returns a partition's epoch and the sequence number of its last change, if this node is its primary.
+    pub fn last_change(&self, id: PartitionId) -> Option<(Epoch, Sequence)> {
+        let locked = self.partitions.get(id)?.lock();
+        let stream = &locked.primary()?.lead;
+        Some((stream.epoch(), stream.last()))
+    }
+
+    /// Counts the replicas that have acknowledged all changes of a partition up to `sequence`. Returns `None` if this node
+    /// is no longer the primary in `epoch`, the epoch in which that change was made.
+    #[deprecated = "ack_count"]
+    pub fn holders(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<Holders> {
+        let mut locked = self.partitions.get(id)?.lock();
+        let stream = &locked.leading_in(epoch)?.lead;
+        let count = stream.holders(sequence);
+        Some(Holders { count, are_all: count > 0 && count == stream.followers().count() })
+    }
+
+    /// Returns the full syncs from this node that are in progress, or that cannot start because the replica lacks memory.
+    #[deprecated = "full_syncs"]
+    pub fn copies(&self) -> Vec<Copying> {
+        let mut syncs = Vec::new();
+        for partition in self.partitions.all() {
+            let locked = partition.lock();
+            let Some(replica) = &locked.replica else { continue };
+            let Some(primary) = replica.leading() else { continue };
+            syncs.extend(primary.lead.copies().map(|(to, cursor)| Copying {
+                partition: partition.id,
+                to,
+                share: fraction_before(&replica.shard, cursor),
+                no_room: false,
+            }));
+            syncs.extend(primary.out_of_memory.iter().map(|&to| Copying {
+                partition: partition.id,
+                to,
+                share: 0.0,
+                no_room: true,
+            }));
+        }
+        syncs
+    }
+
+    /// Returns a summary of replication across the partitions whose primary is this node.
+    pub fn progress(&self) -> Progress {
+        let mut progress = Progress::default();
+        for partition in self.partitions.all() {
+            if let Some(primary) = partition.lock().primary() {
+                let stream = &primary.lead;
+                progress.lag = progress.lag.max(stream.lag());
+                progress.offset += stream.last().0;
+                progress.copying += stream.copies().count();
+                progress.log_bytes += stream.log_bytes();
+            }
+        }
+        progress
+    }
+}
+
+/// Estimates the fraction of a shard's keys that come before `cursor`, assuming that each tenant's keys are spread evenly
+/// over the hash positions.
+fn fraction_before(shard: &Shard, cursor: Cursor) -> f64 {
+    let mut keys_before = 0.0;
+    let mut total_keys = 0.0;
+    for tenant in shard.tenants() {
+        let keys = shard.stats(tenant).keys as f64;
+        total_keys += keys;
+        keys_before += match tenant.cmp(&cursor.tenant) {
+            Ordering::Less => keys,
+            Ordering::Equal => keys * cursor.position as f64 / (1u64 << POSITION_BITS) as f64,
+            Ordering::Greater => 0.0,
+        };
+    }
+    if total_keys == 0.0 { 0.0 } else { keys_before / total_keys }
+}
