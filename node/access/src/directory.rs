@@ -1,4 +1,4 @@
-//! Users and tenants at one moment, as they are looked up.
+//! An immutable snapshot of the users and tenants in the cluster metadata, arranged for authentication.
 
 use super::{DEFAULT_USER, Gate, Identity, REQUIRE_AUTH};
 use predis_meta::{ClusterState, User, UserRole};
@@ -6,26 +6,43 @@ use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
 use std::{collections::BTreeMap, sync::Arc};
 
-struct Known {
+/// A user and their tokens.
+struct UserEntry {
     identity: Identity,
     enabled: bool,
-    /// Digest and end of each token.
-    tokens: Vec<(TokenDigest, Option<u64>)>,
+    tokens: Vec<TokenEntry>,
 }
 
-/// The users and tenants of one state.
+/// One of a user's tokens.
+struct TokenEntry {
+    digest: TokenDigest,
+    /// When the token expires, in milliseconds since the Unix epoch.
+    expires_at_ms: Option<u64>,
+}
+
+/// What ACL LIST and ACL GETUSER show about a user's ability to authenticate.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials {
+    /// Whether the user is enabled.
+    pub enabled: bool,
+    /// The digests of the user's tokens, including expired ones.
+    pub digests: Vec<TokenDigest>,
+}
+
+/// The users and tenants of one version of the cluster metadata.
 pub(super) struct Directory {
-    /// The state's index.
+    /// The Raft log index of the metadata.
     pub(super) index: u64,
+    /// Whether clients must authenticate.
     pub(super) required: bool,
-    /// Who somebody is that did not authenticate.
+    /// The identity of unauthenticated clients, or `None` if authentication is required.
     pub(super) anonymous: Option<Arc<Identity>>,
     pub(super) tenants: BTreeMap<TenantId, Arc<Gate>>,
-    users: BTreeMap<String, Known>,
+    users: BTreeMap<String, UserEntry>,
 }
 
 impl Default for Directory {
-    /// Before anything is known.
+    /// Returns the directory that is used before any metadata is known. It lets nobody in.
     fn default() -> Self {
         Directory {
             index: 0,
@@ -38,85 +55,112 @@ impl Default for Directory {
 }
 
 impl Directory {
-    /// The users and tenants of a state; tenants keep what they have counted `before`.
-    pub(super) fn of(state: &ClusterState, index: u64, before: &Directory, insists: bool) -> Directory {
-        let required = insists || is_required(state);
+    /// Builds the directory for `state`. Tenants that exist in `previous` keep their connection counts and rate
+    /// limiters.
+    pub(super) fn build(
+        state: &ClusterState,
+        index: u64,
+        previous: &Directory,
+        forces_auth: bool,
+    ) -> Directory {
+        let required = forces_auth || is_required(state);
         let partitions = state.cluster().map(|cluster| cluster.partitions);
-        let gate = |tenant: &predis_meta::Tenant| match before.tenants.get(&tenant.id) {
-            Some(known) => known.clone(),
+        let tenant_state = |tenant: &predis_meta::Tenant| match previous.tenants.get(&tenant.id) {
+            Some(existing) => existing.clone(),
             None => Arc::new(Gate::new(tenant, partitions)),
         };
         let tenants: BTreeMap<TenantId, Arc<Gate>> =
-            state.tenants().values().map(|tenant| (tenant.id, gate(tenant))).collect();
+            state.tenants().values().map(|tenant| (tenant.id, tenant_state(tenant))).collect();
         for tenant in state.tenants().values() {
-            if let Some(gate) = tenants.get(&tenant.id) {
-                gate.set_limits(&tenant.settings);
+            if let Some(tenant_state) = tenants.get(&tenant.id) {
+                tenant_state.set_limits(&tenant.settings);
             }
         }
-        let known = |user: &User| Some((user.name.clone(), Known::of(user, tenants.get(&user.tenant)?)));
-        let anonymous = (!required).then(|| tenants.get(&TenantId::default())).flatten().map(|gate| {
-            // Whoever reaches a cluster that wants no authentication may do everything.
-            Arc::new(Identity::new(Arc::from(DEFAULT_USER), gate.clone(), Role::Admin))
-        });
-        let users = state.users().values().filter_map(known).collect();
+        let user_entry =
+            |user: &User| Some((user.name.clone(), UserEntry::new(user, tenants.get(&user.tenant)?)));
+        let anonymous =
+            (!required).then(|| tenants.get(&TenantId::default())).flatten().map(|tenant_state| {
+                // If the cluster does not require authentication, every client is an admin.
+                Arc::new(Identity::new(Arc::from(DEFAULT_USER), tenant_state.clone(), Role::Admin))
+            });
+        let users = state.users().values().filter_map(user_entry).collect();
         Directory { index, required, anonymous, tenants, users }
     }
 
-    /// The user whose token it is. How long it takes does not depend on what the token is, nor on whose.
-    pub(super) fn find(&self, user: Option<&str>, token: &TokenDigest, now_ms: u64) -> Option<Arc<Identity>> {
+    /// Returns the identity of the enabled user who has this unexpired token. If `user` is given, only that user's
+    /// tokens are considered.
+    ///
+    /// Digests are compared in constant time and the search does not stop at a match, so its duration reveals neither
+    /// the token nor its owner.
+    pub(super) fn authenticate(
+        &self,
+        user: Option<&str>,
+        token: &TokenDigest,
+        now_ms: u64,
+    ) -> Option<Arc<Identity>> {
         let named = user.map(|name| self.users.get(name));
-        let candidates: Box<dyn Iterator<Item = &Known>> = match named {
-            Some(known) => Box::new(known.into_iter()),
+        let candidates: Box<dyn Iterator<Item = &UserEntry>> = match named {
+            Some(entry) => Box::new(entry.into_iter()),
             None => Box::new(self.users.values()),
         };
         let mut found = None;
-        for known in candidates {
-            for (digest, until_ms) in &known.tokens {
-                let live = until_ms.is_none_or(|end| now_ms < end);
-                if digest.matches(token) && known.enabled && live {
-                    found = Some(Arc::new(known.identity.proved(*digest, *until_ms)));
+        for entry in candidates {
+            for TokenEntry { digest, expires_at_ms } in &entry.tokens {
+                let is_unexpired = expires_at_ms.is_none_or(|expiry_ms| now_ms < expiry_ms);
+                if digest.matches(token) && entry.enabled && is_unexpired {
+                    found = Some(Arc::new(entry.identity.with_token(*digest, *expires_at_ms)));
                 }
             }
         }
         found
     }
 
-    /// Every user, whoever need not authenticate included.
-    pub(super) fn listed(&self) -> Vec<Arc<Identity>> {
-        let users = self.users.values().map(|known| Arc::new(known.identity.clone()));
+    /// Returns all users, starting with the default user if authentication is not required.
+    pub(super) fn users(&self) -> Vec<Arc<Identity>> {
+        let users = self.users.values().map(|entry| Arc::new(entry.identity.clone()));
         self.anonymous.clone().into_iter().chain(users).collect()
     }
 
-    pub(super) fn facts(&self, name: &str) -> Option<(bool, Vec<TokenDigest>)> {
-        let digests = |known: &Known| known.tokens.iter().map(|(digest, _)| *digest).collect();
+    /// Returns the credentials of the user called `name`, or `None` if the user does not exist.
+    pub(super) fn credentials(&self, name: &str) -> Option<Credentials> {
         match self.users.get(name) {
-            Some(known) => Some((known.enabled, digests(known))),
-            None => self.anonymous.as_ref().filter(|_| name == DEFAULT_USER).map(|_| (true, Vec::new())),
+            Some(entry) => Some(Credentials {
+                enabled: entry.enabled,
+                digests: entry.tokens.iter().map(|token| token.digest).collect(),
+            }),
+            None if name == DEFAULT_USER && self.anonymous.is_some() => {
+                Some(Credentials { enabled: true, digests: Vec::new() })
+            }
+            None => None,
         }
     }
 }
 
-/// Whether the cluster has everybody authenticate.
+/// Returns true if the cluster setting `require-auth` is `yes`.
+#[deprecated = "requires_auth"]
 pub fn is_required(state: &ClusterState) -> bool {
     state.config().get(REQUIRE_AUTH).is_some_and(|value| value == "yes")
 }
 
-impl Known {
-    fn of(user: &User, gate: &Arc<Gate>) -> Known {
+impl UserEntry {
+    fn new(user: &User, tenant_state: &Arc<Gate>) -> UserEntry {
         let role = match user.role {
             UserRole::ReadOnly => Role::ReadOnly,
             UserRole::ReadWrite => Role::ReadWrite,
             UserRole::Operator => Role::Operator,
             UserRole::Admin => Role::Admin,
         };
-        let digest = |token: &predis_meta::Token| {
-            // The metadata lets no other text pass for a digest.
-            Some((TokenDigest::from_hex(&token.hash)?, token.expires_at_ms))
+        let token_entry = |token: &predis_meta::Token| {
+            // The metadata accepts only valid digests, so no token is dropped here.
+            Some(TokenEntry {
+                digest: TokenDigest::from_hex(&token.hash)?,
+                expires_at_ms: token.expires_at_ms,
+            })
         };
-        Known {
-            identity: Identity::new(Arc::from(user.name.as_str()), gate.clone(), role),
+        UserEntry {
+            identity: Identity::new(Arc::from(user.name.as_str()), tenant_state.clone(), role),
             enabled: user.enabled,
-            tokens: user.tokens.iter().filter_map(digest).collect(),
+            tokens: user.tokens.iter().filter_map(token_entry).collect(),
         }
     }
 }

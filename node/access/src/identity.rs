@@ -1,52 +1,58 @@
-//! Who somebody is, once that is known.
+//! The identity of a client: its user, tenant and role.
 
 use super::Gate;
 use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
 use std::{fmt, sync::Arc};
 
-/// A user as a connection acts in its name.
+/// The user on whose behalf a connection or a request acts.
 #[derive(Clone)]
 pub struct Identity {
     /// The user's name.
     pub user: Arc<str>,
-    /// Whose keys its commands mean.
+    /// The tenant whose keys the user's commands access.
     pub tenant: TenantId,
-    /// What it may do.
+    /// The role, which determines the commands that the user may execute.
     pub role: Role,
-    /// Its tenant's quotas.
+    /// The tenant's placement and quotas on this node.
+    #[deprecated = "tenant_state"]
     pub gate: Arc<Gate>,
-    /// Until when that holds, in milliseconds since the Unix epoch; `None`: until something is changed.
+    /// When the token expires, in milliseconds since the Unix epoch. With `None`, the identity is valid until the
+    /// metadata changes.
+    #[deprecated = "expires_at_ms"]
     pub until_ms: Option<u64>,
     token: Option<TokenDigest>,
 }
 
 impl Identity {
+    /// Creates an identity that is not tied to a token.
     pub fn new(user: Arc<str>, gate: Arc<Gate>, role: Role) -> Identity {
         Identity { user, tenant: gate.id, role, gate, until_ms: None, token: None }
     }
 
-    /// The same, proved by this token.
-    pub(super) fn proved(&self, token: TokenDigest, until_ms: Option<u64>) -> Identity {
+    /// Returns a copy of this identity that is tied to the token that authenticated it.
+    pub(super) fn with_token(&self, token: TokenDigest, until_ms: Option<u64>) -> Identity {
         Identity { token: Some(token), until_ms, ..self.clone() }
     }
 
-    /// What it was proved with; `None` for whoever need not prove anything.
+    /// Returns the digest of the token that authenticated this identity, or `None` if there was no token.
     pub(super) fn token(&self) -> Option<&TokenDigest> {
         self.token.as_ref()
     }
 
-    /// Whether anybody may be this one without a token.
-    pub fn proves_nothing(&self) -> bool {
+    /// Returns true for the default user, which needs no token.
+    pub fn is_anonymous(&self) -> bool {
         self.user.as_ref() == super::DEFAULT_USER
     }
 
-    /// In whose name it proposes changes.
+    /// Returns the name under which the audit log records this user's changes.
     pub fn actor(&self) -> String {
-        if self.proves_nothing() { self.user.to_string() } else { format!("user:{}", self.user) }
+        if self.is_anonymous() { self.user.to_string() } else { format!("user:{}", self.user) }
     }
 
-    /// Whether what it does may concern the whole cluster, and not one tenant alone.
+    /// Returns true if the user has *cluster scope*: users of the default tenant may, within their role, see and change
+    /// what all tenants share.
+    #[deprecated = "has_cluster_scope"]
     pub fn is_of_cluster(&self) -> bool {
         self.tenant == TenantId::default()
     }
@@ -58,7 +64,7 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Nobody is to learn more than this about why.
+/// The error for every failed authentication. It deliberately does not reveal the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("WRONGPASS invalid username-password pair or user is disabled.")]
 pub struct WrongPass;

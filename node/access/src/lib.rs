@@ -1,166 +1,180 @@
-//! Who is who on this node: users and their tokens, tenants and their quotas, and what was refused.
+//! Authentication and quotas on one node: users and their tokens, tenants and their limits, and the log of denied
+//! requests.
 //!
 //! ```text
-//! agreed state --update--> Directory (users, tenants) <--authenticate, still_valid-- RESP and gRPC fronts
-//! refusals of every front --> RefusalLog --> ACL LOG, the admin API
+//! cluster metadata --update--> Directory (users, tenants) <--authenticate, revalidate-- RESP and gRPC servers
+//! denials on every listener --> DenialLog --> ACL LOG, the admin API
 //! ```
-//! One for the whole node, whatever its lives. Before the first state is known nobody is anybody. Knows no protocol.
+//! A node has one [`Access`], which outlives its incarnations. Until the first cluster metadata arrives, nobody can
+//! authenticate. This crate does not parse any network protocol.
 
+mod denials;
 mod directory;
 mod identity;
 pub mod lockout;
-mod refusals;
 mod tenant;
 
-pub use directory::is_required;
+pub use denials::{Entry, Reason, Refusal};
+pub use directory::{Credentials, is_required};
 pub use identity::{Identity, WrongPass};
-pub use refusals::{Entry, Reason, Refusal};
 pub use tenant::{Gate, OverQuota, Seat};
 
 use arc_swap::ArcSwap;
+use denials::DenialLog;
 use directory::Directory;
 use predis_meta::ClusterState;
 use predis_raft::Published;
 use predis_types::{Clock, TenantId, TokenDigest, lock};
-use refusals::RefusalLog;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
-/// The dynamic setting that says whether clients must authenticate: `yes` or `no`, which is the default.
+/// The cluster setting that says whether clients must authenticate: `yes`, or `no` (the default).
 pub const REQUIRE_AUTH: &str = "require-auth";
 
-/// The name of whoever need not authenticate, as in Redis; no user may have it.
+/// The user name of unauthenticated clients, as in Redis. No real user may have this name.
 pub const DEFAULT_USER: &str = "default";
 
-/// Who is who.
+/// A node's view of users and tenants, with its log of denied requests.
 pub struct Access {
     clock: Arc<dyn Clock>,
     directory: ArcSwap<Directory>,
-    updating: Mutex<()>,
-    refusals: Mutex<RefusalLog>,
-    /// Whether everybody must authenticate here, whatever the cluster agrees on.
-    insists: bool,
+    /// Serializes updates, so that an older directory never replaces a newer one.
+    update_lock: Mutex<()>,
+    denials: Mutex<DenialLog>,
+    /// Whether this node requires authentication regardless of the cluster setting.
+    forces_auth: bool,
 }
 
 impl Access {
-    /// Nobody is known yet, and whoever comes must authenticate; on a node that `insists`, whatever the cluster
-    /// agrees on.
-    pub fn new(clock: Arc<dyn Clock>, insists: bool) -> Access {
+    /// Creates an instance that knows no users and requires authentication until the first [`Access::update`]. With
+    /// `forces_auth`, authentication stays required regardless of the cluster setting.
+    pub fn new(clock: Arc<dyn Clock>, forces_auth: bool) -> Access {
         Access {
             clock,
             directory: ArcSwap::default(),
-            updating: Mutex::default(),
-            refusals: Mutex::default(),
-            insists,
+            update_lock: Mutex::default(),
+            denials: Mutex::default(),
+            forces_auth,
         }
     }
 
-    /// Takes over users, tenants and settings of a state, unless a newer one was taken over before.
+    /// Loads the users, tenants and settings from published cluster metadata, unless the same or newer metadata is
+    /// already loaded.
     pub fn update(&self, published: &Published) {
-        let _updating = lock(&self.updating);
-        let before = self.directory.load();
+        let _guard = lock(&self.update_lock);
+        let previous = self.directory.load();
         let state: &ClusterState = &published.state;
-        if state.cluster().is_some() && published.index > before.index {
-            let now = Directory::of(state, published.index, &before, self.insists);
-            self.directory.store(Arc::new(now));
+        if state.cluster().is_some() && published.index > previous.index {
+            let directory = Directory::build(state, published.index, &previous, self.forces_auth);
+            self.directory.store(Arc::new(directory));
         }
     }
 
-    /// Takes over every state that is published, for as long as there are any.
+    /// Calls [`Access::update`] for every published version of the cluster metadata, until the channel closes.
     pub async fn follow(self: Arc<Self>, mut published: watch::Receiver<Published>) {
         loop {
-            let now = published.borrow_and_update().clone();
-            self.update(&now);
+            let latest = published.borrow_and_update().clone();
+            self.update(&latest);
             if published.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    /// The index of the state that was last taken over; changes whenever identities may have.
+    /// Returns the log index of the loaded metadata. It changes whenever a user or a token may have changed.
     pub fn version(&self) -> u64 {
         self.directory.load().index
     }
 
-    /// Whether whoever connects to this node must authenticate.
+    /// Returns true if clients of this node must authenticate.
+    #[deprecated = "is_auth_required"]
     pub fn required(&self) -> bool {
         self.directory.load().required
     }
 
-    /// Whether everybody must authenticate here, whatever the cluster agrees on.
+    /// Returns true if this node requires authentication regardless of the cluster setting.
+    #[deprecated = "forces_auth"]
     pub fn insists(&self) -> bool {
-        self.insists
+        self.forces_auth
     }
 
-    /// Who presents this token: the user named, or, when none is, or `default`, whichever has it.
+    /// Verifies a token and returns the identity of its user. If `user` is `None` or `default`, the token may belong to
+    /// any user. If authentication is not required, `default` is accepted with any token.
     ///
     /// # Errors
-    /// One for everything: an unknown user, a wrong, expired or revoked token, a disabled user.
+    /// [`WrongPass`] for every cause: an unknown or disabled user, or a wrong, expired or revoked token.
     pub fn authenticate(&self, user: Option<&str>, token: &[u8]) -> Result<Arc<Identity>, WrongPass> {
         let directory = self.directory.load();
         let user = match user {
-            // Clients that were given a password alone say so, and mean whoever has it. Where nobody needs a token, it
-            // is as in a Redis whose default user has no password.
+            // Clients that are configured with only a password send the name `default`, so search all users for the
+            // token. If authentication is not required, behave like a Redis whose default user has no password.
             Some(DEFAULT_USER) => match &directory.anonymous {
                 Some(anonymous) => return Ok(anonymous.clone()),
                 None => None,
             },
             named => named,
         };
-        directory.find(user, &TokenDigest::of(token), self.clock.wall_ms()).ok_or(WrongPass)
+        directory.authenticate(user, &TokenDigest::of(token), self.clock.wall_ms()).ok_or(WrongPass)
     }
 
-    /// Who somebody is that did not authenticate; `None` when that is required.
+    /// Returns the identity of unauthenticated clients, or `None` if authentication is required.
     pub fn anonymous(&self) -> Option<Arc<Identity>> {
         self.directory.load().anonymous.clone()
     }
 
-    /// The identity as of now: with what has been changed about the user, or `None` when it is nobody's any more.
+    /// Checks an identity against the current metadata. Returns it with any changes to its user, or `None` if it is no
+    /// longer valid.
+    #[deprecated = "revalidate"]
     pub fn still(&self, identity: &Identity) -> Option<Arc<Identity>> {
         let directory = self.directory.load();
         match identity.token() {
-            Some(token) => directory.find(Some(&identity.user), token, self.clock.wall_ms()),
+            Some(token) => directory.authenticate(Some(&identity.user), token, self.clock.wall_ms()),
             None => directory.anonymous.clone(),
         }
     }
 
-    /// A tenant's quotas; `None` when there is no such tenant.
+    /// Returns a tenant's state on this node, or `None` if the tenant does not exist.
     pub fn tenant(&self, tenant: TenantId) -> Option<Arc<Gate>> {
         self.directory.load().tenants.get(&tenant).cloned()
     }
 
-    /// The users in the form of ACL LIST, by name.
+    /// Returns all users for ACL LIST: the default user, if authentication is not required, and then the others by
+    /// name.
     pub fn users(&self) -> Vec<Arc<Identity>> {
-        self.directory.load().listed()
+        self.directory.load().users()
     }
 
-    /// Whether a user may do anything, and how many tokens it has; `None` when there is no such user.
-    pub fn user_facts(&self, name: &str) -> Option<(bool, Vec<TokenDigest>)> {
-        self.directory.load().facts(name)
+    /// Returns the credentials of the user called `name`, or `None` if the user does not exist.
+    pub fn credentials(&self, name: &str) -> Option<Credentials> {
+        self.directory.load().credentials(name)
     }
 
-    /// Notes that somebody was refused something.
-    pub fn refused(&self, refusal: Refusal) {
+    /// Records a denied request in the log.
+    #[deprecated = "record_denial"]
+    pub fn refused(&self, denial: Refusal) {
         let now_ms = self.clock.wall_ms();
-        self.log().add(refusal, now_ms);
+        self.log().add(denial, now_ms);
     }
 
-    /// What was refused, oldest first.
+    /// Returns the entries of the denial log, oldest first.
+    #[deprecated = "denials"]
     pub fn refusals(&self) -> Vec<Entry> {
         self.log().entries()
     }
 
-    /// How many refusals there were of each reason since the node started.
+    /// Returns the number of denials since the node started, by the name of their reason.
+    #[deprecated = "denial_counts"]
     pub fn refusal_counts(&self) -> Vec<(&'static str, u64)> {
         self.log().counts().map(|(reason, count)| (reason.name(), count)).to_vec()
     }
 
-    /// Forgets what was refused.
+    /// Clears the denial log. The counts by reason are kept.
+    #[deprecated = "clear_denials"]
     pub fn reset_refusals(&self) {
         self.log().reset();
     }
 
-    fn log(&self) -> std::sync::MutexGuard<'_, RefusalLog> {
-        lock(&self.refusals)
+    fn log(&self) -> std::sync::MutexGuard<'_, DenialLog> {
+        lock(&self.denials)
     }
 }

@@ -1,33 +1,42 @@
-//! Somebody must be left who may say who is who: no change may lock everybody out.
+//! Rejects changes to the cluster metadata that would lock every admin out.
 //!
-//! Knows nothing of who asks for a change, nor of which.
+//! The check compares the metadata before and after a change, so it works for any change by any caller.
 
 use super::{REQUIRE_AUTH, is_required};
 use predis_meta::{ClusterState, UserRole};
 use predis_types::TenantId;
 
-/// Refuses a change after which authentication is required and nobody could manage the cluster, unless that was so
-/// before it.
+/// Checks the change from `before` to `after`. `forces_auth` is true if this node always requires authentication
+/// because other machines can reach it.
 ///
-/// A node that `insists` on authentication, because others can reach it, lets nobody turn it off: the nodes of such a
-/// cluster would not start again.
-pub fn check(before: &ClusterState, after: &ClusterState, now_ms: u64, insists: bool) -> Result<(), String> {
-    if insists && is_required(before) && !is_required(after) {
-        let rule = "must stay yes while nodes can be reached from beyond loopback, as this one can";
-        return Err(format!("{REQUIRE_AUTH}: {rule}"));
+/// # Errors
+/// A message for the user, in two cases:
+/// - The change leaves authentication required but no admin able to authenticate, and that was not already so.
+/// - The change turns authentication off although `forces_auth` is set. Such a node would refuse to restart.
+pub fn check(
+    before: &ClusterState,
+    after: &ClusterState,
+    now_ms: u64,
+    forces_auth: bool,
+) -> Result<(), String> {
+    if forces_auth && is_required(before) && !is_required(after) {
+        let reason = "must stay yes because this node accepts connections on a non-loopback address";
+        return Err(format!("{REQUIRE_AUTH}: {reason}"));
     }
-    let locked_out = |state: &ClusterState| (insists || is_required(state)) && !has_admin(state, now_ms);
+    let locked_out = |state: &ClusterState| (forces_auth || is_required(state)) && !has_admin(state, now_ms);
     if !locked_out(after) || locked_out(before) {
         return Ok(());
     }
-    let rule = "an enabled admin of the default tenant with a token that is valid must be left";
-    Err(format!("{REQUIRE_AUTH} is yes: {rule}"))
+    let reason = "at least one enabled admin of the default tenant with a valid token must be left";
+    Err(format!("{REQUIRE_AUTH} is yes: {reason}"))
 }
 
+/// Returns true if the default tenant has an enabled admin with an unexpired token.
 fn has_admin(state: &ClusterState, now_ms: u64) -> bool {
     let mut admins = state.users_of(TenantId::default()).filter(|user| user.role == UserRole::Admin);
     admins.any(|user| {
-        let valid = |token: &predis_meta::Token| token.expires_at_ms.is_none_or(|end| now_ms < end);
+        let valid =
+            |token: &predis_meta::Token| token.expires_at_ms.is_none_or(|expiry_ms| now_ms < expiry_ms);
         user.enabled && user.tokens.iter().any(valid)
     })
 }

@@ -1,6 +1,6 @@
-//! A tenant at this node's door: where its keys live, how many commands and connections it may have.
+//! A tenant's state on this node: its placement, and its quotas on connections and on commands per second.
 //!
-//! Counts are this node's own. Memory is not bounded here but where the keys are.
+//! Each node enforces the quotas separately, with its own counts. Memory limits are enforced by the engine.
 
 use predis_meta::{Tenant, TenantPlacement, TenantSettings};
 use predis_router::colocated_partition;
@@ -10,108 +10,117 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// No limit, as it is kept.
+/// The stored value of a quota that is not set.
 const UNLIMITED: u64 = u64::MAX;
 
-/// One tenant's door.
+/// A tenant's placement, quotas and usage on this node. All connections of the tenant share it.
+#[deprecated = "TenantState"]
 pub struct Gate {
-    /// Which tenant.
+    /// The tenant's id.
     pub id: TenantId,
-    /// Its name.
+    /// The tenant's name.
     pub name: String,
-    /// The partition of all its keys, when they are kept together.
+    /// The partition that holds all of the tenant's keys, if the tenant is colocated or the cluster has only one
+    /// partition.
     pub colocated: Option<PartitionId>,
     max_connections: AtomicU64,
     connections: AtomicU64,
     max_ops_per_second: AtomicU64,
-    allowance: Mutex<Allowance>,
+    bucket: Mutex<TokenBucket>,
 }
 
-/// A token bucket: it fills at the rate of the quota and holds a second's worth.
-struct Allowance {
-    /// In millionths of a command, so that nothing is lost to rounding.
+/// The rate limiter for commands. It refills at the rate of the quota and holds at most one second's worth.
+struct TokenBucket {
+    /// The available budget in millionths of a command, so that a refill loses nothing to rounding.
     micro_ops: u64,
-    as_of_us: u64,
+    /// The time of the last refill, in microseconds of the monotonic clock.
+    refilled_at_us: u64,
 }
 
-/// A tenant has used up a quota.
+/// The error for a tenant that has exceeded a quota.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OverQuota {
-    /// Of connections.
+    /// The named tenant has reached its maximum number of connections.
     #[error("ERR max number of clients of tenant '{0}' reached")]
     Connections(String),
-    /// Of commands.
+    /// The named tenant has exceeded the given number of commands per second.
     #[error("BUSY tenant '{0}' is over its limit of {1} operations per second")]
     Operations(String, u64),
 }
 
 impl Gate {
+    /// Creates the state of a tenant, with no limits set yet. `partitions` is the cluster's partition count, if known.
     pub fn new(tenant: &Tenant, partitions: Option<PartitionCount>) -> Gate {
-        let together = tenant.placement == TenantPlacement::Colocated;
+        let is_colocated = tenant.placement == TenantPlacement::Colocated;
         Gate {
             id: tenant.id,
             name: tenant.name.clone(),
             colocated: partitions
-                .filter(|count| together || count.get() == 1)
+                .filter(|count| is_colocated || count.get() == 1)
                 .map(|count| colocated_partition(tenant.id, count)),
             max_connections: AtomicU64::new(UNLIMITED),
             connections: AtomicU64::new(0),
             max_ops_per_second: AtomicU64::new(UNLIMITED),
-            // As full as it can be.
-            allowance: Mutex::new(Allowance { micro_ops: u64::MAX, as_of_us: 0 }),
+            // The bucket starts full: the first refill clamps this value to the capacity.
+            bucket: Mutex::new(TokenBucket { micro_ops: u64::MAX, refilled_at_us: 0 }),
         }
     }
 
+    /// Updates the quotas from the tenant's settings. Existing connections stay open even if they exceed the new limit.
     pub(super) fn set_limits(&self, settings: &TenantSettings) {
         self.max_connections.store(settings.max_connections.unwrap_or(UNLIMITED), Relaxed);
         self.max_ops_per_second.store(settings.max_ops_per_second.unwrap_or(UNLIMITED), Relaxed);
     }
 
-    /// How many connections its users have here.
+    /// Returns the number of connections that the tenant has on this node.
     pub fn connections(&self) -> u64 {
         self.connections.load(Relaxed)
     }
 
-    /// One connection more, for as long as the seat is kept.
+    /// Counts one more connection until the returned permit is dropped.
     ///
     /// # Errors
-    /// When it has all that it may.
+    /// [`OverQuota::Connections`] if the tenant has reached its limit.
+    #[deprecated = "acquire_connection"]
     pub fn enter(self: &Arc<Self>) -> Result<Seat, OverQuota> {
         let limit = self.max_connections.load(Relaxed);
-        let entered =
+        let acquired =
             self.connections.fetch_update(Relaxed, Relaxed, |count| (count < limit).then_some(count + 1));
-        match entered {
+        match acquired {
             Ok(_) => Ok(Seat(self.clone())),
             Err(_) => Err(OverQuota::Connections(self.name.clone())),
         }
     }
 
-    /// What is said when there were too many commands.
+    /// Returns the error for a command that exceeds the tenant's rate limit.
+    #[deprecated = "rate_limit_error"]
     pub fn over(&self) -> OverQuota {
         OverQuota::Operations(self.name.clone(), self.max_ops_per_second.load(Relaxed))
     }
 
-    /// One command more, at a moment of the node's monotonic clock.
+    /// Counts one command against the rate limit. `now_us` is the time on the node's monotonic clock.
     ///
     /// # Errors
-    /// When the tenant has had all that it may have by then.
+    /// [`OverQuota::Operations`] if the tenant has exceeded its rate.
     #[inline]
     pub fn admit(&self, now_us: u64) -> Result<(), OverQuota> {
         let limit = self.max_ops_per_second.load(Relaxed);
-        if limit == UNLIMITED { Ok(()) } else { self.admit_within(limit, now_us) }
+        if limit == UNLIMITED { Ok(()) } else { self.take_token(limit, now_us) }
     }
 
+    /// Refills the bucket at `limit` commands per second and takes one command from it. This is not inlined, so that
+    /// [`Self::admit`] stays small for tenants without a limit.
     #[inline(never)]
-    fn admit_within(&self, limit: u64, now_us: u64) -> Result<(), OverQuota> {
-        const OP: u64 = 1_000_000;
-        let mut allowance = lock(&self.allowance);
-        let full = limit.saturating_mul(OP);
-        let passed_us = now_us.saturating_sub(allowance.as_of_us);
-        allowance.micro_ops = allowance.micro_ops.saturating_add(passed_us.saturating_mul(limit)).min(full);
-        allowance.as_of_us = allowance.as_of_us.max(now_us);
-        match allowance.micro_ops.checked_sub(OP) {
-            Some(left) => {
-                allowance.micro_ops = left;
+    fn take_token(&self, limit: u64, now_us: u64) -> Result<(), OverQuota> {
+        const MICRO_OPS_PER_OP: u64 = 1_000_000;
+        let mut bucket = lock(&self.bucket);
+        let capacity = limit.saturating_mul(MICRO_OPS_PER_OP);
+        let elapsed_us = now_us.saturating_sub(bucket.refilled_at_us);
+        bucket.micro_ops = bucket.micro_ops.saturating_add(elapsed_us.saturating_mul(limit)).min(capacity);
+        bucket.refilled_at_us = bucket.refilled_at_us.max(now_us);
+        match bucket.micro_ops.checked_sub(MICRO_OPS_PER_OP) {
+            Some(remaining) => {
+                bucket.micro_ops = remaining;
                 Ok(())
             }
             None => Err(self.over()),
@@ -119,7 +128,8 @@ impl Gate {
     }
 }
 
-/// A connection's place among its tenant's, given up when dropped.
+/// Counts one connection against its tenant's quota until it is dropped.
+#[deprecated = "ConnectionPermit"]
 pub struct Seat(Arc<Gate>);
 
 impl Drop for Seat {
@@ -133,7 +143,7 @@ mod tests {
     use super::*;
     use predis_meta::{Ack, NewTenant};
 
-    fn gate(max_ops_per_second: Option<u64>, max_connections: Option<u64>) -> Arc<Gate> {
+    fn tenant_state(max_ops_per_second: Option<u64>, max_connections: Option<u64>) -> Arc<Gate> {
         let settings = TenantSettings {
             max_ops_per_second,
             max_connections,
@@ -147,36 +157,36 @@ mod tests {
         };
         let NewTenant { id, name, placement, settings } = tenant;
         let tenant = Tenant { id, name, placement, settings, created_at_ms: 1 };
-        let gate = Gate::new(&tenant, None);
-        gate.set_limits(&tenant.settings);
-        Arc::new(gate)
+        let state = Gate::new(&tenant, None);
+        state.set_limits(&tenant.settings);
+        Arc::new(state)
     }
 
     #[test]
     fn commands_are_admitted_at_the_rate_of_the_quota() {
-        let gate = gate(Some(100), None);
+        let state = tenant_state(Some(100), None);
         let start_us = 5_000_000;
         let admitted = |from_us: u64, to_us: u64| {
-            (from_us..to_us).step_by(100).filter(|now_us| gate.admit(*now_us).is_ok()).count()
+            (from_us..to_us).step_by(100).filter(|now_us| state.admit(*now_us).is_ok()).count()
         };
-        // A second's worth at once, then the rate.
+        // The first second admits the full bucket plus the refill; later seconds admit only the refill.
         assert_eq!(admitted(start_us, start_us + 1_000_000), 199);
         assert_eq!(admitted(start_us + 1_000_000, start_us + 2_000_000), 100);
-        let refused = gate.admit(start_us + 2_000_000 - 1).unwrap_err().to_string();
-        assert_eq!(refused, "BUSY tenant 'acme' is over its limit of 100 operations per second");
-        let free = self::gate(None, None);
-        assert!((0..1000).all(|_| free.admit(1).is_ok()));
+        let error = state.admit(start_us + 2_000_000 - 1).unwrap_err().to_string();
+        assert_eq!(error, "BUSY tenant 'acme' is over its limit of 100 operations per second");
+        let unlimited = tenant_state(None, None);
+        assert!((0..1000).all(|_| unlimited.admit(1).is_ok()));
     }
 
     #[test]
-    fn seats_are_limited_and_given_back() {
-        let gate = gate(None, Some(2));
-        let first = gate.enter().unwrap();
-        let _second = gate.enter().unwrap();
-        let refused = gate.enter().err().unwrap().to_string();
-        assert_eq!(refused, "ERR max number of clients of tenant 'acme' reached");
+    fn connection_permits_are_limited_and_released_on_drop() {
+        let state = tenant_state(None, Some(2));
+        let first = state.enter().unwrap();
+        let _second = state.enter().unwrap();
+        let error = state.enter().err().unwrap().to_string();
+        assert_eq!(error, "ERR max number of clients of tenant 'acme' reached");
         drop(first);
-        assert!(gate.enter().is_ok());
-        assert_eq!(gate.connections(), 1);
+        assert!(state.enter().is_ok());
+        assert_eq!(state.connections(), 1);
     }
 }

@@ -1,67 +1,71 @@
-//! ACL WHOAMI, USERS, LIST, GETUSER, CAT, LOG, DRYRUN, GENPASS: who is who, in Redis's forms.
+//! The ACL subcommands that do not change users: WHOAMI, USERS, LIST, GETUSER, CAT, LOG, DRYRUN and GENPASS.
 //!
-//! What a user may do follows from its role, so the rules that are shown are those of the role: `-@all` and then
-//! every command by name. Users of another tenant than the default one are shown their own tenant's users alone.
+//! A user's permissions follow from their role, so the rules shown are derived from the role: `+@all` for an admin, and
+//! otherwise `-@all` followed by each allowed command. Users outside the default tenant see only the users of their own
+//! tenant.
 
-use super::{Request, is};
+use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use bytes::Bytes;
-use predis_access::{Entry, Identity};
+use predis_access::{Credentials, Entry, Identity};
 use predis_resp::{Category, CommandId, CommandSpec, Reply, Role, commands, lookup, parse_integer};
 use std::sync::Arc;
 
-/// How many entries ACL LOG shows when it is not told, as in Redis.
-const LOGGED: usize = 10;
+/// The number of entries that ACL LOG returns by default, as in Redis.
+const DEFAULT_LOG_COUNT: usize = 10;
 
+/// Executes one of the ACL subcommands of this module.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
         CommandId::AclWhoami => Ok(Reply::bulk(request.session.user().to_string())),
         CommandId::AclUsers => {
             let name = |user: Arc<Identity>| Reply::bulk(user.user.to_string());
-            Ok(Reply::Array(visible(request).into_iter().map(name).collect()))
+            Ok(Reply::Array(visible_users(request).into_iter().map(name).collect()))
         }
         CommandId::AclList => {
-            let lines = visible(request).into_iter().map(|user| Reply::bulk(line(request, &user)));
+            let lines =
+                visible_users(request).into_iter().map(|user| Reply::bulk(describe_user(request, &user)));
             Ok(Reply::Array(lines.collect()))
         }
         CommandId::AclGetuser => Ok(get_user(request, &request.args[2])),
         CommandId::AclCat => cat(&request.args[2..]),
         CommandId::AclDryrun => dry_run(request),
-        CommandId::AclGenpass => password(&request.args[2..]),
+        CommandId::AclGenpass => generate_password(&request.args[2..]),
         CommandId::AclLog => log(request),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
-/// The users that the user may know of: its tenant's, or, for who looks after the cluster, all.
-pub(super) fn visible(request: &Request<'_>) -> Vec<Arc<Identity>> {
+/// Returns the users that the caller may see: all of them with cluster scope, and otherwise those of the caller's
+/// tenant.
+pub(super) fn visible_users(request: &Request<'_>) -> Vec<Arc<Identity>> {
     let mut users = request.server.context.access.users();
-    if !request.is_of_cluster() {
+    if !request.has_cluster_scope() {
         users.retain(|user| user.tenant == request.session.tenant());
     }
     users
 }
 
-/// Whether the user is enabled, and the digests of its tokens.
-fn facts(request: &Request<'_>, user: &Identity) -> (bool, Vec<String>) {
-    let (enabled, digests) = request.server.context.access.user_facts(&user.user).unwrap_or_default();
-    (enabled, digests.iter().map(ToString::to_string).collect())
+/// Returns the user's credentials. A user who has just been removed appears disabled and without tokens.
+fn credentials(request: &Request<'_>, user: &Identity) -> Credentials {
+    request.server.context.access.credentials(&user.user).unwrap_or_default()
 }
 
-/// `user NAME on #DIGEST ~* &* -@all +get ...`
-fn line(request: &Request<'_>, user: &Identity) -> String {
-    let (enabled, digests) = facts(request, user);
+/// Formats a line of ACL LIST, such as `user NAME on #DIGEST ~* &* -@all +get ...`.
+fn describe_user(request: &Request<'_>, user: &Identity) -> String {
+    let Credentials { enabled, digests } = credentials(request, user);
     let mut line = format!("user {} {}", user.user, if enabled { "on" } else { "off" });
-    if user.proves_nothing() {
+    if user.is_anonymous() {
         line += " nopass";
     }
     for digest in digests {
         line += &format!(" #{digest}");
     }
-    line + " ~* &* " + &rules(user.role)
+    line + " ~* &* " + &rules_for_role(user.role)
 }
 
-fn rules(role: Role) -> String {
+/// Expresses a role as Redis ACL command rules.
+fn rules_for_role(role: Role) -> String {
     if role == Role::Admin {
         return "+@all".to_owned();
     }
@@ -81,19 +85,23 @@ fn rules(role: Role) -> String {
     rules
 }
 
+/// Executes `ACL GETUSER name`. The reply has Redis's fields, plus `role` and `tenant`.
 fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
-    let Some(user) = visible(request).into_iter().find(|user| user.user.as_bytes() == name) else {
+    let Some(user) = visible_users(request).into_iter().find(|user| user.user.as_bytes() == name) else {
         return Reply::Null;
     };
-    let (enabled, digests) = facts(request, &user);
+    let Credentials { enabled, digests } = credentials(request, &user);
     let mut flags = vec![Reply::text(if enabled { "on" } else { "off" })];
-    if user.proves_nothing() {
+    if user.is_anonymous() {
         flags.push(Reply::text("nopass"));
     }
     Reply::Map(vec![
         (Reply::text("flags"), Reply::Set(flags)),
-        (Reply::text("passwords"), Reply::Array(digests.into_iter().map(Reply::bulk).collect())),
-        (Reply::text("commands"), Reply::bulk(rules(user.role))),
+        (
+            Reply::text("passwords"),
+            Reply::Array(digests.iter().map(|digest| Reply::bulk(digest.to_string())).collect()),
+        ),
+        (Reply::text("commands"), Reply::bulk(rules_for_role(user.role))),
         (Reply::text("keys"), Reply::text("~*")),
         (Reply::text("channels"), Reply::text("&*")),
         (Reply::text("selectors"), Reply::Array(Vec::new())),
@@ -102,22 +110,24 @@ fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
     ])
 }
 
-/// `ACL DRYRUN user command [argument ...]`
+/// Executes `ACL DRYRUN user command [argument ...]`.
 fn dry_run(request: &Request<'_>) -> Result<Reply, Error> {
-    let (name, args) = (&request.args[2], &request.args[3..]);
-    let missing = |what, name: &[u8]| Error::Line(format!("ERR {what} '{}' not found", quoted(name)));
-    let user = visible(request)
+    let name = &request.args[2];
+    let args = &request.args[3..];
+    let not_found = |kind, name: &[u8]| Error::Line(format!("ERR {kind} '{}' not found", quoted(name)));
+    let user = visible_users(request)
         .into_iter()
         .find(|user| user.user.as_bytes() == name)
-        .ok_or_else(|| missing("User", name))?;
-    let spec = lookup(args).map_err(|_| missing("Command", &args[0]))?;
+        .ok_or_else(|| not_found("User", name))?;
+    let spec = lookup(args).map_err(|_| not_found("Command", &args[0]))?;
     spec.check_arity(args.len())?;
-    let refused = Error::NoPermission { user: user.user.clone(), command: spec.name }.to_string();
-    Ok(if spec.role <= user.role { Reply::ok() } else { Reply::bulk(refused.replacen("NOPERM ", "", 1)) })
+    let denied = Error::NoPermission { user: user.user.clone(), command: spec.name }.to_string();
+    Ok(if spec.role <= user.role { Reply::ok() } else { Reply::bulk(denied.replacen("NOPERM ", "", 1)) })
 }
 
-/// `ACL GENPASS [bits]`. It is drawn by the system, as tokens are: the node's own numbers are not for secrets.
-fn password(args: &[Bytes]) -> Result<Reply, Error> {
+/// Executes `ACL GENPASS [bits]`. Like tokens, the password comes from the operating system's random source, because
+/// the node's own generator is not suitable for secrets.
+fn generate_password(args: &[Bytes]) -> Result<Reply, Error> {
     let bits = match args {
         [] => 256,
         [bits] => parse_integer(bits).ok_or(Error::NotAnInteger)?,
@@ -132,32 +142,33 @@ fn password(args: &[Bytes]) -> Result<Reply, Error> {
     rustls::crypto::ring::default_provider()
         .secure_random
         .fill(&mut digits)
-        .map_err(|_| Error::Plain("the system gave no randomness"))?;
+        .map_err(|_| Error::Plain("ACL GENPASS could not get random bytes from the operating system"))?;
     Ok(Reply::Bulk(digits.into_iter().map(|byte| b"0123456789abcdef"[usize::from(byte % 16)]).collect()))
 }
 
-/// `ACL CAT [category]`
+/// Executes `ACL CAT [category]`.
 fn cat(args: &[Bytes]) -> Result<Reply, Error> {
     match args {
         [] => Ok(Reply::Array(Category::ALL.iter().map(|category| Reply::text(category.name())).collect())),
         [name] => {
-            let known = Category::ALL.iter().find(|category| is(name, category.name()));
+            let known = Category::ALL.iter().find(|category| is_keyword(name, category.name()));
             let category = *known.ok_or_else(|| Error::UnknownCategory(quoted(name)))?;
             let all = commands().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands));
-            let of = all.filter(|spec| spec.categories.contains(category));
-            Ok(Reply::Array(of.map(|spec| Reply::text(spec.name)).collect()))
+            let in_category = all.filter(|spec| spec.categories.contains(category));
+            Ok(Reply::Array(in_category.map(|spec| Reply::text(spec.name)).collect()))
         }
         _ => Err(predis_resp::WrongArity { name: "acl|cat" }.into()),
     }
 }
 
-/// `ACL LOG [count | RESET]`, the newest first.
+/// Executes `ACL LOG [count | RESET]`, listing the newest entry first. The log covers all tenants, so the user needs
+/// cluster scope.
 fn log(request: &Request<'_>) -> Result<Reply, Error> {
-    request.ensure_of_cluster()?;
+    request.require_cluster_scope()?;
     let access = &request.server.context.access;
     let count = match &request.args[2..] {
-        [] => LOGGED,
-        [word] if is(word, "RESET") => {
+        [] => DEFAULT_LOG_COUNT,
+        [word] if is_keyword(word, "RESET") => {
             access.reset_refusals();
             return Ok(Reply::ok());
         }
@@ -169,20 +180,21 @@ fn log(request: &Request<'_>) -> Result<Reply, Error> {
     };
     let now_ms = request.server.context.clock.wall_ms();
     let newest = access.refusals().into_iter().rev().take(count);
-    Ok(Reply::Array(newest.map(|entry| logged(&entry, now_ms)).collect()))
+    Ok(Reply::Array(newest.map(|entry| describe_log_entry(&entry, now_ms)).collect()))
 }
 
-fn logged(entry: &Entry, now_ms: u64) -> Reply {
+/// Formats one entry of ACL LOG.
+fn describe_log_entry(entry: &Entry, now_ms: u64) -> Reply {
     let age_s = now_ms.saturating_sub(entry.last_at_ms) as f64 / 1000.0;
-    let refusal = &entry.refusal;
+    let denial = &entry.refusal;
     Reply::Map(vec![
         (Reply::text("count"), Reply::Integer(entry.count as i64)),
-        (Reply::text("reason"), Reply::text(refusal.reason.name())),
-        (Reply::text("context"), Reply::text(refusal.context)),
-        (Reply::text("object"), Reply::bulk(refusal.object.clone())),
-        (Reply::text("username"), Reply::bulk(refusal.user.clone())),
+        (Reply::text("reason"), Reply::text(denial.reason.name())),
+        (Reply::text("context"), Reply::text(denial.context)),
+        (Reply::text("object"), Reply::bulk(denial.object.clone())),
+        (Reply::text("username"), Reply::bulk(denial.user.clone())),
         (Reply::text("age-seconds"), Reply::Double(age_s)),
-        (Reply::text("client-info"), Reply::bulk(format!("addr={}", refusal.client))),
+        (Reply::text("client-info"), Reply::bulk(format!("addr={}", denial.client))),
         (Reply::text("entry-id"), Reply::Integer(entry.id as i64)),
         (Reply::text("timestamp-created"), Reply::Integer(entry.first_at_ms as i64)),
         (Reply::text("timestamp-last-updated"), Reply::Integer(entry.last_at_ms as i64)),

@@ -1,20 +1,22 @@
-//! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT, NO-TOUCH, PAUSE, UNPAUSE, UNBLOCK.
+//! CLIENT ID, INFO, LIST, SETNAME, GETNAME, SETINFO, NO-EVICT, NO-TOUCH, PAUSE, UNPAUSE and UNBLOCK.
 
-use super::{Request, is, text};
+use super::{Request, is_keyword, verbatim};
 use crate::error::{Error, quoted};
 use crate::session::Session;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+/// Executes one of the CLIENT subcommands of this module.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
-    let (session, args) = (request.session, request.args);
+    let session = request.session;
+    let args = request.args;
     match request.spec.id {
         CommandId::ClientId => Ok(Reply::Integer(session.id as i64)),
-        CommandId::ClientInfo => Ok(text(lines(request, std::slice::from_ref(session)))),
+        CommandId::ClientInfo => Ok(verbatim(describe_sessions(request, std::slice::from_ref(session)))),
         CommandId::ClientList => list(request),
         CommandId::ClientSetname => {
-            session.labels().name = valid_label(&args[2], "Client names")?;
+            session.labels().name = parse_label(&args[2], "Client names")?;
             Ok(Reply::ok())
         }
         CommandId::ClientGetname => {
@@ -22,128 +24,145 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Ok(if name.is_empty() { Reply::Null } else { Reply::Bulk(name) })
         }
         CommandId::ClientSetinfo => set_info(session, &args[2], &args[3]),
-        CommandId::ClientNoEvict => is_on(&args[2]).map(|on| session.set_no_evict(on)).map(|()| Reply::ok()),
+        CommandId::ClientNoEvict => {
+            parse_on_off(&args[2]).map(|on| session.set_no_evict(on)).map(|()| Reply::ok())
+        }
         CommandId::ClientNoTouch => {
-            is_on(&args[2]).map(|on| session.no_touch.store(on, Relaxed)).map(|()| Reply::ok())
+            parse_on_off(&args[2]).map(|on| session.no_touch.store(on, Relaxed)).map(|()| Reply::ok())
         }
-        CommandId::ClientPause => {
-            let ms = parse_integer(&args[2]).ok_or(Error::TimeoutNotAnInteger)?;
-            let holds_reads =
-                !is_second(&args[3..], ["ALL", "WRITE"], "CLIENT PAUSE mode must be WRITE or ALL")?;
-            request.server.pause(
-                session.tenant(),
-                u64::try_from(ms).map_err(|_| Error::TimeoutNegative)?,
-                holds_reads,
-            );
-            Ok(Reply::ok())
-        }
+        CommandId::ClientPause => pause(request),
         CommandId::ClientUnpause => {
             request.server.unpause(session.tenant());
             Ok(Reply::ok())
         }
-        CommandId::ClientUnblock => {
-            let fails = is_second(
-                &args[3..],
-                ["TIMEOUT", "ERROR"],
-                "CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
-            )?;
-            let id = parse_integer(&args[2]).ok_or(Error::NotAnInteger)?;
-            let reply = if fails {
-                Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-            } else {
-                Reply::NullArray
-            };
-            Ok(i64::from(
-                visible(request)
-                    .iter()
-                    .find(|other| other.id as i64 == id)
-                    .is_some_and(|other| other.unblock(reply)),
-            )
-            .into())
-        }
+        CommandId::ClientUnblock => unblock(request),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
-pub(super) fn is_on(word: &Bytes) -> Result<bool, Error> {
-    is_second(std::slice::from_ref(word), ["OFF", "ON"], "syntax error")
+/// Executes `CLIENT PAUSE timeout [WRITE|ALL]`, which pauses the clients of the caller's tenant on this node.
+fn pause(request: &Request<'_>) -> Result<Reply, Error> {
+    let timeout_ms = parse_integer(&request.args[2]).ok_or(Error::TimeoutNotAnInteger)?;
+    let writes_only =
+        parse_switch(&request.args[3..], "ALL", "WRITE", "CLIENT PAUSE mode must be WRITE or ALL")?;
+    let timeout_ms = u64::try_from(timeout_ms).map_err(|_| Error::TimeoutNegative)?;
+    request.server.pause(request.session.tenant(), timeout_ms, !writes_only);
+    Ok(Reply::ok())
 }
 
-/// Whether an optional argument is the second of two words.
-fn is_second(args: &[Bytes], [first, second]: [&str; 2], rule: &'static str) -> Result<bool, Error> {
+/// Executes `CLIENT UNBLOCK id [TIMEOUT|ERROR]`. Replies 1 if the connection was blocked, and 0 otherwise.
+fn unblock(request: &Request<'_>) -> Result<Reply, Error> {
+    let with_error = parse_switch(
+        &request.args[3..],
+        "TIMEOUT",
+        "ERROR",
+        "CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
+    )?;
+    let id = parse_integer(&request.args[2]).ok_or(Error::NotAnInteger)?;
+    let reply = if with_error {
+        Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+    } else {
+        Reply::NullArray
+    };
+    let sessions = visible_sessions(request);
+    let target = sessions.iter().find(|session| session.id as i64 == id);
+    Ok(i64::from(target.is_some_and(|session| session.unblock(reply))).into())
+}
+
+/// Parses `ON` as true and `OFF` as false.
+pub(super) fn parse_on_off(word: &Bytes) -> Result<bool, Error> {
+    parse_switch(std::slice::from_ref(word), "OFF", "ON", "syntax error")
+}
+
+/// Parses an optional keyword. Returns false for `default` or no argument, true for `alternative`, and the error
+/// `message` for anything else.
+fn parse_switch(
+    args: &[Bytes],
+    default: &str,
+    alternative: &str,
+    message: &'static str,
+) -> Result<bool, Error> {
     match args {
         [] => Ok(false),
-        [word] if is(word, first) || is(word, second) => Ok(is(word, second)),
-        _ => Err(Error::Plain(rule)),
+        [word] if is_keyword(word, default) => Ok(false),
+        [word] if is_keyword(word, alternative) => Ok(true),
+        _ => Err(Error::Plain(message)),
     }
 }
 
-/// A name as it is to be stored: it must not break the line that describes the connection. Copied, because the
-/// argument shares the memory of the buffer it was read into.
-pub(super) fn valid_label(given: &Bytes, what: &'static str) -> Result<Bytes, Error> {
-    if given.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
-        Ok(Bytes::copy_from_slice(given))
+/// Validates a client name or library label, which the error calls `name`. Only printable ASCII without spaces is
+/// allowed, so that the label cannot break a line of CLIENT LIST.
+///
+/// Returns a copy, because `value` would keep the connection's whole read buffer alive.
+pub(super) fn parse_label(value: &Bytes, name: &'static str) -> Result<Bytes, Error> {
+    if value.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
+        Ok(Bytes::copy_from_slice(value))
     } else {
-        Err(Error::BadLabel(what))
+        Err(Error::BadLabel(name))
     }
 }
 
+/// Executes `CLIENT SETINFO LIB-NAME name` or `CLIENT SETINFO LIB-VER version`.
 fn set_info(session: &Session, option: &Bytes, value: &Bytes) -> Result<Reply, Error> {
-    if is(option, "LIB-NAME") {
-        session.labels().lib_name = valid_label(value, "lib-name")?;
+    if is_keyword(option, "LIB-NAME") {
+        session.labels().lib_name = parse_label(value, "lib-name")?;
+        // Another node's proxy uses this library name to mark a connection that many of its clients share.
         let is_shared =
             session.listener == crate::ListenerKind::Cluster && value == predis_resp::SHARED_CONNECTION;
-        session.is_shared.store(is_shared, std::sync::atomic::Ordering::Relaxed);
-    } else if is(option, "LIB-VER") {
-        session.labels().lib_ver = valid_label(value, "lib-ver")?;
+        session.is_shared.store(is_shared, Relaxed);
+    } else if is_keyword(option, "LIB-VER") {
+        session.labels().lib_ver = parse_label(value, "lib-ver")?;
     } else {
         return Err(Error::UnknownLabel(quoted(option)));
     }
     Ok(Reply::ok())
 }
 
-/// `CLIENT LIST [TYPE type] [ID id ...]`
+/// Executes `CLIENT LIST [TYPE type | ID id ...]`.
 fn list(request: &Request<'_>) -> Result<Reply, Error> {
-    let all = visible(request);
+    let all = visible_sessions(request);
     let sessions = match &request.args[2..] {
         [] => all,
-        [option, kind] if is(option, "TYPE") => {
-            let kind = client_type(kind)?;
+        [option, kind] if is_keyword(option, "TYPE") => {
+            let kind = parse_client_type(kind)?;
             all.into_iter().filter(|session| session.kind() == kind).collect()
         }
-        [option, ids @ ..] if is(option, "ID") && !ids.is_empty() => {
-            let ids = ids.iter().map(client_id).collect::<Result<Vec<u64>, Error>>()?;
+        [option, ids @ ..] if is_keyword(option, "ID") && !ids.is_empty() => {
+            let ids = ids.iter().map(parse_client_id).collect::<Result<Vec<u64>, Error>>()?;
             all.into_iter().filter(|session| ids.contains(&session.id)).collect()
         }
         _ => return Err(Error::Syntax),
     };
-    Ok(text(lines(request, &sessions)))
+    Ok(verbatim(describe_sessions(request, &sessions)))
 }
 
-/// The connections that the user may see: its tenant's, or, for who looks after the cluster, all.
-pub(super) fn visible(request: &Request<'_>) -> Vec<Arc<Session>> {
+/// Returns the connections that the user may see: all of them with cluster scope, and otherwise the authenticated
+/// connections of the user's tenant.
+pub(super) fn visible_sessions(request: &Request<'_>) -> Vec<Arc<Session>> {
     let tenant = request.session.tenant();
     let mut all = request.server.clients.all();
-    if !request.is_of_cluster() {
+    if !request.has_cluster_scope() {
         all.retain(|session| session.identity().is_some() && session.tenant() == tenant);
     }
     all
 }
 
-fn client_id(arg: &Bytes) -> Result<u64, Error> {
+/// Parses a client id, which must be positive.
+fn parse_client_id(arg: &Bytes) -> Result<u64, Error> {
     let id = parse_integer(arg).and_then(|id| u64::try_from(id).ok());
     id.filter(|id| *id > 0).ok_or(Error::InvalidClientId)
 }
 
-/// A type of clients, by the name that [`Session::kind`] gives it.
-pub(super) fn client_type(kind: &Bytes) -> Result<&'static str, Error> {
+/// Parses a client type into the name that [`Session::kind`] uses for it.
+pub(super) fn parse_client_type(kind: &Bytes) -> Result<&'static str, Error> {
     ["normal", "master", "replica", "slave", "pubsub"]
         .into_iter()
-        .find(|name| is(kind, name))
+        .find(|name| is_keyword(kind, name))
         .ok_or_else(|| Error::UnknownClientType(quoted(kind)))
 }
 
-fn lines(request: &Request<'_>, sessions: &[Arc<Session>]) -> Vec<u8> {
+/// Formats one line of CLIENT LIST for each session.
+fn describe_sessions(request: &Request<'_>, sessions: &[Arc<Session>]) -> Vec<u8> {
     let now_us = request.server.context.clock.mono_us();
     let mut out = Vec::new();
     for session in sessions {

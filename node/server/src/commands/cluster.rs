@@ -1,8 +1,8 @@
-//! CLUSTER and its subcommands but NODES; READONLY, READWRITE, ASKING.
+//! The CLUSTER subcommands, READONLY, READWRITE and ASKING. The text of CLUSTER NODES is built in [`cluster_nodes`].
 //!
-//! Told from the topology as last applied here, the same one that requests are routed by.
+//! Replies describe the topology that was last applied on this node, which is also the one that routes requests.
 
-use super::{Request, cluster_nodes, text};
+use super::{Request, cluster_nodes, verbatim};
 use crate::error::Error;
 use crate::session::ListenerKind;
 use bytes::Bytes;
@@ -13,93 +13,97 @@ use predis_types::{NodeId, SLOTS, Slot, key_slot};
 use std::collections::BTreeSet;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+/// Executes the commands of this module that do not read keys.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
-    ensure_cluster(request)?;
-    let topology = view(request);
+    require_cluster_listener(request)?;
+    let topology = tenant_topology(request);
     match request.spec.id {
-        CommandId::ClusterInfo => Ok(text(info(request, &topology))),
+        CommandId::ClusterInfo => Ok(verbatim(info(request, &topology))),
         CommandId::ClusterMyid => Ok(Reply::bulk(request.server.context.node().to_cluster_hex())),
         CommandId::ClusterSlots => Ok(slots(&topology)),
         CommandId::ClusterShards => Ok(shards(&topology)),
-        CommandId::ClusterNodes => {
-            Ok(text(cluster_nodes::lines(&topology, request.server.context.node(), config_epoch(request))))
-        }
+        CommandId::ClusterNodes => Ok(verbatim(cluster_nodes::format_nodes(
+            &topology,
+            request.server.context.node(),
+            config_epoch(request),
+        ))),
         CommandId::ClusterKeyslot => Ok(Reply::Integer(key_slot(&request.args[2]).number().into())),
-        CommandId::Readonly => Ok(mode(|| request.session.set_readonly(true))),
-        CommandId::Readwrite => Ok(mode(|| request.session.set_readonly(false))),
-        // No slot is ever being imported, so there is nothing to allow.
+        CommandId::Readonly | CommandId::Readwrite => {
+            request.session.set_readonly(request.spec.id == CommandId::Readonly);
+            Ok(Reply::ok())
+        }
+        // Slots are never migrated key by key, so ASKING has nothing to allow.
         CommandId::Asking => Ok(Reply::ok()),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
-/// Whoever comes by the proxy is told of no cluster.
-fn ensure_cluster(request: &Request<'_>) -> Result<(), Error> {
+/// Rejects cluster commands on the proxy listener, which presents itself as a standalone Redis.
+fn require_cluster_listener(request: &Request<'_>) -> Result<(), Error> {
     if request.session.listener == ListenerKind::Proxy { Err(Error::NoClusterHere) } else { Ok(()) }
 }
 
-/// The cluster as the user's tenant sees it: where all of its keys are kept together, one node has every slot.
-fn view(request: &Request<'_>) -> Arc<Topology> {
+/// Returns the topology as the client's tenant sees it. For a colocated tenant, one node serves every slot.
+fn tenant_topology(request: &Request<'_>) -> Arc<Topology> {
     let topology = request.server.context.topology.load_full();
-    let home = request.session.home();
-    home.map_or(topology.clone(), |home| Arc::new(topology.seen_from(home)))
+    let colocated = request.session.home();
+    colocated.map_or(topology.clone(), |colocated| Arc::new(topology.seen_from(colocated)))
 }
 
-fn mode(set: impl FnOnce()) -> Reply {
-    set();
-    Reply::ok()
-}
-
-/// Whether every slot is served, as far as this node can tell: it knows of its own lease, and of the others
-/// only whether they were judged dead.
-pub(super) fn is_ok(request: &Request<'_>, topology: &Topology) -> bool {
+/// Returns true if every slot is served, as far as this node can tell. The node checks its own lease, but of other
+/// nodes it only knows whether they have been declared down.
+pub(super) fn is_healthy(request: &Request<'_>, topology: &Topology) -> bool {
     let context = &request.server.context;
-    let owns = topology.owners.iter().any(|owner| owner.primary == Some(context.node()));
-    slots_ok(topology) == SLOTS && (context.lease.is_valid() || !owns)
+    let is_primary = topology.owners.iter().any(|owner| owner.primary == Some(context.node()));
+    slots_ok(topology) == SLOTS && (context.lease.is_valid() || !is_primary)
 }
 
-/// How many slots have a primary that was not judged dead.
+/// Returns the number of slots whose primary has not been declared down.
 fn slots_ok(topology: &Topology) -> u16 {
     let up = |range: &&SlotRange| topology.node(range.primary).is_some_and(|info| info.up);
     topology.slot_ranges().iter().filter(up).map(|range| range.end - range.start + 1).sum()
 }
 
-/// How many nodes are primary of anything.
-pub(super) fn size(topology: &Topology) -> usize {
+/// Returns the number of nodes that are the primary of at least one partition.
+pub(super) fn primary_count(topology: &Topology) -> usize {
     topology.primary_ranges().values().filter(|ranges| !ranges.is_empty()).count()
 }
 
-/// Changes whenever slots come to this node: clients that scan one node after the other go by that.
+/// Returns this node's config epoch, which changes whenever the node gains slots. Clients that scan one node after
+/// another rely on it to notice that slots have moved.
 fn config_epoch(request: &Request<'_>) -> u64 {
     request.server.context.config_epoch.load(Relaxed)
 }
 
+/// Returns the text of CLUSTER INFO.
 fn info(request: &Request<'_>, topology: &Topology) -> String {
-    let (assigned, ok) = (topology.served_slots(), slots_ok(topology));
+    let assigned = topology.served_slots();
+    let ok = slots_ok(topology);
     let fields = [
-        ("cluster_state", if is_ok(request, topology) { "ok" } else { "fail" }.to_owned()),
+        ("cluster_state", if is_healthy(request, topology) { "ok" } else { "fail" }.to_owned()),
         ("cluster_slots_assigned", assigned.to_string()),
         ("cluster_slots_ok", ok.to_string()),
         ("cluster_slots_pfail", "0".to_owned()),
         ("cluster_slots_fail", (assigned - ok).to_string()),
         ("cluster_known_nodes", topology.nodes.len().to_string()),
-        ("cluster_size", size(topology).to_string()),
+        ("cluster_size", primary_count(topology).to_string()),
         ("cluster_current_epoch", topology.epochs().to_string()),
         ("cluster_my_epoch", config_epoch(request).to_string()),
     ];
     fields.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect()
 }
 
-/// The topology as cluster clients can take it: they know a node as primary or as replica, while each here is some
-/// partitions' primary and other partitions' replica.
-fn of_primaries(topology: &Topology) -> Topology {
+/// Returns the topology with all replicas removed. Cluster clients expect a node to be either a primary or a replica,
+/// whereas a Predis node is the primary of some partitions and a replica of others.
+fn without_replicas(topology: &Topology) -> Topology {
     let mut topology = topology.clone();
     topology.owners.iter_mut().for_each(|owner| owner.replicas.clear());
     topology
 }
 
+/// Returns the reply to CLUSTER SLOTS.
 fn slots(topology: &Topology) -> Reply {
-    let topology = of_primaries(topology);
+    let topology = without_replicas(topology);
     let node = |id: NodeId| {
         let info = topology.node(id)?;
         Some(Reply::Array(vec![
@@ -117,13 +121,13 @@ fn slots(topology: &Topology) -> Reply {
     Reply::Array(topology.slot_ranges().into_iter().map(range).collect())
 }
 
-/// Members that hold nothing are shards without slots, as in Redis.
+/// Returns the reply to CLUSTER SHARDS. As in Redis, a node that serves no slots is listed as a shard without slots.
 fn shards(topology: &Topology) -> Reply {
-    let topology = of_primaries(topology);
+    let topology = without_replicas(topology);
     let mut shards = topology.shards();
-    let seated: BTreeSet<NodeId> = shards.iter().map(|shard| shard.primary).collect();
-    let unseated = topology.nodes.keys().filter(|node| !seated.contains(*node));
-    shards.extend(unseated.map(|node| ShardRanges {
+    let primaries: BTreeSet<NodeId> = shards.iter().map(|shard| shard.primary).collect();
+    let without_slots = topology.nodes.keys().filter(|node| !primaries.contains(*node));
+    shards.extend(without_slots.map(|node| ShardRanges {
         primary: *node,
         replicas: Vec::new(),
         ranges: Vec::new(),
@@ -139,6 +143,7 @@ fn shards(topology: &Topology) -> Reply {
     Reply::Array(shards.into_iter().map(shard).collect())
 }
 
+/// Describes one node in the reply to CLUSTER SHARDS.
 fn shard_node(id: NodeId, info: &NodeInfo) -> Reply {
     Reply::Map(vec![
         (Reply::text("id"), Reply::bulk(id.to_cluster_hex())),
@@ -146,32 +151,35 @@ fn shard_node(id: NodeId, info: &NodeInfo) -> Reply {
         (Reply::text("ip"), Reply::bulk(info.resp.host.clone())),
         (Reply::text("endpoint"), Reply::bulk(info.resp.host.clone())),
         (Reply::text("role"), Reply::text("master")),
-        // Only primaries are listed, so nobody is behind.
+        // Only primaries are listed, so there is no replication lag to show.
         (Reply::text("replication-offset"), Reply::Integer(0)),
         (Reply::text("health"), Reply::text(if info.up { "online" } else { "failed" })),
     ])
 }
 
-/// `CLUSTER COUNTKEYSINSLOT slot` and `CLUSTER GETKEYSINSLOT slot count`: of the keys that this node holds.
+/// Executes `CLUSTER COUNTKEYSINSLOT slot` or `CLUSTER GETKEYSINSLOT slot count`. A slot that another node serves is
+/// reported as empty.
 pub(super) async fn run_in_slot(request: &Request<'_>) -> Result<Reply, Error> {
-    ensure_cluster(request)?;
-    let counting = request.spec.id == CommandId::ClusterCountkeysinslot;
+    require_cluster_listener(request)?;
+    let is_count = request.spec.id == CommandId::ClusterCountkeysinslot;
     let number = parse_integer(&request.args[2]).ok_or(Error::NotAnInteger)?;
     let slot = u16::try_from(number).ok().and_then(Slot::new);
-    let home = request.session.home();
+    let colocated = request.session.home();
     let partitions = request.server.context.engine.partitions.count();
-    let partition = |slot| home.unwrap_or_else(|| partitions.partition_of(slot));
-    if counting {
+    let partition = |slot| colocated.unwrap_or_else(|| partitions.partition_of(slot));
+    if is_count {
         let slot = slot.ok_or(Error::InvalidSlot)?;
-        let answer = request.ask(partition(slot), KeyspaceCommand::CountKeysInSlot(slot)).await?;
-        let Some(KeyspaceReply::Count(count)) = answer else { return Ok(Reply::Integer(0)) };
+        let reply =
+            request.execute_on_partition(partition(slot), KeyspaceCommand::CountKeysInSlot(slot)).await?;
+        let Some(KeyspaceReply::Count(count)) = reply else { return Ok(Reply::Integer(0)) };
         return Ok(Reply::Integer(count as i64));
     }
     let limit = parse_integer(&request.args[3]).ok_or(Error::NotAnInteger)?;
     let (Some(slot), Ok(limit)) = (slot, usize::try_from(limit)) else {
         return Err(Error::InvalidSlotOrCount);
     };
-    let answer = request.ask(partition(slot), KeyspaceCommand::KeysInSlot { slot, limit }).await?;
-    let keys: Vec<Bytes> = if let Some(KeyspaceReply::Keys(keys)) = answer { keys } else { Vec::new() };
+    let reply =
+        request.execute_on_partition(partition(slot), KeyspaceCommand::KeysInSlot { slot, limit }).await?;
+    let keys: Vec<Bytes> = if let Some(KeyspaceReply::Keys(keys)) = reply { keys } else { Vec::new() };
     Ok(Reply::Array(keys.into_iter().map(Reply::Bulk).collect()))
 }

@@ -1,4 +1,4 @@
-//! CLUSTER NODES: one line a member, in the format of Redis's cluster configuration file.
+//! CLUSTER NODES: one line for each node, in the format of Redis's cluster configuration file.
 //!
 //! ```text
 //! id host:port@cport flags primary ping-sent pong-received epoch link-state slot-range ...
@@ -7,17 +7,19 @@
 use predis_router::{NodeInfo, Topology};
 use predis_types::{Epoch, NodeId};
 
-/// The lines; `me` is the node that is asked, and `config_epoch` its own.
+/// Returns the text of CLUSTER NODES. `this_node` is the node that replies, and `config_epoch` is its config epoch.
 ///
-/// Redis's cluster bus does not exist here, but clients insist on its port: as in Redis it is the RESP port +
-/// 10000, wrapped where there is no such port, and nothing listens on it. Every member is listed as a master,
-/// because each partition has a primary and replicas of its own and a line has room for only one role.
-pub(super) fn lines(topology: &Topology, me: NodeId, config_epoch: u64) -> String {
+/// Predis does not have Redis's gossip protocol, but clients expect its port in each line. As in Redis, the port shown
+/// is the RESP port plus 10000, here wrapping around on overflow. Nothing listens on it.
+///
+/// Every node is listed as a master. A node is the primary of some partitions and a replica of others, and a line can
+/// show only one role.
+pub(super) fn format_nodes(topology: &Topology, this_node: NodeId, config_epoch: u64) -> String {
     let mut ranges = topology.primary_ranges();
     let mut lines = String::new();
     for (id, info) in &topology.nodes {
-        let epoch = if *id == me { config_epoch } else { epoch_of(topology, *id).0 };
-        lines.push_str(&line(*id, info, me, epoch));
+        let epoch = if *id == this_node { config_epoch } else { highest_epoch(topology, *id).0 };
+        lines.push_str(&format_node(*id, info, this_node, epoch));
         for (start, end) in ranges.remove(id).unwrap_or_default() {
             let range = if start == end { format!(" {start}") } else { format!(" {start}-{end}") };
             lines.push_str(&range);
@@ -27,21 +29,22 @@ pub(super) fn lines(topology: &Topology, me: NodeId, config_epoch: u64) -> Strin
     lines
 }
 
-/// The greatest epoch in which it is primary of anything.
-fn epoch_of(topology: &Topology, node: NodeId) -> Epoch {
-    let own = topology.owners.iter().filter(|owner| owner.primary == Some(node));
-    own.map(|owner| owner.epoch).max().unwrap_or_default()
+/// Returns the highest epoch among the partitions that `node` is the primary of, or 0 if there are none.
+fn highest_epoch(topology: &Topology, node: NodeId) -> Epoch {
+    let owned = topology.owners.iter().filter(|owner| owner.primary == Some(node));
+    owned.map(|owner| owner.epoch).max().unwrap_or_default()
 }
 
-fn line(id: NodeId, info: &NodeInfo, me: NodeId, epoch: u64) -> String {
-    let flags = match (id == me, info.up) {
+/// Formats a node's line up to, but not including, its slot ranges.
+fn format_node(id: NodeId, info: &NodeInfo, this_node: NodeId, epoch: u64) -> String {
+    let flags = match (id == this_node, info.up) {
         (true, _) => "myself,master",
         (false, true) => "master",
         (false, false) => "master,fail",
     };
-    let link = if id == me || info.up { "connected" } else { "disconnected" };
-    let bus = info.resp.port.wrapping_add(10_000);
-    format!("{} {}@{bus} {flags} - 0 0 {epoch} {link}", id.to_cluster_hex(), info.resp)
+    let link = if id == this_node || info.up { "connected" } else { "disconnected" };
+    let bus_port = info.resp.port.wrapping_add(10_000);
+    format!("{} {}@{bus_port} {flags} - 0 0 {epoch} {link}", id.to_cluster_hex(), info.resp)
 }
 
 #[cfg(test)]
@@ -51,7 +54,7 @@ mod tests {
     use predis_types::{ClusterId, PartitionCount};
 
     #[test]
-    fn a_line_has_redis_s_fields() {
+    fn lines_have_the_same_fields_as_in_redis() {
         let mut topology = Topology::empty(ClusterId(1), PartitionCount::new(4).unwrap());
         for (id, up) in [(1, true), (2, true), (3, false)] {
             let resp = Endpoint::new(format!("10.0.0.{id}"), 7000);
@@ -66,6 +69,6 @@ mod tests {
             format!("{} 10.0.0.2:7000@17000 myself,master - 0 0 13 connected 4096-8191", id(2)),
             format!("{} 10.0.0.3:7000@17000 master,fail - 0 0 0 disconnected", id(3)),
         ];
-        assert_eq!(lines(&topology, NodeId(2), 13).lines().collect::<Vec<_>>(), expected);
+        assert_eq!(format_nodes(&topology, NodeId(2), 13).lines().collect::<Vec<_>>(), expected);
     }
 }

@@ -1,9 +1,10 @@
-//! PING, ECHO, HELLO, AUTH, SELECT, QUIT, RESET.
+//! PING, ECHO, HELLO, AUTH, SELECT, QUIT and RESET.
 //!
-//! Who a connection is, the node's register of users says; what a token is good for is not known here.
+//! AUTH and HELLO leave the verification of tokens to [`predis_access`], and store the resulting identity in the
+//! session.
 
-use super::client::valid_label;
-use super::{Request, is};
+use super::client::parse_label;
+use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
 use bytes::Bytes;
@@ -12,8 +13,10 @@ use predis_resp::{CommandId, Protocol, Reply, parse_integer};
 use predis_types::Secret;
 use std::sync::Arc;
 
+/// Executes one of the connection commands of this module.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
-    let (session, args) = (request.session, request.args);
+    let session = request.session;
+    let args = request.args;
     match request.spec.id {
         CommandId::Ping if session.is_in_subscriber_mode() => ping(args).map(|_| {
             Reply::Array(vec![Reply::text("pong"), Reply::Bulk(args.get(1).cloned().unwrap_or_default())])
@@ -36,13 +39,14 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             context.tracking.leave(session);
             context.channels.leave(session);
             let reset = session.reset(context.access.anonymous(), context.clock.mono_us());
-            reset.map_err(|over| too_many(request, DEFAULT_USER, over))?;
+            reset.map_err(|error| connection_quota_error(request, DEFAULT_USER, error))?;
             Ok(Reply::simple("RESET"))
         }
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
+/// Executes `PING [message]`.
 fn ping(args: &[Bytes]) -> Result<Reply, Error> {
     match args {
         [_] => Ok(Reply::simple("PONG")),
@@ -51,7 +55,8 @@ fn ping(args: &[Bytes]) -> Result<Reply, Error> {
     }
 }
 
-/// `AUTH [user] token`, the arguments behind the name. A token alone is as good: it belongs to one user.
+/// Executes `AUTH [user] token`; `args` excludes the command name. The user name is optional because a token belongs to
+/// exactly one user.
 fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
     let (user, token) = match args {
         [token] => (None, token),
@@ -59,47 +64,55 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
         _ => return Err(Error::Syntax),
     };
     let access = &request.server.context.access;
-    let named = user.map(|user| String::from_utf8_lossy(user));
-    match access.authenticate(named.as_deref(), token) {
-        Ok(identity) => become_somebody(request, identity, token),
-        Err(_) if named.is_none() && !access.required() => Err(Error::NoPassword),
-        Err(wrong) => {
-            // A token where the name belongs is a mistake that must not end in a log.
-            let user =
-                named.filter(|user| access.authenticate(None, user.as_bytes()).is_err()).unwrap_or_default();
+    let user_name = user.map(|user| String::from_utf8_lossy(user));
+    match access.authenticate(user_name.as_deref(), token) {
+        Ok(identity) => log_in(request, identity, token),
+        Err(_) if user_name.is_none() && !access.required() => Err(Error::NoPassword),
+        Err(error) => {
+            // If the client sent a valid token in place of the user name, keep the token out of the log.
+            let user = user_name
+                .filter(|user| access.authenticate(None, user.as_bytes()).is_err())
+                .unwrap_or_default();
             request.server.refused(request.session, Reason::Auth, request.spec.name, &user);
-            Err(wrong.into())
+            Err(error.into())
         }
     }
 }
 
-/// Notes whose connection it would have been; by itself it is still who it was.
-fn too_many(request: &Request<'_>, user: &str, over: OverQuota) -> Error {
+/// Records in the ACL log that `user` was denied a connection by the tenant's quota, and returns the error. The name is
+/// passed in because the session has not taken on that user's identity.
+fn connection_quota_error(request: &Request<'_>, user: &str, error: OverQuota) -> Error {
     request.server.refused(request.session, Reason::Quota, "connections", user);
-    over.into()
+    error.into()
 }
 
-/// Acts as whoever the token belongs to from now on.
-fn become_somebody(request: &Request<'_>, identity: Arc<Identity>, token: &Bytes) -> Result<(), Error> {
-    let (session, context) = (request.session, &request.server.context);
-    let presented = (!identity.proves_nothing()).then(|| Secret::new(String::from_utf8_lossy(token)));
+/// Switches the connection to `identity`, which `token` has authenticated.
+fn log_in(request: &Request<'_>, identity: Arc<Identity>, token: &Bytes) -> Result<(), Error> {
+    let session = request.session;
+    let context = &request.server.context;
+    let secret = (!identity.is_anonymous()).then(|| Secret::new(String::from_utf8_lossy(token)));
     if session.tenant() != identity.tenant {
-        // What it was to be told is of keys that are not its own any more.
+        // Tracked keys and subscriptions belong to the previous tenant.
         context.tracking.leave(session);
         context.channels.leave(session);
     }
-    session.assume(identity.clone()).map_err(|over| too_many(request, &identity.user, over))?;
-    session.set_token(presented);
-    // It may have been revoked between the question and now, when nobody saw that it concerned this connection.
+    session
+        .assume(identity.clone())
+        .map_err(|error| connection_quota_error(request, &identity.user, error))?;
+    session.set_token(secret);
+    // The token may have been revoked after it was verified but before the session took on the identity. The sweep that
+    // closes revoked connections would have missed this one, so check again.
     context.access.still(&identity).map(|_| ()).ok_or_else(|| {
         session.kill();
         WrongPass.into()
     })
 }
 
-/// `HELLO [protover [AUTH user password] [SETNAME name]]`: all of it or, with an error, nothing.
+/// Executes `HELLO [protover [AUTH user password] [SETNAME name]]`. If any part fails, the protocol and the name stay
+/// unchanged.
 fn hello(request: &Request<'_>) -> Result<Reply, Error> {
-    let (session, args) = (request.session, request.args);
+    let session = request.session;
+    let args = request.args;
     let protocol = match args.get(1) {
         None => session.protocol(),
         Some(version) => match parse_integer(version).ok_or(Error::ProtocolNotAnInteger)? {
@@ -108,24 +121,26 @@ fn hello(request: &Request<'_>) -> Result<Reply, Error> {
             _ => return Err(Error::UnknownProtocol),
         },
     };
-    let (mut name, mut login) = (None, None);
+    let mut name = None;
+    let mut credentials = None;
     let mut options = args.get(2..).unwrap_or_default();
     loop {
         options = match options {
             [] => break,
-            [option, user, password, rest @ ..] if is(option, "AUTH") => {
-                login = Some([user.clone(), password.clone()]);
+            [option, user, password, rest @ ..] if is_keyword(option, "AUTH") => {
+                credentials = Some([user.clone(), password.clone()]);
                 rest
             }
-            [option, given, rest @ ..] if is(option, "SETNAME") => {
-                name = Some(valid_label(given, "Client names")?);
+            [option, value, rest @ ..] if is_keyword(option, "SETNAME") => {
+                name = Some(parse_label(value, "Client names")?);
                 rest
             }
             [option, ..] => return Err(Error::HelloOption(quoted(option))),
         }
     }
-    if let Some(login) = login {
-        auth(request, &login)?;
+    // Apply the options only after all of them have been parsed, so that a syntax error changes nothing.
+    if let Some(credentials) = credentials {
+        auth(request, &credentials)?;
     }
     if session.identity().is_none() {
         return Err(Error::HelloNotAuthenticated);
@@ -134,26 +149,27 @@ fn hello(request: &Request<'_>) -> Result<Reply, Error> {
         session.labels().name = name;
     }
     session.set_protocol(protocol);
-    Ok(greeting(request, protocol))
+    Ok(hello_reply(request, protocol))
 }
 
-/// What a server calls itself: whoever comes by the proxy is told of no cluster.
-pub(super) fn mode(listener_kind: ListenerKind) -> &'static str {
+/// Returns the mode that HELLO and INFO report. The proxy listener presents itself as a standalone Redis.
+pub(super) fn server_mode(listener_kind: ListenerKind) -> &'static str {
     match listener_kind {
         ListenerKind::Cluster => "cluster",
         ListenerKind::Proxy => "standalone",
     }
 }
 
-fn greeting(request: &Request<'_>, protocol: Protocol) -> Reply {
+/// Builds the reply to HELLO.
+fn hello_reply(request: &Request<'_>, protocol: Protocol) -> Reply {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
     Reply::Map(vec![
-        // Clients look for this name; INFO tells what the server really is.
+        // Clients check for this name. INFO reports the real one as `server_name`.
         (Reply::text("server"), Reply::text("redis")),
         (Reply::text("version"), Reply::text(predis_script::REDIS_VERSION)),
         (Reply::text("proto"), Reply::Integer(version)),
         (Reply::text("id"), Reply::Integer(request.session.id as i64)),
-        (Reply::text("mode"), Reply::text(mode(request.session.listener))),
+        (Reply::text("mode"), Reply::text(server_mode(request.session.listener))),
         (Reply::text("role"), Reply::text("master")),
         (Reply::text("modules"), Reply::Array(Vec::new())),
     ])

@@ -1,6 +1,9 @@
-//! PREDIS.RING and PREDIS.LOOKUP: programs on this machine get batches of strings in memory that they share with the node.
+//! PREDIS.RING and PREDIS.LOOKUP, which deliver batches of string values to programs on the node's machine.
+//!
+//! A program first creates a *ring*, a buffer in host or GPU memory that it shares with the node. Each lookup then
+//! writes one fixed-size *row* per key into the ring.
 
-use super::{Request, is};
+use super::{Request, is_keyword};
 use crate::error::Error;
 use bytes::Bytes;
 use predis_device::Ring;
@@ -13,46 +16,55 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-/// How many keys a look-up may have, and how many bytes of them.
+/// The maximum number of keys in one lookup.
 const MAX_KEYS: usize = 1 << 18;
-const MAX_KEYS_BYTES: usize = 12 << 20;
+/// The maximum total size of the keys in one lookup, including their padding.
+const MAX_TOTAL_KEY_BYTES: usize = 12 << 20;
 
-/// So many keys of other nodes are asked for at a time.
-const UPSTREAM_KEYS: usize = 4096;
+/// Roughly how many keys are fetched from other nodes with one MGET.
+const REMOTE_BATCH_KEYS: usize = 4096;
 
-fn broken(rule: impl ToString) -> Error {
-    Error::Consumer(rule.to_string())
+/// Wraps a message in the error type of PREDIS.RING and PREDIS.LOOKUP.
+fn consumer_error(message: impl ToString) -> Error {
+    Error::Consumer(message.to_string())
 }
 
-fn number(arg: &[u8], what: &str, range: RangeInclusive<u64>) -> Result<u64, Error> {
+/// Parses an integer argument that must be within `range`. The error message calls the argument `name`.
+fn parse_in_range(arg: &[u8], name: &str, range: RangeInclusive<u64>) -> Result<u64, Error> {
     let number = parse_integer(arg).ok_or(Error::NotAnInteger)?;
-    let within = u64::try_from(number).ok().filter(|number| range.contains(number));
-    within.ok_or_else(|| broken(format!("{what} must be {} to {}, got {number}", range.start(), range.end())))
+    let in_range = u64::try_from(number).ok().filter(|number| range.contains(number));
+    in_range.ok_or_else(|| {
+        consumer_error(format!("{name} must be between {} and {}, got {number}", range.start(), range.end()))
+    })
 }
 
-/// `PREDIS.RING bytes [HOST]`: where it lies, its handle, and the GPU's PCI address.
+/// Executes `PREDIS.RING bytes [HOST]`, which creates the connection's ring. The reply holds the ring's location
+/// (`cuda` or `host`), the handle by which the client maps it, and the GPU's PCI address.
 pub(super) async fn ring(&Request { server, session, args, .. }: &Request<'_>) -> Result<Reply, Error> {
     if !session.is_local.load(Relaxed) {
-        return Err(broken("a ring is for programs on the node's machine: connect to its unixsocket"));
+        return Err(consumer_error(
+            "PREDIS.RING is only available on the node's machine: connect to the node's unixsocket",
+        ));
     }
     if session.ring.load().is_some() {
-        return Err(broken("this connection has a ring already"));
+        return Err(consumer_error("this connection already has a ring"));
     }
     let device = match &args[2..] {
         [] => server.context.engine.partitions.device(),
-        [option] if is(option, "HOST") => None,
+        [option] if is_keyword(option, "HOST") => None,
         _ => return Err(Error::Syntax),
     };
-    let bytes = number(&args[1], "the bytes of a ring", 1..=1 << 40)?;
-    let (ring, handle) = server.context.rings.open(bytes, device).await.map_err(broken)?;
+    let bytes = parse_in_range(&args[1], "the ring size in bytes", 1..=1 << 40)?;
+    let (ring, handle) = server.context.rings.open(bytes, device).await.map_err(consumer_error)?;
     session.ring.store(Some(Arc::new(ring)));
-    let (place, bus_id) =
+    let (location, bus_id) =
         device.map_or(("host", String::new()), |device| ("cuda", device.about().bus_id.clone()));
-    Ok(Reply::Array(vec![Reply::text(place), Reply::Bulk(handle), Reply::Bulk(bus_id.into())]))
+    Ok(Reply::Array(vec![Reply::text(location), Reply::Bulk(handle), Reply::Bulk(bus_id.into())]))
 }
 
-/// `PREDIS.LOOKUP offset row-bytes key-lengths keys`: the strings' lengths, once their rows are in the ring.
-pub(super) async fn look_up(request: &Request<'_>) -> Result<Reply, Error> {
+/// Executes `PREDIS.LOOKUP offset row-bytes key-lengths keys`. Writes each key's value to its row in the ring, and then
+/// replies with the lengths of the values.
+pub(super) async fn lookup(request: &Request<'_>) -> Result<Reply, Error> {
     let &Request { server, session, args, .. } = request;
     if session.database() != predis_types::Database::FIRST {
         return Err(Error::Plain("PREDIS.LOOKUP reads database 0 only"));
@@ -60,22 +72,26 @@ pub(super) async fn look_up(request: &Request<'_>) -> Result<Reply, Error> {
     let ring = session
         .ring
         .load_full()
-        .ok_or_else(|| broken("this connection has no ring: send PREDIS.RING first"))?;
-    let offset = number(&args[1], "the offset", 0..=ring.bytes())?;
-    let row_bytes = number(&args[2], "the bytes of a row", 0..=Ring::MAX_ROW_BYTES.into())? as u32;
-    let (count, bytes) = (args[3].len() / 2, args[4].len());
-    if count > MAX_KEYS || bytes > MAX_KEYS_BYTES {
-        return Err(broken(format!(
-            "a look-up may have {MAX_KEYS} keys in {MAX_KEYS_BYTES} bytes, got {count} in {bytes}"
+        .ok_or_else(|| consumer_error("this connection has no ring: send PREDIS.RING first"))?;
+    let offset = parse_in_range(&args[1], "the offset", 0..=ring.bytes())?;
+    let row_bytes = parse_in_range(&args[2], "the row size in bytes", 0..=Ring::MAX_ROW_BYTES.into())? as u32;
+    // Each key length is a `u16`.
+    let count = args[3].len() / 2;
+    let bytes = args[4].len();
+    if count > MAX_KEYS || bytes > MAX_TOTAL_KEY_BYTES {
+        return Err(consumer_error(format!(
+            "a lookup is limited to {MAX_KEYS} keys and {MAX_TOTAL_KEY_BYTES} bytes of keys, \
+             got {count} keys and {bytes} bytes"
         )));
     }
-    let keys = Keys::new(args[3].clone(), args[4].clone()).map_err(broken)?;
+    let keys = Keys::new(args[3].clone(), args[4].clone()).map_err(consumer_error)?;
     let rows = ring.rows(offset, row_bytes, count).ok_or_else(|| {
-        broken(format!(
-            "{count} rows of {row_bytes} bytes from {offset} on do not fit a ring of {}",
+        consumer_error(format!(
+            "{count} rows of {row_bytes} bytes at offset {offset} do not fit in the ring of {} bytes",
             ring.bytes()
         ))
     })?;
+    // With a row size of 0, the client only wants the lengths.
     let rows = Some(rows).filter(|_| row_bytes > 0);
     let by_device = rows.is_none() || ring.is_on_device();
     let mut found = server
@@ -84,39 +100,46 @@ pub(super) async fn look_up(request: &Request<'_>) -> Result<Reply, Error> {
         .executor
         .look_up((session.tenant(), session.home()), &keys, (by_device, rows))
         .await;
-    let (by_host, elsewhere) = (found.rows.len(), found.elsewhere.len());
-    for (sum, keys) in server.looked_up.iter().zip([count - by_host - elsewhere, by_host, elsewhere]) {
-        sum.fetch_add(keys as u64, Relaxed);
+    let from_host = found.rows.len();
+    let remote = found.elsewhere.len();
+    for (counter, keys) in server.looked_up.iter().zip([count - from_host - remote, from_host, remote]) {
+        counter.fetch_add(keys as u64, Relaxed);
     }
-    if let Some(error) = ask_others(request, &keys, &mut found).await? {
+    if let Some(error) = fetch_remote_keys(request, &keys, &mut found).await? {
         return Ok(error);
     }
+    // Write the rows that the device has not written itself.
     if let Some(rows) = rows {
         found.rows.sort_unstable_by_key(|(row, _)| *row);
-        ring.fill(rows, &found.rows).await.map_err(broken)?;
+        ring.fill(rows, &found.rows).await.map_err(consumer_error)?;
     }
     Ok(Reply::Bulk(found.lengths.into_iter().flat_map(i32::to_le_bytes).collect()))
 }
 
-/// Gets the keys of other nodes as the proxy does; the error that one of them gave.
-async fn ask_others(request: &Request<'_>, keys: &Keys, found: &mut Found) -> Result<Option<Reply>, Error> {
+/// Fetches the keys that other nodes serve, as the proxy does, and adds their values to `found`. If a node replies with
+/// an error, returns that reply.
+async fn fetch_remote_keys(
+    request: &Request<'_>,
+    keys: &Keys,
+    found: &mut Found,
+) -> Result<Option<Reply>, Error> {
     let slot = |index: &usize| request.session.home().is_none().then(|| key_slot(keys.get(*index)));
     let mut indexes = std::mem::take(&mut found.elsewhere);
     indexes.sort_by_cached_key(slot);
-    let mut left = &indexes[..];
-    while let Some(last) = left.get(UPSTREAM_KEYS).or(left.last()) {
-        // The keys of a slot stay together: they may have changed together.
-        let (some, later) = left.split_at(left.partition_point(|index| slot(index) <= slot(last)));
+    let mut remaining = &indexes[..];
+    while let Some(last) = remaining.get(REMOTE_BATCH_KEYS).or(remaining.last()) {
+        // Keep the keys of a slot in one batch: they may have been written atomically, so they must be read atomically.
+        let (batch, rest) = remaining.split_at(remaining.partition_point(|index| slot(index) <= slot(last)));
         let args: Vec<Bytes> =
-            ["MGET".into()].into_iter().chain(some.iter().map(|index| keys.shared(*index))).collect();
-        let strings = match request.server.proxy.upstream(request.session)?.call(&args).await {
-            Reply::Array(strings) => strings,
+            ["MGET".into()].into_iter().chain(batch.iter().map(|index| keys.shared(*index))).collect();
+        let values = match request.server.proxy.upstream(request.session)?.call(&args).await {
+            Reply::Array(values) => values,
             error => return Ok(Some(error)),
         };
-        for (index, string) in some.iter().zip(strings) {
-            found.put(*index, if let Reply::Bulk(string) = string { Some(string) } else { None });
+        for (index, value) in batch.iter().zip(values) {
+            found.put(*index, if let Reply::Bulk(value) = value { Some(value) } else { None });
         }
-        left = later;
+        remaining = rest;
     }
     Ok(None)
 }

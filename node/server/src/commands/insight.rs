@@ -1,22 +1,24 @@
-//! SLOWLOG, LATENCY, MONITOR, MEMORY STATS and PREDIS.TRACE.
+//! Diagnostic commands: SLOWLOG, LATENCY, MONITOR, MEMORY STATS and PREDIS.TRACE.
 
-use super::{Request, is, text};
+use super::{Request, is_keyword, verbatim};
 use crate::{error::Error, process};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
 use predis_types::{TraceParent, lock};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-/// The one event that LATENCY knows.
-const EVENT: &str = "command";
+/// The only event that LATENCY reports: the execution of a command.
+const LATENCY_EVENT: &str = "command";
 
+/// Executes SLOWLOG GET, LEN or RESET. A user sees and resets only the entries of their own tenant.
 pub(super) fn slowlog(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
-    let (log, tenant) = (&mut lock(&server.insight.slow).log, session.tenant());
-    let own = log.iter().filter(|(of, _)| *of == tenant).map(|(_, entry)| entry);
+    let log = &mut lock(&server.insight.slow).log;
+    let tenant = session.tenant();
+    let entries = log.iter().filter(|(owner, _)| *owner == tenant).map(|(_, entry)| entry);
     let count = match (spec.id, &args[2..]) {
-        (CommandId::SlowlogLen, _) => return Ok(Reply::Integer(own.count() as i64)),
+        (CommandId::SlowlogLen, _) => return Ok(Reply::Integer(entries.count() as i64)),
         (CommandId::SlowlogReset, _) => {
-            log.retain(|(of, _)| *of != tenant);
+            log.retain(|(owner, _)| *owner != tenant);
             return Ok(Reply::ok());
         }
         (_, []) => 10,
@@ -25,62 +27,74 @@ pub(super) fn slowlog(&Request { server, session, spec, args }: &Request<'_>) ->
             .ok_or(Error::Plain("count should be greater than or equal to -1"))?,
         _ => return Err(Error::Syntax),
     };
-    Ok(Reply::Array(own.take(count.try_into().unwrap_or(usize::MAX)).cloned().collect()))
+    // A count of -1 does not convert to `usize`, and means all entries.
+    Ok(Reply::Array(entries.take(count.try_into().unwrap_or(usize::MAX)).cloned().collect()))
 }
 
+/// Executes a LATENCY subcommand. The measurements cover all tenants, so the user needs cluster scope.
 pub(super) fn latency(request: &Request<'_>) -> Result<Reply, Error> {
-    request.ensure_of_cluster()?;
-    let (mut slow, asked) = (lock(&request.server.insight.slow), &request.args[2..]);
-    let is_asked = |name: &str| {
-        asked.is_empty()
-            || asked
-                .iter()
-                .any(|arg| is(arg, name) || name.split('|').next().is_some_and(|family| is(arg, family)))
+    request.require_cluster_scope()?;
+    let mut slow = lock(&request.server.insight.slow);
+    let names = &request.args[2..];
+    // No names means everything, and the name of a container command selects all of its subcommands.
+    let is_requested = |name: &str| {
+        names.is_empty()
+            || names.iter().any(|arg| {
+                is_keyword(arg, name)
+                    || name.split('|').next().is_some_and(|container| is_keyword(arg, container))
+            })
     };
-    let numbers = |numbers: &[i64]| numbers.iter().copied().map(Reply::Integer).collect::<Vec<_>>();
+    let integers = |values: &[i64]| values.iter().copied().map(Reply::Integer).collect::<Vec<_>>();
     Ok(match request.spec.id {
         CommandId::LatencyLatest => {
-            let latest = slow
-                .spikes
-                .back()
-                .map(|&[at, ms]| [vec![Reply::text(EVENT)], numbers(&[at, ms, slow.worst_ms])].concat());
+            let latest = slow.spikes.back().map(|&[at, ms]| {
+                [vec![Reply::text(LATENCY_EVENT)], integers(&[at, ms, slow.worst_ms])].concat()
+            });
             Reply::Array(latest.map(Reply::Array).into_iter().collect())
         }
         CommandId::LatencyHistory => Reply::Array(
             slow.spikes
                 .iter()
-                .filter(|_| is_asked(EVENT))
-                .map(|spike| Reply::Array(numbers(spike)))
+                .filter(|_| is_requested(LATENCY_EVENT))
+                .map(|spike| Reply::Array(integers(spike)))
                 .collect(),
         ),
-        CommandId::LatencyReset if is_asked(EVENT) => {
+        CommandId::LatencyReset if is_requested(LATENCY_EVENT) => {
             slow.spikes.clear();
             Reply::Integer(std::mem::take(&mut slow.worst_ms).min(1))
         }
         CommandId::LatencyReset => Reply::Integer(0),
         CommandId::LatencyDoctor => {
-            text(match (request.server.context.tunables.slow.spike_ms.load(Relaxed), slow.spikes.len()) {
-                (0, 0) => {
-                    "Spikes are not noted: CONFIG SET latency-monitor-threshold <milliseconds>.\n".to_owned()
-                }
-                (_, count) => format!(
-                    "{count} seconds had spikes, the worst of {} ms. SLOWLOG GET has the commands.\n",
+            let is_disabled = request.server.context.tunables.slow.spike_ms.load(Relaxed) == 0;
+            let count = slow.spikes.len();
+            verbatim(if is_disabled && count == 0 {
+                "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold \
+                 <milliseconds>.\n"
+                    .to_owned()
+            } else {
+                format!(
+                    "Latency spikes recorded: {count} (at most one per second). Worst: {} ms. Use SLOWLOG \
+                     GET to see slow commands.\n",
                     slow.worst_ms
-                ),
+                )
             })
         }
+        // The remaining subcommand is LATENCY HISTOGRAM.
         _ => Reply::Map(
             CommandId::ALL
                 .iter()
-                .filter(|id| is_asked(id.name()))
+                .filter(|id| is_requested(id.name()))
                 .filter_map(|id| histogram(request, *id))
                 .collect(),
         ),
     })
 }
 
+/// Returns a command's entry in LATENCY HISTOGRAM, with cumulative counts in power-of-two buckets of microseconds.
+/// Returns `None` if no call of the command was measured.
 fn histogram(request: &Request<'_>, id: CommandId) -> Option<(Reply, Reply)> {
-    let (latency, mut calls) = (request.server.stats.latency(id), 0);
+    let latency = request.server.stats.latency(id);
+    let mut calls = 0;
     let buckets = (0..).zip(latency.buckets).filter(|(_, count)| *count > 0).map(|(bucket, count)| {
         calls += count as i64;
         (Reply::Integer(1 << bucket), Reply::Integer(calls))
@@ -91,28 +105,31 @@ fn histogram(request: &Request<'_>, id: CommandId) -> Option<(Reply, Reply)> {
     })
 }
 
+/// Executes MONITOR, which makes the connection receive the commands that its tenant executes.
 pub(super) fn monitor(&Request { server, session, .. }: &Request<'_>) -> Reply {
     session.is_monitor.store(true, Relaxed);
     server.insight.add_monitor(Arc::downgrade(session));
     Reply::ok()
 }
 
-/// Redis's fields, as far as they are measured.
+/// Executes MEMORY STATS for the client's tenant. Redis's fields that Predis does not measure are omitted.
 pub(super) fn memory_stats(request: &Request<'_>) -> Reply {
-    let (memory, tenant) = (&request.server.context.engine.memory, request.session.tenant());
-    let (keys, (own, copies)) = (
-        memory.stats(tenant).keys,
-        memory.budget(tenant).map_or((0, 0), |now| (now.used_bytes, now.replica_bytes)),
-    );
+    let memory = &request.server.context.engine.memory;
+    let tenant = request.session.tenant();
+    let keys = memory.stats(tenant).keys;
+    let budget = memory.budget(tenant);
+    let primary_bytes = budget.map_or(0, |budget| budget.used_bytes);
+    let replica_bytes = budget.map_or(0, |budget| budget.replica_bytes);
+    // The resident size of the process covers all tenants.
     let resident = process::resident_bytes()
-        .filter(|_| request.is_of_cluster())
+        .filter(|_| request.has_cluster_scope())
         .map(|bytes| ("allocator.resident", bytes));
     let fields = [
-        ("total.allocated", own + copies),
-        ("dataset.bytes", own),
-        ("copies.bytes", copies),
+        ("total.allocated", primary_bytes + replica_bytes),
+        ("dataset.bytes", primary_bytes),
+        ("copies.bytes", replica_bytes),
         ("keys.count", keys),
-        ("keys.bytes-per-key", own / keys.max(1)),
+        ("keys.bytes-per-key", primary_bytes / keys.max(1)),
     ];
     Reply::Map(
         fields
@@ -123,7 +140,7 @@ pub(super) fn memory_stats(request: &Request<'_>) -> Reply {
     )
 }
 
-/// What PREDIS.TRACE says; the connection keeps it.
+/// Parses the W3C `traceparent` argument of PREDIS.TRACE. The connection stores the result for its next command.
 pub(crate) fn trace_parent(args: &[Bytes]) -> Result<TraceParent, Error> {
     std::str::from_utf8(&args[1]).unwrap_or_default().parse().map_err(Error::Plain)
 }

@@ -1,16 +1,19 @@
-//! DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY: over the partitions whose primary this node is, as in Redis
-//! Cluster, one after another.
+//! DBSIZE, FLUSHALL, FLUSHDB, KEYS and RANDOMKEY.
+//!
+//! As in Redis Cluster, these commands cover only the partitions that this node is the primary of. They visit one
+//! partition at a time.
 
-use super::{Request, is};
+use super::{Request, is_keyword};
 use crate::error::Error;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
 use predis_resp::{CommandId, Reply};
 use predis_types::PartitionId;
 
+/// Executes DBSIZE, FLUSHALL, FLUSHDB, KEYS or RANDOMKEY.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
         CommandId::Dbsize => {
-            let counts = counts(request).await?;
+            let counts = key_counts(request).await?;
             Ok(Reply::Integer(counts.iter().map(|(_, count)| *count as i64).sum()))
         }
         CommandId::Flushall | CommandId::Flushdb => flush(request).await,
@@ -20,36 +23,35 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     }
 }
 
-/// How many keys each partition has.
-async fn counts(request: &Request<'_>) -> Result<Vec<(PartitionId, u64)>, Error> {
+/// Returns the number of keys in each partition that this node is the primary of.
+async fn key_counts(request: &Request<'_>) -> Result<Vec<(PartitionId, u64)>, Error> {
     let mut counts = Vec::new();
-    for partition in request.own_partitions() {
-        if let Some(KeyspaceReply::Count(count)) = request.ask(partition, KeyspaceCommand::Len).await? {
+    for partition in request.primary_partitions() {
+        if let Some(KeyspaceReply::Count(count)) =
+            request.execute_on_partition(partition, KeyspaceCommand::Len).await?
+        {
             counts.push((partition, count));
         }
     }
     Ok(counts)
 }
 
-/// `FLUSHALL [ASYNC|SYNC]`: either way the keys are gone when the reply is given, and freeing their memory
-/// keeps no partition locked.
+/// Executes `FLUSHALL [ASYNC|SYNC]` or `FLUSHDB [ASYNC|SYNC]`. The two modes behave alike: the keys are gone before the
+/// reply is sent, and no partition stays locked while their memory is freed.
 async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
     match &request.args[1..] {
         [] => {}
-        [mode] if is(mode, "ASYNC") || is(mode, "SYNC") => {}
+        [mode] if is_keyword(mode, "ASYNC") || is_keyword(mode, "SYNC") => {}
         _ => return Err(Error::Syntax),
     }
-    for partition in request.own_partitions() {
-        let flushed = request
-            .ask(
-                partition,
-                if request.spec.id == CommandId::Flushall {
-                    KeyspaceCommand::Flush
-                } else {
-                    KeyspaceCommand::FlushDatabase
-                },
-            )
-            .await;
+    for partition in request.primary_partitions() {
+        let command = if request.spec.id == CommandId::Flushall {
+            KeyspaceCommand::Flush
+        } else {
+            KeyspaceCommand::FlushDatabase
+        };
+        let flushed = request.execute_on_partition(partition, command).await;
+        // A flush with an unknown outcome may have taken effect, so a later WAIT must cover it too.
         if matches!(flushed, Ok(Some(_)) | Err(Error::Unacknowledged)) {
             request.session.note_writes(std::iter::once(partition));
         }
@@ -59,11 +61,12 @@ async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(Reply::ok())
 }
 
+/// Executes `KEYS pattern`, yielding to other tasks after each partition.
 async fn keys(request: &Request<'_>) -> Result<Reply, Error> {
     let mut found = Vec::new();
-    for partition in request.own_partitions() {
-        let work = KeyspaceCommand::Keys { pattern: request.args[1].clone() };
-        if let Some(KeyspaceReply::Keys(keys)) = request.ask(partition, work).await? {
+    for partition in request.primary_partitions() {
+        let command = KeyspaceCommand::Keys { pattern: request.args[1].clone() };
+        if let Some(KeyspaceReply::Keys(keys)) = request.execute_on_partition(partition, command).await? {
             found.extend(keys.into_iter().map(Reply::Bulk));
         }
         tokio::task::yield_now().await;
@@ -71,21 +74,22 @@ async fn keys(request: &Request<'_>) -> Result<Reply, Error> {
     Ok(Reply::Array(found))
 }
 
-/// A partition is drawn by how many keys it has; should they all have expired, the ones behind it are asked.
+/// Executes RANDOMKEY. A partition is chosen with a probability proportional to its number of keys. If all of its keys
+/// turn out to have expired, the following partitions are tried, wrapping around at the end.
 async fn random_key(request: &Request<'_>) -> Result<Reply, Error> {
-    let counts = counts(request).await?;
+    let counts = key_counts(request).await?;
     let total: u64 = counts.iter().map(|(_, count)| count).sum();
-    let mut drawn = request.server.context.random().checked_rem(total).unwrap_or(0);
-    let first = counts.iter().position(|(_, count)| {
-        let here = drawn < *count;
-        drawn = drawn.saturating_sub(*count);
-        here
+    let mut key_index = request.server.context.random().checked_rem(total).unwrap_or(0);
+    let chosen = counts.iter().position(|(_, count)| {
+        let is_here = key_index < *count;
+        key_index = key_index.saturating_sub(*count);
+        is_here
     });
-    let (before, behind) = counts.split_at(first.unwrap_or(0));
-    for (partition, count) in behind.iter().chain(before) {
+    let (before, rest) = counts.split_at(chosen.unwrap_or(0));
+    for (partition, count) in rest.iter().chain(before) {
         if *count > 0
             && let Some(KeyspaceReply::Key(Some(key))) =
-                request.ask(*partition, KeyspaceCommand::RandomKey).await?
+                request.execute_on_partition(*partition, KeyspaceCommand::RandomKey).await?
         {
             return Ok(Reply::Bulk(key));
         }

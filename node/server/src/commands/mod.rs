@@ -1,6 +1,7 @@
-//! The commands that this node carries out itself, one file a family, and how a request finds its own.
+//! The commands that the server executes itself, with one module for each family of commands.
 //!
-//! Commands on keys are not here: shards carry them out.
+//! [`run`] dispatches a request to its module. Commands on individual keys are not here: the engine executes them on a
+//! shard.
 
 mod acl;
 mod client;
@@ -37,68 +38,75 @@ use predis_resp::{CommandId, CommandSpec, Reply, find, help_reply};
 use predis_types::{PartitionId, Slot};
 use std::sync::Arc;
 
-/// A request that this node carries out, its arity checked.
+/// A command that the server executes itself. Its arity has already been checked.
 pub(super) struct Request<'a> {
+    /// The server that received the command.
     pub(super) server: &'a Arc<Server>,
+    /// The state of the client's connection.
     pub(super) session: &'a Arc<Session>,
+    /// The command's entry in the command table.
     pub(super) spec: &'static CommandSpec,
-    /// The name first.
+    /// The arguments, starting with the command name.
     pub(super) args: &'a [Bytes],
 }
 
 impl Request<'_> {
-    /// The partitions that may have keys of the tenant and whose primary this node is, ascending, by the state as last
-    /// applied here.
-    fn own_partitions(&self) -> Vec<PartitionId> {
-        let (me, topology) = (Some(self.server.context.node()), self.server.context.topology.load());
-        let home = self.session.home();
-        let owned = |id: &PartitionId| topology.owner(*id).is_some_and(|owner| owner.primary == me);
-        let has_keys = |id: &PartitionId| home.is_none_or(|home| home == *id);
-        topology.partitions.iter().filter(|id| has_keys(id) && owned(id)).collect()
+    /// Returns, in ascending order, the partitions that this node is the primary of and that can hold keys of the
+    /// client's tenant. The result follows the topology that was last applied on this node.
+    fn primary_partitions(&self) -> Vec<PartitionId> {
+        let this_node = Some(self.server.context.node());
+        let topology = self.server.context.topology.load();
+        let colocated = self.session.home();
+        let is_primary =
+            |id: &PartitionId| topology.owner(*id).is_some_and(|owner| owner.primary == this_node);
+        let may_have_keys = |id: &PartitionId| colocated.is_none_or(|colocated| colocated == *id);
+        topology.partitions.iter().filter(|id| may_have_keys(id) && is_primary(id)).collect()
     }
 
-    /// Refuses what concerns more than the user's own tenant, unless that is the default one, whose users look after
-    /// the cluster.
-    fn ensure_of_cluster(&self) -> Result<(), Error> {
-        if self.is_of_cluster() {
+    /// Rejects the command with `NOPERM` unless the user has cluster scope. Commands call this before they read or
+    /// change anything that tenants share.
+    fn require_cluster_scope(&self) -> Result<(), Error> {
+        if self.has_cluster_scope() {
             return Ok(());
         }
         Err(Error::OtherTenants { user: self.session.user(), command: self.spec.name })
     }
 
-    fn is_of_cluster(&self) -> bool {
+    /// Returns true if the user belongs to the default tenant, whose users administer the whole cluster.
+    fn has_cluster_scope(&self) -> bool {
         self.session.identity().as_ref().is_some_and(|identity| identity.is_of_cluster())
     }
 
-    /// What a refusal of work on all of a partition means.
-    fn refused(&self, refused: Rejection, partition: PartitionId) -> Error {
+    /// Converts the rejection of a command on a whole partition into the client's error. The command has no key, so a
+    /// `MOVED` error names the partition's first slot.
+    fn partition_error(&self, rejection: Rejection, partition: PartitionId) -> Error {
         let topology = self.server.context.topology.load();
         let slot = Slot::new(topology.partitions.slots_of(partition).start);
-        slot.map_or(Error::NotServed, |slot| refusal(refused, slot, partition, &topology))
+        slot.map_or(Error::NotServed, |slot| refusal(rejection, slot, partition, &topology))
     }
 
-    /// Asks the shard of a partition; `None` when the partition is another node's by now.
-    async fn ask(
+    /// Executes a keyspace command on one partition. Returns `None` if the partition has moved to another node.
+    async fn execute_on_partition(
         &self,
         partition: PartitionId,
-        work: KeyspaceCommand,
+        command: KeyspaceCommand,
     ) -> Result<Option<KeyspaceReply>, Error> {
         match self
             .server
             .context
             .engine
             .executor
-            .execute_on_keyspace(self.session.caller(), partition, work)
+            .execute_on_keyspace(self.session.caller(), partition, command)
             .await
         {
-            Ok(answer) => Ok(Some(answer)),
+            Ok(reply) => Ok(Some(reply)),
             Err(Rejection::Moved(_)) => Ok(None),
-            Err(refused) => Err(self.refused(refused, partition)),
+            Err(rejection) => Err(self.partition_error(rejection, partition)),
         }
     }
 }
 
-/// Carries out a request.
+/// Executes a request and returns its reply.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     use CommandId::*;
     match request.spec.id {
@@ -111,7 +119,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         PartitionFlush | PartitionFlushdb | PartitionKeys | PartitionLen | PartitionRandomkey
         | PartitionScan => partition::run(request).await,
         ClientTracking | ClientCaching | ClientTrackinginfo | ClientGetredir => tracking::run(request).await,
-        // Within a transaction, whose end has forgotten the watched keys.
+        // UNWATCH only gets here inside a transaction, and EXEC has already cleared the watched keys.
         Unwatch => Ok(Reply::ok()),
         ClientKill => client_kill::run(request),
         Command
@@ -129,7 +137,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | Readonly | Readwrite | Asking => cluster::run(request),
         ClusterCountkeysinslot | ClusterGetkeysinslot => cluster::run_in_slot(request).await,
         PredisRing => consumer::ring(request).await,
-        PredisLookup => consumer::look_up(request).await,
+        PredisLookup => consumer::lookup(request).await,
         SlowlogGet | SlowlogLen | SlowlogReset => insight::slowlog(request),
         LatencyDoctor | LatencyHistogram | LatencyHistory | LatencyLatest | LatencyReset => {
             insight::latency(request)
@@ -152,17 +160,18 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     }
 }
 
+/// Executes the HELP subcommand `spec` by listing the subcommands of its container command.
 fn help(spec: &CommandSpec) -> Result<Reply, Error> {
     let container = spec.name.split('|').next().and_then(|name| find(name.as_bytes()));
     container.map(help_reply).ok_or(Error::NotHere(spec.name))
 }
 
-/// Text for humans: verbatim in RESP3.
-fn text(text: impl Into<Bytes>) -> Reply {
+/// Builds a reply of human-readable text: a verbatim string in RESP3, a bulk string in RESP2.
+fn verbatim(text: impl Into<Bytes>) -> Reply {
     Reply::Verbatim { format: *b"txt", text: text.into() }
 }
 
-/// Whether an argument is this word, in whatever case.
-fn is(arg: &Bytes, word: &str) -> bool {
+/// Returns true if `arg` equals `word`, ignoring ASCII case.
+fn is_keyword(arg: &Bytes, word: &str) -> bool {
     arg.eq_ignore_ascii_case(word.as_bytes())
 }

@@ -1,7 +1,8 @@
-//! The parameters that CONFIG knows: what each is now, and how a new value of those that can be set is read.
+//! The parameters of CONFIG GET and CONFIG SET: how to read each one, and how to parse a new value.
 //!
-//! Only what has an effect can be set, and [`INERT`]. A parameter is here without that when clients read it and the answer is
-//! true. Knows nothing of how a change is carried out.
+//! A parameter is writable only if it has an effect in Predis, or is one of [`IGNORED_PARAMETERS`]. A read-only
+//! parameter is listed if clients ask for it and Predis has a truthful value for it. The `config` module applies the
+//! changes.
 
 use super::Request;
 use crate::context::NodeContext;
@@ -10,55 +11,60 @@ use crate::session::ListenerKind;
 use crate::tunables::LEAST_QUERY_BUFFER_BYTES;
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;
+use predis_router::Endpoint;
 use predis_types::limits::MAX_BULK_BYTES;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-/// A parameter that can be set, with its new value.
+/// A writable parameter with its new, validated value.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// The default tenant's budget on each node; `None` shares the node's. Agreed on by all nodes.
+    /// The default tenant's memory limit on each node. With `None`, the tenant shares the node's limit. Cluster-wide.
     MaxMemory(Option<u64>),
-    /// The default tenant's eviction policy. Agreed on by all nodes.
+    /// The eviction policy of the client's tenant. Cluster-wide.
     Policy(PolicyKind),
-    /// The most connections of this node.
+    /// The maximum number of client connections to this node.
     MaxClients(usize),
-    /// After how many seconds this node closes an idle connection.
+    /// The idle time, in seconds, after which this node closes a connection.
     Timeout(u64),
-    /// How many keys this node remembers readers of.
+    /// The maximum number of keys in this node's CLIENT TRACKING table.
     TrackedKeys(usize),
-    /// A number that this node goes by.
+    /// An integer setting of this node: a function that selects the field, and the new value.
     Number(fn(&NodeContext) -> &AtomicI64, i64),
-    /// How much a client of this node may send ahead of the replies that it reads, in bytes.
+    /// How many bytes of requests a client of this node may send ahead of the replies that it has read.
     QueryBuffer(usize),
-    /// From how many milliseconds of a script on this node answers BUSY.
-    Busy(u64),
-    /// Which keyspace notifications the tenant gets. Agreed on by all nodes.
+    /// How long a script may run, in milliseconds, before this node replies BUSY to the commands that wait for it.
+    BusyThreshold(u64),
+    /// The classes of keyspace notifications that the client's tenant receives. Cluster-wide.
     Notify(Classes),
-    /// Every how many seconds nodes save, if they do. Agreed on by all nodes.
+    /// The interval between automatic snapshots in seconds, or `None` for no periodic snapshots. Cluster-wide.
     Save(Option<u64>),
-    /// One of [`INERT`].
-    Inert(&'static str, i64),
+    /// The name and new value of one of [`IGNORED_PARAMETERS`].
+    Ignored(&'static str, i64),
 }
 
+/// Parses a parameter's new value. The error says what a valid value looks like.
 type Parse = fn(&str) -> Result<Change, String>;
 
-/// One parameter.
+/// A parameter of CONFIG GET and CONFIG SET.
 pub(super) struct Parameter {
+    /// The name, in lowercase.
     pub(super) name: &'static str,
-    /// Its value now.
+    /// Returns the current value.
     pub(super) get: fn(&Request<'_>) -> String,
-    /// Reads a new value, or says what one must look like. `None` when it cannot be set.
+    /// Parses a new value, or is `None` if the parameter is read-only.
     pub(super) parse: Option<Parse>,
 }
 
 impl Parameter {
-    const fn fixed(name: &'static str, get: fn(&Request<'_>) -> String) -> Parameter {
+    const fn read_only(name: &'static str, get: fn(&Request<'_>) -> String) -> Parameter {
         Parameter { name, get, parse: None }
     }
 }
 
-/// What tunes Redis's own structures, with its defaults. Programs set these, so they are kept and told; they have no effect.
-pub(super) const INERT: &[(&str, i64)] = &[
+/// The parameters that tune Redis's internals, with their defaults. They have no effect in Predis, but applications set
+/// them, so CONFIG SET stores their values and CONFIG GET returns them.
+pub(super) const IGNORED_PARAMETERS: &[(&str, i64)] = &[
     ("hash-max-listpack-entries", 128),
     ("hash-max-listpack-value", 64),
     ("hash-max-ziplist-entries", 128),
@@ -78,11 +84,13 @@ pub(super) const INERT: &[(&str, i64)] = &[
     ("zset-max-ziplist-value", 64),
 ];
 
-const fn busy(name: &'static str) -> Parameter {
+/// Defines `busy-reply-threshold` or its older name `lua-time-limit`. A value of 0, or one above the time limit of
+/// scripts, is replaced by that limit.
+const fn busy_threshold(name: &'static str) -> Parameter {
     let parse: Parse = |value| {
-        let most = predis_engine::SCRIPT_LIMIT_US / 1000;
+        let max_ms = predis_engine::SCRIPT_LIMIT_US / 1000;
         let ms = value.parse().map_err(|_| "argument must be a number of milliseconds")?;
-        Ok(Change::Busy(if ms == 0 { most } else { most.min(ms) }))
+        Ok(Change::BusyThreshold(if ms == 0 { max_ms } else { max_ms.min(ms) }))
     };
     Parameter {
         name,
@@ -91,29 +99,29 @@ const fn busy(name: &'static str) -> Parameter {
     }
 }
 
-/// All other parameters, by name.
+/// All parameters except [`IGNORED_PARAMETERS`], sorted by name.
 pub(super) static PARAMETERS: &[Parameter] = &[
-    Parameter::fixed("appendonly", |_| "no".to_owned()),
-    Parameter::fixed("bind", |request| listening(request).0),
-    busy("busy-reply-threshold"),
+    Parameter::read_only("appendonly", |_| "no".to_owned()),
+    Parameter::read_only("bind", |request| listen_address(request).host),
+    busy_threshold("busy-reply-threshold"),
     Parameter {
         name: "client-query-buffer-limit",
         get: |request| request.server.context.tunables.query_buffer_bytes().to_string(),
         parse: Some(parse_query_buffer),
     },
-    Parameter::fixed("cluster-enabled", |request| {
+    Parameter::read_only("cluster-enabled", |request| {
         if request.session.listener == ListenerKind::Proxy { "no" } else { "yes" }.to_owned()
     }),
-    Parameter::fixed("cluster-require-full-coverage", |_| "no".to_owned()),
-    Parameter::fixed("daemonize", |_| "no".to_owned()),
-    Parameter::fixed("databases", |_| predis_types::Database::COUNT.to_string()),
+    Parameter::read_only("cluster-require-full-coverage", |_| "no".to_owned()),
+    Parameter::read_only("daemonize", |_| "no".to_owned()),
+    Parameter::read_only("databases", |_| predis_types::Database::COUNT.to_string()),
     Parameter {
         name: "hll-sparse-max-bytes",
         get: |request| {
             request.server.context.engine.partitions.tuning.hll_sparse_max_bytes.load(Relaxed).to_string()
         },
         parse: Some(|value| {
-            parse_number(value, (0, i64::MAX), |context| {
+            parse_number(value, 0..=i64::MAX, |context| {
                 &context.engine.partitions.tuning.hll_sparse_max_bytes
             })
         }),
@@ -121,9 +129,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "latency-monitor-threshold",
         get: |request| request.server.context.tunables.slow.spike_ms.load(Relaxed).to_string(),
-        parse: Some(|value| parse_number(value, (0, 1 << 40), |context| &context.tunables.slow.spike_ms)),
+        parse: Some(|value| parse_number(value, 0..=1 << 40, |context| &context.tunables.slow.spike_ms)),
     },
-    busy("lua-time-limit"),
+    busy_threshold("lua-time-limit"),
     Parameter {
         name: "maxclients",
         get: |request| request.server.context.tunables.max_clients().to_string(),
@@ -134,7 +142,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         get: |request| max_memory(request).unwrap_or(0).to_string(),
         parse: Some(parse_max_memory),
     },
-    Parameter::fixed("maxmemory-clients", |_| "0".to_owned()),
+    Parameter::read_only("maxmemory-clients", |_| "0".to_owned()),
     Parameter { name: "maxmemory-policy", get: policy_name, parse: Some(parse_policy) },
     Parameter {
         name: "notify-keyspace-events",
@@ -155,9 +163,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
                 .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into())
         }),
     },
-    Parameter::fixed("port", |request| listening(request).1.to_string()),
-    Parameter::fixed("proto-max-bulk-len", |_| MAX_BULK_BYTES.to_string()),
-    Parameter::fixed("replicaof", |_| String::new()),
+    Parameter::read_only("port", |request| listen_address(request).port.to_string()),
+    Parameter::read_only("proto-max-bulk-len", |_| MAX_BULK_BYTES.to_string()),
+    Parameter::read_only("replicaof", |_| String::new()),
     Parameter {
         name: "save",
         get: |request| {
@@ -167,16 +175,16 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         },
         parse: Some(parse_save),
     },
-    Parameter::fixed("slaveof", |_| String::new()),
+    Parameter::read_only("slaveof", |_| String::new()),
     Parameter {
         name: "slowlog-log-slower-than",
         get: |request| request.server.context.tunables.slow.log_us.load(Relaxed).to_string(),
-        parse: Some(|value| parse_number(value, (-1, i64::MAX), |context| &context.tunables.slow.log_us)),
+        parse: Some(|value| parse_number(value, -1..=i64::MAX, |context| &context.tunables.slow.log_us)),
     },
     Parameter {
         name: "slowlog-max-len",
         get: |request| request.server.context.tunables.slow.log_len.load(Relaxed).to_string(),
-        parse: Some(|value| parse_number(value, (0, 10_000), |context| &context.tunables.slow.log_len)),
+        parse: Some(|value| parse_number(value, 0..=10_000, |context| &context.tunables.slow.log_len)),
     },
     Parameter {
         name: "stream-node-max-entries",
@@ -184,7 +192,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             request.server.context.engine.partitions.tuning.stream_node_max_entries.load(Relaxed).to_string()
         },
         parse: Some(|value| {
-            parse_number(value, (0, i64::MAX), |context| {
+            parse_number(value, 0..=i64::MAX, |context| {
                 &context.engine.partitions.tuning.stream_node_max_entries
             })
         }),
@@ -203,44 +211,44 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     },
 ];
 
-/// The parameter of this name, in whatever case.
-pub(super) fn named(name: &[u8]) -> Option<&'static Parameter> {
+/// Returns the entry of [`PARAMETERS`] called `name`, ignoring case.
+pub(super) fn find_parameter(name: &[u8]) -> Option<&'static Parameter> {
     PARAMETERS.iter().find(|parameter| parameter.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The host and the port that this node accepts connections on.
-pub(super) fn listening(request: &Request<'_>) -> (String, u16) {
+/// Returns the address of the listener that accepted the client, or an empty host and port 0 if it is not known.
+pub(super) fn listen_address(request: &Request<'_>) -> Endpoint {
     match request.server.listening[request.session.listener as usize].get() {
-        Some(addr) => (addr.ip().to_string(), addr.port()),
-        None => (String::new(), 0),
+        Some(addr) => Endpoint::new(addr.ip().to_string(), addr.port()),
+        None => Endpoint::new(String::new(), 0),
     }
 }
 
-/// The settings of the connection's tenant, as last agreed on and applied here.
-pub(super) fn settings(request: &Request<'_>) -> Option<TenantSettings> {
+/// Returns the settings of the client's tenant, from the cluster metadata that was last applied on this node.
+pub(super) fn tenant_settings(request: &Request<'_>) -> Option<TenantSettings> {
     let published = request.server.context.meta.published();
     published.state.tenants().get(&request.session.tenant()).map(|tenant| tenant.settings.clone())
 }
 
-/// What the tenant's keys may take on this node, in bytes.
+/// Returns the memory limit of the client's tenant on this node, in bytes: its own limit, or else the node's.
 pub(super) fn max_memory(request: &Request<'_>) -> Option<u64> {
-    let own = settings(request).and_then(|settings| settings.memory_bytes);
-    own.or_else(|| request.server.context.engine.memory.bytes())
+    let tenant_limit = tenant_settings(request).and_then(|settings| settings.memory_bytes);
+    tenant_limit.or_else(|| request.server.context.engine.memory.bytes())
 }
 
-/// The policy's name, by which Redis's clients know it if it is one of Redis's.
+/// Returns the name of the tenant's eviction policy, using Redis's name if Redis has the same policy.
 pub(super) fn policy_name(request: &Request<'_>) -> String {
-    let name = settings(request).map(|settings| settings.policy).unwrap_or_default();
+    let name = tenant_settings(request).map(|settings| settings.policy).unwrap_or_default();
     name.parse().map_or(name, |kind: PolicyKind| kind.redis_name().to_owned())
 }
 
 fn parse_policy(value: &str) -> Result<Change, String> {
     let names = || PolicyKind::every().map(PolicyKind::redis_name).collect::<Vec<_>>().join(", ");
-    let rule = |_| format!("argument(s) must be one of the following: {}", names());
-    value.parse().map(Change::Policy).map_err(rule)
+    let message = |_| format!("argument(s) must be one of the following: {}", names());
+    value.parse().map(Change::Policy).map_err(message)
 }
 
-/// Pairs of seconds and changes, of which the fewest seconds count.
+/// Parses Redis's `seconds changes` pairs. The shortest period is used, and the numbers of changes are ignored.
 fn parse_save(value: &str) -> Result<Change, String> {
     let numbers: Result<Vec<u32>, _> = value.split_whitespace().map(str::parse).collect();
     let numbers = numbers.ok().filter(|numbers| numbers.len() % 2 == 0).ok_or("Invalid save parameters")?;
@@ -248,42 +256,45 @@ fn parse_save(value: &str) -> Result<Change, String> {
 }
 
 fn parse_max_memory(value: &str) -> Result<Change, String> {
-    let bytes = memory_bytes(value).ok_or("argument must be a memory value")?;
+    let bytes = parse_memory_size(value).ok_or("argument must be a memory value")?;
     Ok(Change::MaxMemory(Some(bytes).filter(|bytes| *bytes > 0)))
 }
 
 fn parse_max_clients(value: &str) -> Result<Change, String> {
-    let rule = "argument must be between 1 and 1000000 inclusive";
+    let message = "argument must be between 1 and 1000000 inclusive";
     let count = value.parse().ok().filter(|count| (1..=1_000_000).contains(count));
-    count.map(Change::MaxClients).ok_or(rule.to_owned())
+    count.map(Change::MaxClients).ok_or(message.to_owned())
 }
 
+/// Parses an integer within `range` as the new value of `field`.
 fn parse_number(
     value: &str,
-    (least, most): (i64, i64),
-    limit: fn(&NodeContext) -> &AtomicI64,
+    range: RangeInclusive<i64>,
+    field: fn(&NodeContext) -> &AtomicI64,
 ) -> Result<Change, String> {
-    let value = value.parse().ok().filter(|value| (least..=most).contains(value));
+    let value = value.parse().ok().filter(|value| range.contains(value));
     value
-        .map(|value| Change::Number(limit, value))
-        .ok_or_else(|| format!("argument must be between {least} and {most} inclusive"))
+        .map(|value| Change::Number(field, value))
+        .ok_or_else(|| format!("argument must be between {} and {} inclusive", range.start(), range.end()))
 }
 
 fn parse_timeout(value: &str) -> Result<Change, String> {
-    let rule = "argument must be between 0 and 2147483647 inclusive";
+    let message = "argument must be between 0 and 2147483647 inclusive";
     let seconds = value.parse().ok().filter(|seconds| *seconds <= i32::MAX as u64);
-    seconds.map(Change::Timeout).ok_or(rule.to_owned())
+    seconds.map(Change::Timeout).ok_or(message.to_owned())
 }
 
 fn parse_query_buffer(value: &str) -> Result<Change, String> {
-    let bytes = memory_bytes(value).ok_or("argument must be a memory value")?;
+    let bytes = parse_memory_size(value).ok_or("argument must be a memory value")?;
     let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes >= LEAST_QUERY_BUFFER_BYTES);
-    let rule = || format!("argument must be between {LEAST_QUERY_BUFFER_BYTES} and {} inclusive", usize::MAX);
-    bytes.map(Change::QueryBuffer).ok_or_else(rule)
+    let message =
+        || format!("argument must be between {LEAST_QUERY_BUFFER_BYTES} and {} inclusive", usize::MAX);
+    bytes.map(Change::QueryBuffer).ok_or_else(message)
 }
 
-/// A size as Redis writes it: `1k` is 1000, `1kb` 1024, likewise m and g; `b` or nothing for bytes.
-fn memory_bytes(value: &str) -> Option<u64> {
+/// Parses a size in Redis's notation: `1k` is 1000 bytes and `1kb` is 1024, and likewise for `m` and `g`. A number with
+/// the suffix `b` or without a suffix is in bytes.
+fn parse_memory_size(value: &str) -> Option<u64> {
     let value = value.to_ascii_lowercase();
     let digits = value.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = value.split_at(digits);
@@ -305,14 +316,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_read_with_redis_s_units_and_rules() {
+    fn values_are_parsed_with_redis_units_and_limits() {
         for (text, bytes) in
             [("0", 0), ("100", 100), ("1k", 1000), ("2KB", 2048), ("3mb", 3 << 20), ("1gb", 1 << 30)]
         {
-            assert_eq!(memory_bytes(text), Some(bytes), "{text}");
+            assert_eq!(parse_memory_size(text), Some(bytes), "{text}");
         }
         for text in ["", "kb", "-1", "1tb", "1.5gb", "99999999999gb"] {
-            assert_eq!(memory_bytes(text), None, "{text}");
+            assert_eq!(parse_memory_size(text), None, "{text}");
         }
         assert!(matches!(parse_policy("allkeys-LRU"), Ok(Change::Policy(PolicyKind::Lru))));
         assert!(matches!(parse_policy("s3fifo"), Ok(Change::Policy(PolicyKind::S3fifo))));
@@ -329,8 +340,8 @@ mod tests {
     }
 
     #[test]
-    fn names_are_sorted_and_small() {
+    fn names_are_sorted_and_case_insensitive() {
         assert!(PARAMETERS.windows(2).all(|pair| pair[0].name < pair[1].name));
-        assert!(named(b"MaxMemory").is_some() && named(b"maxmemory2").is_none());
+        assert!(find_parameter(b"MaxMemory").is_some() && find_parameter(b"maxmemory2").is_none());
     }
 }

@@ -1,6 +1,6 @@
-//! PARTITION: one partition's share of DBSIZE, FLUSHALL, KEYS, RANDOMKEY and SCAN, by the node that serves it.
+//! The PARTITION subcommands that execute DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY or SCAN on one partition.
 //!
-//! What another node serves is answered with MOVED, naming the partition's first slot.
+//! If another node serves the partition, the reply is a MOVED error that names the partition's first slot.
 
 use super::{Request, scan};
 use crate::error::Error;
@@ -10,10 +10,11 @@ use predis_resp::{CommandId, Reply, parse_integer};
 use predis_shard::{HashPosition, ScanOptions};
 use predis_types::PartitionId;
 
+/// Executes PARTITION LEN, FLUSH, FLUSHDB, KEYS, RANDOMKEY or SCAN.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let args = request.args;
-    let partition = partition(request, &args[2])?;
-    let work = match request.spec.id {
+    let partition = parse_partition(request, &args[2])?;
+    let command = match request.spec.id {
         CommandId::PartitionLen => KeyspaceCommand::Len,
         CommandId::PartitionFlush => KeyspaceCommand::Flush,
         CommandId::PartitionFlushdb => KeyspaceCommand::FlushDatabase,
@@ -21,24 +22,28 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::PartitionRandomkey => KeyspaceCommand::RandomKey,
         CommandId::PartitionScan => match ScanOptions::parse(&args[4..]) {
             Ok(options) => {
-                KeyspaceCommand::Scan { from: position(&args[3])?, options: scan::bounded(options) }
+                KeyspaceCommand::Scan { from: parse_position(&args[3])?, options: scan::limit_count(options) }
             }
             Err(error) => return Ok(error),
         },
         _ => return Err(Error::NotHere(request.spec.name)),
     };
-    let context = &request.server.context.engine.executor;
-    let answer = context.execute_on_keyspace(request.session.caller(), partition, work).await;
-    Ok(answer.map_err(|refused| request.refused(refused, partition))?.into_reply(|position| position))
+    let executor = &request.server.context.engine.executor;
+    let result = executor.execute_on_keyspace(request.session.caller(), partition, command).await;
+    Ok(result
+        .map_err(|rejection| request.partition_error(rejection, partition))?
+        .into_reply(|position| position))
 }
 
-fn partition(request: &Request<'_>, arg: &Bytes) -> Result<PartitionId, Error> {
+/// Parses a partition number, which must be below the cluster's partition count.
+fn parse_partition(request: &Request<'_>, arg: &Bytes) -> Result<PartitionId, Error> {
     let number = parse_integer(arg).and_then(|number| u16::try_from(number).ok());
     let count = request.server.context.engine.partitions.count().get();
     number.filter(|number| *number < count).map(PartitionId).ok_or(Error::InvalidPartition(count))
 }
 
-fn position(arg: &Bytes) -> Result<HashPosition, Error> {
+/// Parses the cursor of PARTITION SCAN, which is a position in the partition's hash order.
+fn parse_position(arg: &Bytes) -> Result<HashPosition, Error> {
     let number = parse_integer(arg).and_then(|number| u64::try_from(number).ok());
     number.and_then(HashPosition::from_bits).ok_or(Error::InvalidCursor)
 }

@@ -1,4 +1,4 @@
-//! How a client's command changes what the cluster agrees on.
+//! Changes to the cluster metadata on behalf of a client's command, such as CONFIG SET or ACL SETUSER.
 
 use super::Request;
 use crate::error::Error;
@@ -6,42 +6,54 @@ use predis_access::lockout;
 use predis_meta::{Action, ClusterState, MetaCommand};
 use predis_raft::ProposeError;
 
-/// How often a change is decided anew because the state changed under it.
-const ATTEMPTS: usize = 5;
+/// How many times a proposal is rebuilt and retried after it conflicts with a concurrent change.
+const MAX_RETRIES: usize = 5;
 
 impl Request<'_> {
-    /// Has the cluster agree on what `decide` makes of the state as of now, and all nodes obey it; whether there was anything.
-    pub(super) async fn agree(
+    /// Commits the action that `build_action` derives from the current cluster metadata, then waits for the nodes to
+    /// apply it. Returns false if `build_action` returns `None`, which means that there is nothing to change.
+    ///
+    /// `build_action` is called again, with newer metadata, for each retry.
+    pub(super) async fn propose(
         &self,
-        decide: impl Fn(&ClusterState) -> Result<Option<Action>, Error>,
+        build_action: impl Fn(&ClusterState) -> Result<Option<Action>, Error>,
     ) -> Result<bool, Error> {
-        let (context, mut attempts) = (&self.server.context, 0..ATTEMPTS);
+        let context = &self.server.context;
+        let mut retries = 0..MAX_RETRIES;
         loop {
-            let read = context.meta.read(context.propose_limit).await.map_err(|error| self.failed(&error))?;
-            let Some(action) = decide(&read.state)? else { return Ok(false) };
-            context.access.update(&read);
+            let current =
+                context.meta.read(context.propose_limit).await.map_err(|error| self.failure(&error))?;
+            let Some(action) = build_action(&current.state)? else { return Ok(false) };
+            // Authorize against the metadata that was just read: the user may have been removed or demoted by a change
+            // that this node has not applied yet.
+            context.access.update(&current);
             let identity =
                 self.session.identity().as_ref().and_then(|identity| context.access.still(identity));
             let identity =
                 identity.filter(|identity| identity.role >= self.spec.role).ok_or(Error::NotAuthenticated)?;
             let command = MetaCommand { at_ms: context.clock.wall_ms(), actor: identity.actor(), action };
-            let mut copy = ClusterState::clone(&read.state);
-            copy.apply(read.index + 1, &command).map_err(|rejected| self.failed(&rejected))?;
-            lockout::check(&read.state, &copy, command.at_ms, context.access.insists())
-                .map_err(|rule| self.failed(&rule))?;
+            // Try the change on a copy first, so that an invalid change, or one that locks out every admin, never
+            // reaches the Raft log.
+            let mut next_state = ClusterState::clone(&current.state);
+            next_state.apply(current.index + 1, &command).map_err(|rejected| self.failure(&rejected))?;
+            lockout::check(&current.state, &next_state, command.at_ms, context.access.insists())
+                .map_err(|reason| self.failure(&reason))?;
             match context.meta.propose(&command, context.propose_limit).await {
-                Ok(agreed) => {
-                    self.server.until_obeyed(agreed.index).await;
+                Ok(committed) => {
+                    self.server.until_obeyed(committed.index).await;
                     return Ok(true);
                 }
-                // Somebody else was faster: what they set stays.
-                Err(ProposeError::Rejected(moved)) if moved.may_retry() && attempts.next().is_some() => {}
-                Err(error) => return Err(self.failed(&error)),
+                // A concurrent change was committed first. Rebuild the action on top of that change instead of
+                // overwriting it.
+                Err(ProposeError::Rejected(conflict)) if conflict.may_retry() && retries.next().is_some() => {
+                }
+                Err(error) => return Err(self.failure(&error)),
             }
         }
     }
 
-    pub(super) fn failed(&self, why: &dyn std::fmt::Display) -> Error {
-        Error::Line(format!("ERR {} failed - {why}", self.spec.name.replace('|', " ").to_uppercase()))
+    /// Builds the error `ERR <COMMAND> failed - <reason>` for this request.
+    pub(super) fn failure(&self, reason: &dyn std::fmt::Display) -> Error {
+        Error::Line(format!("ERR {} failed - {reason}", self.spec.name.replace('|', " ").to_uppercase()))
     }
 }

@@ -1,4 +1,7 @@
-//! PUBLISH, SPUBLISH, PUBSUB, and subscribing. What they count is of this node, as in Redis Cluster; at the proxy endpoint, of all.
+//! PUBLISH, SPUBLISH and PUBSUB, and the classification of the commands that subscribe and unsubscribe.
+//!
+//! Messages reach every node. As in Redis Cluster, the counts and channel names in replies cover only this node; on the
+//! proxy listener they cover all nodes.
 
 use super::Request;
 use crate::cluster_bus::note;
@@ -8,6 +11,7 @@ use predis_proto::replica::{Note, Topic};
 use predis_resp::{CommandId, Reply};
 use std::collections::BTreeSet;
 
+/// Executes PUBLISH, SPUBLISH or a PUBSUB subcommand.
 pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
     use CommandId::*;
     let (topic, args) = match spec.id {
@@ -17,32 +21,36 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
         PubsubNumpat => (Topic::Patterns, &args[2..]),
         _ => return Err(Error::Syntax),
     };
-    let note = Note {
+    let message = Note {
         is_sharded: matches!(spec.id, Spublish | PubsubShardchannels | PubsubShardnumsub),
         ..note(session.tenant(), topic, args)
     };
-    let (mut answers, relay) = (vec![server.hear(&note).await], &server.context.channels.relay);
+    let mut replies = vec![server.hear(&message).await];
+    let bus = &server.context.channels.relay;
     match (session.listener, topic) {
-        (ListenerKind::Proxy, _) => answers.extend(relay.ask(&note).await),
-        (_, Topic::Publish) if relay.is_behind() => drop(relay.ask(&note).await),
-        (_, Topic::Publish) => relay.tell(&note),
+        (ListenerKind::Proxy, _) => replies.extend(bus.ask(&message).await),
+        // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
+        // be dropped.
+        (_, Topic::Publish) if bus.is_behind() => drop(bus.ask(&message).await),
+        (_, Topic::Publish) => bus.tell(&message),
         _ => {}
     }
-    let names: BTreeSet<Bytes> = answers.iter().flat_map(|answer| &answer.texts).cloned().collect();
+    let names: BTreeSet<Bytes> = replies.iter().flat_map(|reply| &reply.texts).cloned().collect();
     Ok(match topic {
         Topic::Channels => Reply::Array(names.into_iter().map(Reply::Bulk).collect()),
         Topic::Patterns => Reply::Integer(names.len() as i64),
         Topic::Subscribers => Reply::Array(
             args.iter()
                 .enumerate()
-                .flat_map(|(at, name)| [Reply::Bulk(name.clone()), sum(&answers, at).into()])
+                .flat_map(|(index, name)| [Reply::Bulk(name.clone()), sum(&replies, index).into()])
                 .collect(),
         ),
-        _ => sum(&answers, 0).into(),
+        _ => sum(&replies, 0).into(),
     })
 }
 
-/// Of what a command subscribes or unsubscribes, and whether it subscribes.
+/// If `id` is a subscribe or unsubscribe command, returns the kind of subscription and whether the command subscribes
+/// (true) or unsubscribes (false).
 pub(crate) fn subscription(id: CommandId) -> Option<(Source, bool)> {
     use CommandId::*;
     let source = match id {

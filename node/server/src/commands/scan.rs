@@ -1,8 +1,10 @@
-//! SCAN over the partitions whose primary this node is.
+//! SCAN over the partitions that this node is the primary of.
 //!
-//! A partition that begins is at position 0, so the one cursor that could be mistaken is that of partition 0,
-//! which is where a scan begins anyway. The position means the same on every node, so a cursor survives a
-//! change of primary; what another node serves now is skipped.
+//! A cursor combines a partition with a position in that partition's hash order. Every partition starts at position 0,
+//! so the only cursor that looks like the final cursor 0 is the start of partition 0, where a scan begins anyway.
+//!
+//! A position means the same on every node, so a cursor stays valid when a primary changes. Partitions that have moved
+//! to another node are skipped.
 
 use super::Request;
 use crate::error::Error;
@@ -12,20 +14,20 @@ use predis_resp::Reply;
 use predis_shard::{HashPosition, ScanOptions};
 use predis_types::{PartitionId, ScanCursor};
 
-/// How many partitions one call visits at most, so that a pattern which matches nothing costs a bounded time.
+/// The maximum number of partitions that one call visits. It bounds the time taken by a pattern that matches nothing.
 const MAX_PARTITIONS: usize = 64;
 
-/// How many keys are looked at while a partition is locked.
-const STRIDE: usize = 1024;
+/// The maximum number of keys that are examined while a partition's lock is held.
+const MAX_KEYS_PER_LOCK: usize = 1024;
 
-/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
+/// Executes `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let cursor = ScanCursor::parse(&request.args[1]).ok_or(Error::InvalidCursor)?;
     let options = match ScanOptions::parse(&request.args[2..]) {
         Ok(options) => options,
         Err(error) => return Ok(error),
     };
-    let (keys, next) = page(request, cursor, &options).await?;
+    let (keys, next) = scan_page(request, cursor, &options).await?;
     let next = next.map_or(0, ScanCursor::number);
     Ok(Reply::Array(vec![
         Reply::bulk(next.to_string()),
@@ -33,40 +35,44 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     ]))
 }
 
-/// The options with a bound on how many keys are looked at while a partition is locked.
-pub(super) fn bounded(options: ScanOptions) -> ScanOptions {
-    ScanOptions { count: options.count.min(STRIDE), ..options }
+/// Caps the COUNT option at the number of keys that may be examined under one lock.
+pub(super) fn limit_count(options: ScanOptions) -> ScanOptions {
+    ScanOptions { count: options.count.min(MAX_KEYS_PER_LOCK), ..options }
 }
 
-async fn page(
+/// Scans from `cursor` until about `options.count` keys have been examined. Returns the matching keys and the next
+/// cursor, which is `None` when the scan is complete.
+async fn scan_page(
     request: &Request<'_>,
     mut cursor: ScanCursor,
     options: &ScanOptions,
 ) -> Result<(Vec<Bytes>, Option<ScanCursor>), Error> {
     let first = cursor.partition;
-    let mut ahead = request.own_partitions().into_iter().skip_while(|id| *id < first);
+    let mut partitions = request.primary_partitions().into_iter().skip_while(|id| *id < first);
     let mut keys = Vec::new();
-    let mut left = options.count;
+    let mut remaining = options.count;
     for visited in 0.. {
-        let Some(partition) = ahead.next() else { return Ok((keys, None)) };
+        let Some(partition) = partitions.next() else { return Ok((keys, None)) };
         if partition != cursor.partition {
             cursor = ScanCursor { partition, position: 0 };
         }
         let mut from = HashPosition::from_bits(cursor.position);
         while let Some(position) = from {
-            let here = ScanCursor { partition, position: position.bits() };
-            if left == 0 || visited == MAX_PARTITIONS {
-                return Ok((keys, Some(here)));
+            let resume_at = ScanCursor { partition, position: position.bits() };
+            if remaining == 0 || visited == MAX_PARTITIONS {
+                return Ok((keys, Some(resume_at)));
             }
-            let step = left.min(STRIDE);
-            let (found, next) = match visit(request, partition, position, step, options).await {
-                Ok(visited) => visited,
-                // It is being handed over: the client comes back to it, unless the cursor would say "done".
-                Err(Error::TryAgain) if here.number() != 0 => return Ok((keys, Some(here))),
+            let count = remaining.min(MAX_KEYS_PER_LOCK);
+            let (found, next) = match scan_partition(request, partition, position, count, options).await {
+                Ok(page) => page,
+                // The partition is in a switchover. Return a cursor that resumes here, unless that cursor is 0, which
+                // the client would take for the end of the scan.
+                Err(Error::TryAgain) if resume_at.number() != 0 => return Ok((keys, Some(resume_at))),
                 Err(error) => return Err(error),
             };
-            // The last page of a partition may be short; what it let through is known, what it looked at is not.
-            left = left.saturating_sub(if next.is_some() { step } else { found.len() });
+            // A partition's last page may have examined fewer than `count` keys. The exact number is unknown, so count
+            // the keys that it returned.
+            remaining = remaining.saturating_sub(if next.is_some() { count } else { found.len() });
             keys.extend(found);
             from = next;
         }
@@ -74,8 +80,9 @@ async fn page(
     Ok((keys, None))
 }
 
-/// Looks at `count` keys of a partition.
-async fn visit(
+/// Examines `count` keys of one partition. Returns the matching keys and the next position, which is `None` at the end
+/// of the partition or if the partition has moved to another node.
+async fn scan_partition(
     request: &Request<'_>,
     partition: PartitionId,
     from: HashPosition,
@@ -83,7 +90,7 @@ async fn visit(
     options: &ScanOptions,
 ) -> Result<(Vec<Bytes>, Option<HashPosition>), Error> {
     let options = ScanOptions { count, ..options.clone() };
-    match request.ask(partition, KeyspaceCommand::Scan { from, options }).await? {
+    match request.execute_on_partition(partition, KeyspaceCommand::Scan { from, options }).await? {
         Some(KeyspaceReply::Page(page)) => Ok((page.keys, page.next)),
         _ => Ok((Vec::new(), None)),
     }

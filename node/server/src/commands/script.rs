@@ -1,13 +1,15 @@
-//! SCRIPT LOAD, EXISTS, FLUSH, KILL, and FUNCTION KILL: each for all nodes.
+//! SCRIPT LOAD, EXISTS, FLUSH and KILL, and FUNCTION KILL. Each applies to all nodes, by way of the cluster bus.
 
-use super::{Request, is};
+use super::{Request, is_keyword};
 use crate::cluster_bus::note;
 use crate::{bus_handler::sum, error::Error};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
 
+/// Executes one of the commands of this module for the client's tenant.
 pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
-    let (tenant, args) = (session.tenant(), &args[2..]);
+    let tenant = session.tenant();
+    let args = &args[2..];
     match spec.id {
         CommandId::ScriptLoad => {
             let script = server.load_script(tenant, &args[0]).map_err(Error::Line)?;
@@ -15,14 +17,15 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
             Ok(Reply::bulk(script.sha.clone()))
         }
         CommandId::ScriptExists => {
-            let mut said = Vec::new();
+            let mut exists = Vec::new();
             for sha in args {
-                said.push(Reply::Integer(server.find_script(tenant, sha).await.is_some().into()));
+                exists.push(Reply::Integer(server.find_script(tenant, sha).await.is_some().into()));
             }
-            Ok(Reply::Array(said))
+            Ok(Reply::Array(exists))
         }
         CommandId::ScriptFlush
-            if args.len() > 1 || args.iter().any(|mode| !is(mode, "SYNC") && !is(mode, "ASYNC")) =>
+            if args.len() > 1
+                || args.iter().any(|mode| !is_keyword(mode, "SYNC") && !is_keyword(mode, "ASYNC")) =>
         {
             Err(Error::Plain("SCRIPT FLUSH only support SYNC|ASYNC option"))
         }
@@ -30,20 +33,25 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
             server.ask_all(&note(tenant, Topic::FlushScripts, &[])).await;
             Ok(Reply::ok())
         }
+        // SCRIPT KILL stops only scripts, and FUNCTION KILL only functions. Neither stops one that has written.
         _ => {
-            let (kind, other) = if spec.id == CommandId::FunctionKill {
+            let (kind, other_command) = if spec.id == CommandId::FunctionKill {
                 ("function", "SCRIPT")
             } else {
                 ("script", "FUNCTION")
             };
-            let answers = server.ask_all(&note(tenant, Topic::KillScripts, &[kind.into()])).await;
-            Ok(match (sum(&answers, 0), sum(&answers, 1)) {
-                (0, 0) if sum(&answers, 2) > 0 => Reply::error(format!(
-                    "BUSY Redis is busy running a script. You can only call {other} KILL."
+            let replies = server.ask_all(&note(tenant, Topic::KillScripts, &[kind.into()])).await;
+            let killed = sum(&replies, 0);
+            let unkillable = sum(&replies, 1);
+            let of_other_kind = sum(&replies, 2);
+            Ok(match (killed, unkillable) {
+                (0, 0) if of_other_kind > 0 => Reply::error(format!(
+                    "BUSY Redis is busy running a script. You can only call {other_command} KILL."
                 )),
                 (0, 0) => Reply::error("NOTBUSY No scripts in execution right now."),
                 (0, _) => Reply::error(
-                    "UNKILLABLE Sorry the script already executed write commands against the dataset. It is ended after 30 seconds.",
+                    "UNKILLABLE Sorry the script already executed write commands against the dataset. \
+                     It will be terminated when it has run for 30 seconds.",
                 ),
                 _ => Reply::ok(),
             })

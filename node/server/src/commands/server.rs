@@ -1,6 +1,7 @@
-//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, LOLWUT, MODULE LIST, and what is refused.
+//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, LOLWUT and MODULE LIST, and the errors for server commands that
+//! Predis does not support.
 
-use super::{Request, is, text};
+use super::{Request, is_keyword, verbatim};
 use crate::cluster_bus::note;
 use crate::snapshots;
 use crate::{ListenerKind, bus_handler::sum, error::Error};
@@ -10,9 +11,16 @@ use predis_resp::{CommandId, Reply, parse_double};
 use predis_script::REDIS_VERSION;
 use std::time::Duration;
 
-/// How often other nodes are asked whether they have saved.
-const SAVING_LOOK: Duration = Duration::from_millis(50);
+/// How often a cluster-wide SAVE polls the other nodes until they have finished.
+const SAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The index of the count that is 1 in a node's reply while the node is saving.
+const SAVE_IN_PROGRESS: usize = 0;
+
+/// The index of the count that is 1 in a node's reply if the node's last save failed.
+const SAVE_FAILED: usize = 1;
+
+/// Executes one of the server commands of this module.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let context = &request.server.context;
     match (request.spec.id, &request.args[1..]) {
@@ -22,26 +30,30 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         (CommandId::Lastsave, _) => Ok(Reply::Integer(request.server.snapshots.status().last_save_s as i64)),
         (CommandId::Save | CommandId::Bgsave, options)
-            if options.iter().all(|option| is(option, "SCHEDULE")) =>
+            if options.iter().all(|option| is_keyword(option, "SCHEDULE")) =>
         {
             save(request).await
         }
         (CommandId::Lolwut, _) => {
-            Ok(text(format!("Predis {}, Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"))))
+            Ok(verbatim(format!("Predis {}, Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"))))
         }
         (CommandId::ModuleList, _) => Ok(Reply::Array(Vec::new())),
-        (CommandId::Shutdown, _) => Err(Error::Plain("SHUTDOWN is not allowed: SIGTERM stops a node")),
-        (CommandId::ConfigRewrite, _) => {
-            Err(Error::Plain("CONFIG REWRITE is not allowed: a node does not write its settings file"))
+        (CommandId::Shutdown, _) => {
+            Err(Error::Plain("SHUTDOWN is not allowed: send SIGTERM to the process to stop a node"))
         }
-        (CommandId::Debug, [what, seconds]) if is(what, "SLEEP") => {
-            let time = parse_double(seconds).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-            tokio::time::sleep(time.ok_or(Error::Plain("value is not a valid float"))?).await;
+        (CommandId::ConfigRewrite, _) => {
+            Err(Error::Plain("CONFIG REWRITE is not allowed: edit the node's configuration file instead"))
+        }
+        (CommandId::Debug, [subcommand, seconds]) if is_keyword(subcommand, "SLEEP") => {
+            let duration =
+                parse_double(seconds).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+            tokio::time::sleep(duration.ok_or(Error::Plain("value is not a valid float"))?).await;
             Ok(Reply::ok())
         }
         (CommandId::Debug, _) => Err(Error::Plain(
-            "DEBUG command not allowed. Only DEBUG SLEEP is, which holds up no other connection.",
+            "DEBUG command not allowed. Only DEBUG SLEEP is supported, and it blocks only the calling connection.",
         )),
+        // SWAPDB of a colocated tenant is executed by its partition and does not get here.
         (CommandId::Swapdb, _) => Err(Error::Plain("SWAPDB is not allowed in cluster mode")),
         (CommandId::Waitaof, _) => {
             Err(Error::Plain("WAITAOF cannot be used when numlocal is set but appendonly is disabled."))
@@ -50,29 +62,36 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     }
 }
 
-/// SAVE and BGSAVE: of this node, and at the proxy endpoint of all.
+/// Executes SAVE or BGSAVE. On the cluster listener only this node saves; on the proxy listener every node does.
 async fn save(request: &Request<'_>) -> Result<Reply, Error> {
-    let (context, is_of_all) = (&request.server.context, request.session.listener == ListenerKind::Proxy);
-    request.ensure_of_cluster()?;
-    snapshots::ensure_allowed(&context.meta.published().state).map_err(|rule| request.failed(&rule))?;
+    let context = &request.server.context;
+    let is_cluster_wide = request.session.listener == ListenerKind::Proxy;
+    request.require_cluster_scope()?;
+    snapshots::ensure_allowed(&context.meta.published().state).map_err(|reason| request.failure(&reason))?;
     let ask_others = async |topic| {
-        let answers = context.channels.relay.ask(&note(request.session.tenant(), topic, &[])).await;
+        let replies = context.channels.relay.ask(&note(request.session.tenant(), topic, &[])).await;
         request
             .server
-            .are_of_all_others(&answers)
-            .then_some(answers)
-            .ok_or_else(|| request.failed(&"another node does not answer, or is not upgraded"))
+            .are_of_all_others(&replies)
+            .then_some(replies)
+            .ok_or_else(|| request.failure(&"another node did not reply, or runs an older version"))
     };
-    let others = if is_of_all { ask_others(Topic::Save).await } else { Ok(Vec::new()) };
+    // Start the other nodes first, so that all nodes save in parallel. If that fails, this node still saves, and the
+    // error is reported afterwards.
+    let others = if is_cluster_wide { ask_others(Topic::Save).await } else { Ok(Vec::new()) };
     if request.spec.id == CommandId::Bgsave {
         request.server.snapshots.schedule();
         return others.map(|_| Reply::simple("Background saving started"));
     }
-    request.server.snapshots.take().await.map_err(|error| request.failed(&error))?;
+    request.server.snapshots.take().await.map_err(|error| request.failure(&error))?;
     let mut others = others?;
-    while sum(&others, 0) > 0 {
-        tokio::time::sleep(SAVING_LOOK).await;
+    while sum(&others, SAVE_IN_PROGRESS) > 0 {
+        tokio::time::sleep(SAVE_POLL_INTERVAL).await;
         others = ask_others(Topic::Saving).await?;
     }
-    if sum(&others, 1) == 0 { Ok(Reply::ok()) } else { Err(request.failed(&"at another node: see its log")) }
+    if sum(&others, SAVE_FAILED) == 0 {
+        Ok(Reply::ok())
+    } else {
+        Err(request.failure(&"another node could not save its keys: see that node's log"))
+    }
 }

@@ -1,69 +1,80 @@
-//! CLIENT TRACKING, CACHING, TRACKINGINFO, GETREDIR: what a client that keeps copies wants to be told.
+//! CLIENT TRACKING, CACHING, TRACKINGINFO and GETREDIR, which configure client-side caching.
 //!
-//! Messages go to the connection itself, if it speaks RESP3, or by REDIRECT to another of its tenant's.
+//! Invalidation messages go to the connection itself if it uses RESP3, or with REDIRECT to another connection of the
+//! same tenant.
 
-use super::{Request, is};
+use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
 use crate::tracking::Mode;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 
-/// Every write looks at all of them.
-const MOST_PREFIXES: usize = 64;
+/// The maximum number of BCAST prefixes per connection. Every write is checked against all of them.
+const MAX_PREFIXES: usize = 64;
 
+/// Executes one of the CLIENT subcommands of this module.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
-        CommandId::ClientTracking => tracking(request).await,
-        CommandId::ClientCaching => caching(request, &request.args[2]),
-        CommandId::ClientTrackinginfo => Ok(info(request)),
+        CommandId::ClientTracking => set_tracking(request).await,
+        CommandId::ClientCaching => set_caching(request, &request.args[2]),
+        CommandId::ClientTrackinginfo => Ok(tracking_info(request)),
         CommandId::ClientGetredir => Ok(request.session.redirect().into()),
         _ => Err(Error::NotHere(request.spec.name)),
     }
 }
 
-/// `CLIENT TRACKING ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [REDIRECT id] [NOLOOP]`
-async fn tracking(request: &Request<'_>) -> Result<Reply, Error> {
-    let (session, tracking) = (request.session, &request.server.context.tracking);
-    let on = super::client::is_on(&request.args[2])?;
-    let mode = parse(&request.args[3..])?;
+/// Executes `CLIENT TRACKING ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [REDIRECT id] [NOLOOP]`.
+async fn set_tracking(request: &Request<'_>) -> Result<Reply, Error> {
+    let session = request.session;
+    let tracking = &request.server.context.tracking;
+    let on = super::client::parse_on_off(&request.args[2])?;
+    let mode = parse_mode(&request.args[3..])?;
     if !on {
         tracking.leave(session);
         return Ok(Reply::ok());
     }
-    let before = session.tracking().as_deref().cloned();
-    let mode = before.map_or(Ok(mode.clone()), |before| join(before, mode))?;
-    let is_own = |other: &std::sync::Arc<crate::session::Session>| {
+    let current = session.tracking().as_deref().cloned();
+    let mode = current.map_or(Ok(mode.clone()), |current| merge_modes(current, mode))?;
+    // Invalidation messages contain key names, so they must not be redirected to another tenant.
+    let is_redirect_target = |other: &std::sync::Arc<crate::session::Session>| {
         Some(other.id) == mode.redirect && other.identity().is_some() && other.tenant() == session.tenant()
     };
-    let target = mode.redirect.and_then(|_| request.server.clients.all().into_iter().find(is_own));
+    let target =
+        mode.redirect.and_then(|_| request.server.clients.all().into_iter().find(is_redirect_target));
     if target.is_some() != mode.redirect.is_some() {
         return Err(Error::Plain("The client ID you want redirect to does not exist"));
     }
-    let hears_all_nodes = session.listener == ListenerKind::Proxy && mode.broadcast.is_some();
+    // A client of the proxy expects broadcasts for the keys of every node.
+    let needs_remote_invalidations = session.listener == ListenerKind::Proxy && mode.broadcast.is_some();
     tracking.enter(session, mode, target);
-    if hears_all_nodes {
+    if needs_remote_invalidations {
         request.server.ask_for_broadcasts(session.tenant()).await;
     }
     Ok(Reply::ok())
 }
 
-fn parse(args: &[Bytes]) -> Result<Mode, Error> {
-    let (mut prefixes, mut broadcast, mut mode) = (Vec::new(), false, Mode::default());
+/// Parses the options of CLIENT TRACKING that follow ON or OFF.
+fn parse_mode(args: &[Bytes]) -> Result<Mode, Error> {
+    let mut prefixes = Vec::new();
+    let mut broadcast = false;
+    let mut mode = Mode::default();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
-        if is(arg, "PREFIX") {
+        if is_keyword(arg, "PREFIX") {
             let prefix: &Bytes = args.next().ok_or(Error::Syntax)?;
-            add_prefix(&mut prefixes, prefix, |known| overlap(known, "another provided", prefix))?;
-        } else if is(arg, "BCAST") {
+            add_prefix(&mut prefixes, prefix, |existing| {
+                overlap_error(existing, "another provided", prefix)
+            })?;
+        } else if is_keyword(arg, "BCAST") {
             broadcast = true;
-        } else if is(arg, "OPTIN") {
+        } else if is_keyword(arg, "OPTIN") {
             mode.opt_in = true;
-        } else if is(arg, "OPTOUT") {
+        } else if is_keyword(arg, "OPTOUT") {
             mode.opt_out = true;
-        } else if is(arg, "NOLOOP") {
+        } else if is_keyword(arg, "NOLOOP") {
             mode.no_loop = true;
-        } else if is(arg, "REDIRECT") {
+        } else if is_keyword(arg, "REDIRECT") {
             mode.redirect = Some(
                 predis_resp::parse_integer(args.next().ok_or(Error::Syntax)?).ok_or(Error::NotAnInteger)?
                     as u64,
@@ -82,63 +93,67 @@ fn parse(args: &[Bytes]) -> Result<Mode, Error> {
         return Err(Error::Plain("You can't specify both OPTIN mode and OPTOUT mode"));
     }
     if broadcast {
-        // No prefix is the one that every key begins with.
+        // Without a PREFIX option, use the empty prefix, which matches every key.
         mode.broadcast = Some(if prefixes.is_empty() { vec![Bytes::new()] } else { prefixes });
     }
     Ok(mode)
 }
 
-fn overlap(prefix: &[u8], with: &str, other: &[u8]) -> Error {
-    let (prefix, other) = (quoted(prefix), quoted(other));
+/// Builds Redis's error for overlapping prefixes. `other_kind` says where the prefix `other` came from.
+fn overlap_error(prefix: &[u8], other_kind: &str, other: &[u8]) -> Error {
+    let prefix = quoted(prefix);
+    let other = quoted(other);
     Error::Line(format!(
-        "ERR Prefix '{prefix}' overlaps with {with} prefix '{other}'. Prefixes for a single client must not overlap."
+        "ERR Prefix '{prefix}' overlaps with {other_kind} prefix '{other}'. Prefixes for a single client must not overlap."
     ))
 }
 
-/// Two prefixes of which one begins with the other would have keys told twice.
+/// Adds `prefix` to `prefixes`. If it overlaps an existing prefix, returns `error` of that prefix, because keys that
+/// match both would be invalidated twice.
 fn add_prefix(
     prefixes: &mut Vec<Bytes>,
     prefix: &Bytes,
     error: impl Fn(&Bytes) -> Error,
 ) -> Result<(), Error> {
-    if prefixes.len() == MOST_PREFIXES {
-        return Err(Error::Tracking("takes at most 64 prefixes a connection"));
+    if prefixes.len() == MAX_PREFIXES {
+        return Err(Error::Tracking("accepts at most 64 prefixes per connection"));
     }
-    let overlaps = |known: &&Bytes| known.starts_with(prefix) || prefix.starts_with(known);
-    if let Some(known) = prefixes.iter().find(overlaps) {
-        return Err(error(known));
+    let overlaps = |existing: &&Bytes| existing.starts_with(prefix) || prefix.starts_with(existing);
+    if let Some(existing) = prefixes.iter().find(overlaps) {
+        return Err(error(existing));
     }
     prefixes.push(Bytes::copy_from_slice(prefix));
     Ok(())
 }
 
-/// What a client that tracks already adds to that.
-fn join(before: Mode, more: Mode) -> Result<Mode, Error> {
-    if before.broadcast.is_some() != more.broadcast.is_some() {
+/// Combines the `current` mode of a client that is already tracking with a newly `requested` one. Prefixes accumulate,
+/// and the other options are replaced.
+fn merge_modes(current: Mode, requested: Mode) -> Result<Mode, Error> {
+    if current.broadcast.is_some() != requested.broadcast.is_some() {
         return Err(Error::Plain(
             "You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it \
              with a different mode.",
         ));
     }
-    if (before.opt_in && more.opt_out) || (before.opt_out && more.opt_in) {
+    if (current.opt_in && requested.opt_out) || (current.opt_out && requested.opt_in) {
         return Err(Error::Plain(
             "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it \
              with a different mode.",
         ));
     }
-    let (Some(mut prefixes), Some(added)) = (before.broadcast, more.broadcast) else {
-        return Ok(Mode { broadcast: None, ..more });
+    let (Some(mut prefixes), Some(added)) = (current.broadcast, requested.broadcast) else {
+        return Ok(Mode { broadcast: None, ..requested });
     };
     for prefix in added.iter().filter(|prefix| !prefixes.contains(prefix)).cloned().collect::<Vec<_>>() {
-        add_prefix(&mut prefixes, &prefix, |known| overlap(&prefix, "an existing", known))?;
+        add_prefix(&mut prefixes, &prefix, |existing| overlap_error(&prefix, "an existing", existing))?;
     }
-    Ok(Mode { broadcast: Some(prefixes), ..more })
+    Ok(Mode { broadcast: Some(prefixes), ..requested })
 }
 
-/// `CLIENT CACHING YES|NO`: of the next command alone.
-fn caching(request: &Request<'_>, word: &Bytes) -> Result<Reply, Error> {
-    let yes = is(word, "YES");
-    if !yes && !is(word, "NO") {
+/// Executes `CLIENT CACHING YES|NO`, which applies only to the next command.
+fn set_caching(request: &Request<'_>, word: &Bytes) -> Result<Reply, Error> {
+    let yes = is_keyword(word, "YES");
+    if !yes && !is_keyword(word, "NO") {
         return Err(Error::Syntax);
     }
     match request.session.tracking().as_deref() {
@@ -158,9 +173,11 @@ fn caching(request: &Request<'_>, word: &Bytes) -> Result<Reply, Error> {
     }
 }
 
-fn info(request: &Request<'_>) -> Reply {
+/// Executes CLIENT TRACKINGINFO.
+fn tracking_info(request: &Request<'_>) -> Reply {
     let mode = request.session.tracking().as_deref().cloned();
-    let (mut flags, mut prefixes) = (Vec::new(), Vec::new());
+    let mut flags = Vec::new();
+    let mut prefixes = Vec::new();
     match &mode {
         None => flags.push("off"),
         Some(mode) => {

@@ -1,4 +1,7 @@
-//! ACL SETUSER and DELUSER, over the cluster's users. A rule that no role can keep is refused, so nobody may do more than was said.
+//! ACL SETUSER and ACL DELUSER, which change the users in the cluster metadata.
+//!
+//! Predis has roles instead of per-command and per-key rules. A rule that no role can express is rejected, so a user
+//! never gets more permissions than the rules asked for.
 
 use super::Request;
 use crate::error::{Error, quoted};
@@ -9,27 +12,33 @@ use predis_resp::Reply;
 use predis_types::TokenDigest;
 use std::collections::BTreeSet;
 
-/// A token alone says who somebody is, and is kept as one round of SHA-256.
-const LEAST_TOKEN_BYTES: usize = 16;
+/// The minimum length of a password. A token identifies its user without a name and is stored as a single round of
+/// SHA-256, so it must be too long to guess.
+const MIN_TOKEN_BYTES: usize = 16;
 
-/// A user as rules leave it.
+/// The state that a user should have after the rules of ACL SETUSER are applied.
 #[derive(Default)]
-struct Wanted {
+struct DesiredUser {
     is_enabled: bool,
+    /// The role, or `None` while the rules allow no commands.
     role: Option<UserRole>,
+    /// The SHA-256 digests of the user's tokens, in hexadecimal.
     hashes: BTreeSet<String>,
 }
 
-impl Wanted {
-    fn follow(&mut self, rule: &Bytes) -> Result<(), Error> {
+impl DesiredUser {
+    /// Applies one Redis ACL rule, or rejects it if Predis cannot express it.
+    fn apply_rule(&mut self, rule: &Bytes) -> Result<(), Error> {
+        // `>` and `<` are followed by a password, `#` and `!` by its digest.
         let hash = || match rule[0] {
             b'>' | b'<' => TokenDigest::of(&rule[1..]).to_string(),
             _ => String::from_utf8_lossy(&rule[1..]).into_owned(),
         };
         match &rule.to_ascii_lowercase()[..] {
             word @ (b"on" | b"off") => self.is_enabled = word == b"on",
-            b"reset" => *self = Wanted::default(),
+            b"reset" => *self = DesiredUser::default(),
             b"resetpass" => self.hashes.clear(),
+            // Every user already has these permissions.
             b"~*" | b"allkeys" | b"&*" | b"allchannels" | b"+@connection" | b"+@transaction" => {}
             b"-@all" | b"nocommands" => self.role = None,
             b"+@all" | b"allcommands" => self.role = Some(UserRole::Admin),
@@ -37,16 +46,17 @@ impl Wanted {
             b"+@write" if self.role.is_some() => self.role = self.role.max(Some(UserRole::ReadWrite)),
             b"-@admin" => self.role = self.role.min(Some(UserRole::ReadWrite)),
             b"-@write" => self.role = self.role.min(Some(UserRole::ReadOnly)),
-            [b'>', token @ ..] if token.len() < LEAST_TOKEN_BYTES => {
+            [b'>', token @ ..] if token.len() < MIN_TOKEN_BYTES => {
                 return Err(Error::Plain(
-                    "Error in ACL SETUSER modifier '>': a password must have 16 bytes at least",
+                    "Error in ACL SETUSER modifier '>': a password must be at least 16 bytes long",
                 ));
             }
             [b'>' | b'#', ..] => drop(self.hashes.insert(hash())),
             [b'<' | b'!', ..] => drop(self.hashes.remove(&hash())),
             _ => {
                 return Err(Error::Line(format!(
-                    "ERR Error in ACL SETUSER modifier '{}': a user has all keys and channels of its tenant, and +@read, +@read +@write or +@all",
+                    "ERR Error in ACL SETUSER modifier '{}': unsupported rule. A user can access all \
+                     keys and channels of their tenant; grant commands with +@read, +@read +@write or +@all",
                     quoted(rule)
                 )));
             }
@@ -55,78 +65,97 @@ impl Wanted {
     }
 }
 
-/// The user of a name, if the caller may know of it.
-fn find<'a>(request: &Request<'_>, state: &'a ClusterState, name: &Bytes) -> Result<Option<&'a User>, Error> {
+/// Returns the user called `name`, if that user exists and the caller may see them. The name `default` is rejected,
+/// because that user cannot be changed.
+fn find_user<'a>(
+    request: &Request<'_>,
+    state: &'a ClusterState,
+    name: &Bytes,
+) -> Result<Option<&'a User>, Error> {
     if name == DEFAULT_USER {
         return Err(Error::Plain(
-            "The 'default' user cannot be removed or changed: see the setting require-auth",
+            "The 'default' user cannot be removed or changed. To disable it, set the cluster setting \
+             require-auth to yes",
         ));
     }
     Ok(state
         .users()
         .get(&quoted(name))
-        .filter(|user| request.is_of_cluster() || user.tenant == request.session.tenant()))
+        .filter(|user| request.has_cluster_scope() || user.tenant == request.session.tenant()))
 }
 
-/// The next change that a user needs. Its rights come first, so that no new token has the old ones.
-fn change(old: &User, wanted: &Wanted) -> Option<Action> {
-    let user = old.name.clone();
-    if (old.enabled, Some(old.role)) != (wanted.is_enabled, wanted.role) {
-        return Some(Action::UpdateUser { name: user, role: wanted.role, enabled: Some(wanted.is_enabled) });
+/// Returns the next action that brings `current` closer to `desired`, or `None` if they match. The role and the enabled
+/// flag change first, so that a new token never has the old permissions.
+fn next_action(current: &User, desired: &DesiredUser) -> Option<Action> {
+    let user = current.name.clone();
+    if (current.enabled, Some(current.role)) != (desired.is_enabled, desired.role) {
+        return Some(Action::UpdateUser {
+            name: user,
+            role: desired.role,
+            enabled: Some(desired.is_enabled),
+        });
     }
-    if let Some(hash) = wanted.hashes.iter().find(|hash| old.tokens.iter().all(|token| token.hash != **hash))
+    if let Some(hash) =
+        desired.hashes.iter().find(|hash| current.tokens.iter().all(|token| token.hash != **hash))
     {
-        let id = (1..=old.tokens.len() + 1)
+        let id = (1..=current.tokens.len() + 1)
             .map(|number| format!("acl-{number}"))
-            .find(|id| old.tokens.iter().all(|token| token.id != *id))?;
+            .find(|id| current.tokens.iter().all(|token| token.id != *id))?;
         return Some(Action::AddToken {
             user,
             token: NewToken { id, hash: hash.clone(), expires_at_ms: None },
             others_expire_at_ms: None,
         });
     }
-    old.tokens
+    current
+        .tokens
         .iter()
-        .find(|token| !wanted.hashes.contains(&token.hash))
+        .find(|token| !desired.hashes.contains(&token.hash))
         .map(|token| Action::RevokeToken { user, id: token.id.clone() })
 }
 
-/// `ACL SETUSER name [rule ...]`
+/// Executes `ACL SETUSER name [rule ...]`. A new user is created in the caller's tenant.
 pub(super) async fn set(request: &Request<'_>) -> Result<Reply, Error> {
-    let (name, context) = (&request.args[2], &request.server.context);
-    let before =
-        context.meta.read(context.propose_limit).await.map_err(|error| request.failed(&error))?.state;
-    let mut wanted = find(request, &before, name)?.map_or_else(Wanted::default, |old| {
-        let valid = old
+    let name = &request.args[2];
+    let context = &request.server.context;
+    let metadata =
+        context.meta.read(context.propose_limit).await.map_err(|error| request.failure(&error))?.state;
+    // Rules modify the existing user. Expired tokens are left out, which revokes them.
+    let mut desired = find_user(request, &metadata, name)?.map_or_else(DesiredUser::default, |current| {
+        let valid = current
             .tokens
             .iter()
-            .filter(|token| token.expires_at_ms.is_none_or(|end| end > context.clock.wall_ms()));
-        Wanted {
-            is_enabled: old.enabled,
-            role: Some(old.role),
+            .filter(|token| token.expires_at_ms.is_none_or(|expiry_ms| expiry_ms > context.clock.wall_ms()));
+        DesiredUser {
+            is_enabled: current.enabled,
+            role: Some(current.role),
             hashes: valid.map(|token| token.hash.clone()).collect(),
         }
     });
-    request.args[3..].iter().try_for_each(|rule| wanted.follow(rule))?;
-    let role = wanted.role.ok_or(Error::Plain("ACL SETUSER: a user must have +@read at least"))?;
-    let new = || {
+    request.args[3..].iter().try_for_each(|rule| desired.apply_rule(rule))?;
+    let role = desired.role.ok_or(Error::Plain("ACL SETUSER: a user needs at least +@read"))?;
+    let create_user = || {
         Some(Action::CreateUser {
             user: NewUser { name: quoted(name), tenant: request.session.tenant(), role, tokens: Vec::new() },
         })
     };
+    // Each action makes one change, so keep proposing until the user matches.
     while request
-        .agree(|state| Ok(find(request, state, name)?.map_or_else(new, |old| change(old, &wanted))))
+        .propose(|state| {
+            Ok(find_user(request, state, name)?
+                .map_or_else(create_user, |current| next_action(current, &desired)))
+        })
         .await?
     {}
     Ok(Reply::ok())
 }
 
-/// `ACL DELUSER name [name ...]`
+/// Executes `ACL DELUSER name [name ...]` and replies with the number of users removed.
 pub(super) async fn delete(request: &Request<'_>) -> Result<Reply, Error> {
     let mut count = 0;
     for name in &request.args[2..] {
-        let removed = request.agree(|state| {
-            Ok(find(request, state, name)?.map(|user| Action::RemoveUser { name: user.name.clone() }))
+        let removed = request.propose(|state| {
+            Ok(find_user(request, state, name)?.map(|user| Action::RemoveUser { name: user.name.clone() }))
         });
         count += i64::from(removed.await?);
     }

@@ -1,4 +1,5 @@
-//! WAIT: until so many replicas have what this connection wrote, wherever that was, or the node stops.
+//! WAIT, which blocks until enough replicas have acknowledged the connection's writes, in every partition that it wrote
+//! to. The wait also ends at the timeout, or when the node shuts down.
 
 use super::Request;
 use crate::{error::Error, session::ListenerKind};
@@ -7,58 +8,69 @@ use predis_resp::{Reply, parse_integer};
 use predis_types::{Epoch, PartitionId, Sequence};
 use std::{pin::pin, time::Duration};
 
-/// `WAIT numreplicas timeout`, in milliseconds, 0 for as long as it takes: the number of replicas that have everything.
-/// It is the smallest over the partitions written to, but for those of which an earlier WAIT said that every replica has
-/// everything; one that is another node's by now has none, and is told of once.
+/// Executes `WAIT numreplicas timeout`. The timeout is in milliseconds, and 0 means no limit.
+///
+/// The reply is the number of replicas that have all of the connection's writes, taken as the minimum over the
+/// partitions that it wrote to. A partition is left out once an earlier WAIT has found its writes on every replica. A
+/// partition that has moved to another node counts as 0 replicas, in one reply only.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     if request.session.listener == ListenerKind::Proxy {
-        // What was written may be on other nodes.
+        // The proxy may have forwarded the writes to other nodes, whose replicas this node cannot observe.
         return Err(Error::NotHere(request.spec.name));
     }
-    let number = |at: usize| parse_integer(&request.args[at]);
-    let wanted = number(1).ok_or(Error::NotAnInteger)?;
-    let timeout_ms = number(2).ok_or(Error::TimeoutNotAnInteger)?;
+    let integer_arg = |index: usize| parse_integer(&request.args[index]);
+    let wanted = integer_arg(1).ok_or(Error::NotAnInteger)?;
+    let timeout_ms = integer_arg(2).ok_or(Error::TimeoutNotAnInteger)?;
     let timeout_ms = u64::try_from(timeout_ms).map_err(|_| Error::TimeoutNegative)?;
     let engine = &request.server.context.engine;
     let mut written = request.session.take_written();
-    let mut over = pin!(async {
+    let mut timeout = pin!(async {
         match timeout_ms {
             0 => std::future::pending::<()>().await,
             limit => tokio::time::sleep(Duration::from_millis(limit)).await,
         }
     });
-    let mut late = false;
+    let mut must_reply = false;
     loop {
-        let mut heard = pin!(engine.replication.heard());
-        // Listens before it looks, so that no answer falls in between.
-        heard.as_mut().enable();
-        let found: Vec<Option<Holders>> =
-            written.iter_mut().map(|(id, at)| holders(engine, *id, at)).collect();
-        let count = found.iter().map(|found| found.map_or(0, |holders| holders.count)).min();
-        // Without a write there is nothing to wait for.
+        let mut next_ack = pin!(engine.replication.heard());
+        // Register for the notification before counting, so that no acknowledgement is missed in between.
+        next_ack.as_mut().enable();
+        let acks: Vec<Option<Holders>> =
+            written.iter_mut().map(|(id, position)| acknowledged_by(engine, *id, position)).collect();
+        let count = acks.iter().map(|holders| holders.map_or(0, |holders| holders.count)).min();
+        // If there are no writes to wait for, every replica counts.
         let count = count.unwrap_or_else(|| engine.replication.replica_count()) as i64;
-        if late || count >= wanted || written.is_empty() || found.contains(&None) {
-            for ((id, at), found) in written.iter().zip(&found) {
-                if let (Some(at), Some(Holders { are_all: false, .. })) = (at, found) {
-                    request.session.note_lacking(*id, *at);
+        if must_reply || count >= wanted || written.is_empty() || acks.contains(&None) {
+            // Remember the writes that some replica still lacks, for the next WAIT.
+            for ((id, position), holders) in written.iter().zip(&acks) {
+                if let (Some(position), Some(Holders { are_all: false, .. })) = (position, holders) {
+                    request.session.note_lacking(*id, *position);
                 }
             }
             return Ok(Reply::Integer(count));
         }
+        // Send pending changes now instead of waiting for more to accumulate.
         engine.replication.hurry();
         tokio::select! {
-            () = &mut over => late = true,
-            () = request.session.stops() => late = true,
-            () = heard => {}
+            () = &mut timeout => must_reply = true,
+            () = request.session.stops() => must_reply = true,
+            () = next_ack => {}
         }
     }
 }
 
-/// Who has everything up to a change; up to the last one where none is known, or this node leads in another epoch by now.
-fn holders(engine: &Engine, id: PartitionId, at: &mut Option<(Epoch, Sequence)>) -> Option<Holders> {
-    let known = at.and_then(|(epoch, at)| engine.replication.holders(id, epoch, at));
+/// Returns the replicas of partition `id` that have every change up to `position`, or `None` if this node is no longer
+/// the primary.
+///
+/// If `position` is unset or belongs to an earlier epoch, it is first set to the partition's latest change.
+fn acknowledged_by(
+    engine: &Engine,
+    id: PartitionId,
+    position: &mut Option<(Epoch, Sequence)>,
+) -> Option<Holders> {
+    let known = position.and_then(|(epoch, sequence)| engine.replication.holders(id, epoch, sequence));
     known.or_else(|| {
-        *at = engine.replication.last_change(id);
-        at.and_then(|(epoch, at)| engine.replication.holders(id, epoch, at))
+        *position = engine.replication.last_change(id);
+        position.and_then(|(epoch, sequence)| engine.replication.holders(id, epoch, sequence))
     })
 }

@@ -1,8 +1,9 @@
-//! INFO on the tiers and on local consumers.
+//! The `device` section of INFO: the storage tiers, the GPU, and lookups by programs on the node's machine.
 
 use super::{Fields, Request};
 use crate::tiers::families;
 
+/// Writes the section. Most fields mirror a metric, and are named after the metric and its label.
 pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     let device = request.server.context.engine.partitions.device();
     fields.put("device", device.map_or("host", |device| &device.about().name));

@@ -1,102 +1,152 @@
-//! INFO: which sections are asked for, and how they are put together.
+//! INFO: selects the requested sections and assembles the reply.
 //!
-//! Every field is counted, measured or a fact; what this version does not have is reported as none only where
-//! clients look for it.
+//! Every field reports a real count, measurement or fact. A feature that Predis does not have gets a field, with a
+//! value of zero or none, only if clients look for that field.
 
 mod device;
 mod node;
 mod shadows;
 mod statistics;
 
-use super::{Request, is, text};
+use super::{Request, is_keyword, verbatim};
 use crate::error::Error;
 use bytes::Bytes;
 use predis_resp::Reply;
 use std::fmt::Write;
 
-/// Writes a section's fields.
+/// A function that writes the fields of one section.
 type Writer = fn(&Request<'_>, &mut Fields);
 
+/// A section of INFO.
 struct Section {
+    /// The name by which a client requests the section.
     name: &'static str,
+    /// The heading in the reply.
     heading: &'static str,
-    /// Whether it is given when nothing is asked for.
-    default: bool,
-    /// Whether it tells of all tenants together, so that it is for those alone who look after the cluster.
-    shared: bool,
+    /// Whether INFO without arguments includes the section.
+    is_default: bool,
+    /// Whether the section covers all tenants, and is therefore shown only to users with cluster scope.
+    needs_cluster_scope: bool,
     write: Writer,
 }
 
+/// All sections, in the order of the reply.
 static SECTIONS: [Section; 14] = [
-    Section { shared: false, name: "server", heading: "Server", default: true, write: node::server },
-    Section { shared: false, name: "clients", heading: "Clients", default: true, write: node::clients },
-    Section { shared: false, name: "memory", heading: "Memory", default: true, write: node::memory },
     Section {
-        shared: false,
+        needs_cluster_scope: false,
+        name: "server",
+        heading: "Server",
+        is_default: true,
+        write: node::server,
+    },
+    Section {
+        needs_cluster_scope: false,
+        name: "clients",
+        heading: "Clients",
+        is_default: true,
+        write: node::clients,
+    },
+    Section {
+        needs_cluster_scope: false,
+        name: "memory",
+        heading: "Memory",
+        is_default: true,
+        write: node::memory,
+    },
+    Section {
+        needs_cluster_scope: false,
         name: "persistence",
         heading: "Persistence",
-        default: true,
+        is_default: true,
         write: node::persistence,
     },
-    Section { shared: false, name: "stats", heading: "Stats", default: true, write: statistics::stats },
     Section {
-        shared: false,
+        needs_cluster_scope: false,
+        name: "stats",
+        heading: "Stats",
+        is_default: true,
+        write: statistics::stats,
+    },
+    Section {
+        needs_cluster_scope: false,
         name: "replication",
         heading: "Replication",
-        default: true,
+        is_default: true,
         write: node::replication,
     },
-    Section { shared: true, name: "cpu", heading: "CPU", default: true, write: node::cpu },
+    Section { needs_cluster_scope: true, name: "cpu", heading: "CPU", is_default: true, write: node::cpu },
     Section {
-        shared: true,
+        needs_cluster_scope: true,
         name: "commandstats",
         heading: "Commandstats",
-        default: false,
+        is_default: false,
         write: statistics::commands,
     },
     Section {
-        shared: true,
+        needs_cluster_scope: true,
         name: "errorstats",
         heading: "Errorstats",
-        default: true,
+        is_default: true,
         write: statistics::errors,
     },
     Section {
-        shared: true,
+        needs_cluster_scope: true,
         name: "latencystats",
         heading: "Latencystats",
-        default: false,
+        is_default: false,
         write: statistics::latency,
     },
-    Section { shared: false, name: "cluster", heading: "Cluster", default: true, write: node::cluster },
     Section {
-        shared: false,
+        needs_cluster_scope: false,
+        name: "cluster",
+        heading: "Cluster",
+        is_default: true,
+        write: node::cluster,
+    },
+    Section {
+        needs_cluster_scope: false,
         name: "keyspace",
         heading: "Keyspace",
-        default: true,
+        is_default: true,
         write: statistics::keyspace,
     },
-    Section { shared: false, name: "shadows", heading: "Shadows", default: false, write: shadows::write },
-    Section { shared: true, name: "device", heading: "Device", default: false, write: device::write },
+    Section {
+        needs_cluster_scope: false,
+        name: "shadows",
+        heading: "Shadows",
+        is_default: false,
+        write: shadows::write,
+    },
+    Section {
+        needs_cluster_scope: true,
+        name: "device",
+        heading: "Device",
+        is_default: false,
+        write: device::write,
+    },
 ];
 
-/// The lines of one section.
+/// The `name:value` lines of one section.
 #[derive(Default)]
 struct Fields(String);
 
 impl Fields {
+    /// Appends a field.
     fn put(&mut self, name: &str, value: impl std::fmt::Display) {
         let written = write!(self.0, "{name}:{value}\r\n");
-        debug_assert!(written.is_ok(), "a string takes everything");
+        debug_assert!(written.is_ok(), "writing to a String cannot fail");
     }
 }
 
-/// `INFO [section ...]`; sections that do not exist are skipped, as in Redis.
+/// Executes `INFO [section ...]`. Unknown sections are skipped, as in Redis.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
-    let asked = &request.args[1..];
+    let names = &request.args[1..];
     let mut out = String::new();
-    let all = request.is_of_cluster();
-    for section in SECTIONS.iter().filter(|section| is_asked(section, asked) && (all || !section.shared)) {
+    let has_cluster_scope = request.has_cluster_scope();
+    for section in SECTIONS
+        .iter()
+        .filter(|section| is_requested(section, names) && (has_cluster_scope || !section.needs_cluster_scope))
+    {
         let mut fields = Fields::default();
         (section.write)(request, &mut fields);
         if !out.is_empty() {
@@ -104,21 +154,22 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         out.extend(["# ", section.heading, "\r\n", &fields.0]);
     }
-    Ok(text(out))
+    Ok(verbatim(out))
 }
 
-fn is_asked(section: &Section, asked: &[Bytes]) -> bool {
-    let names = |arg: &Bytes| {
-        is(arg, section.name)
-            || is(arg, "all")
-            || is(arg, "everything")
-            || (section.default && is(arg, "default"))
+/// Returns true if the arguments of INFO, `names`, select `section`.
+fn is_requested(section: &Section, names: &[Bytes]) -> bool {
+    let selects = |arg: &Bytes| {
+        is_keyword(arg, section.name)
+            || is_keyword(arg, "all")
+            || is_keyword(arg, "everything")
+            || (section.is_default && is_keyword(arg, "default"))
     };
-    if asked.is_empty() { section.default } else { asked.iter().any(names) }
+    if names.is_empty() { section.is_default } else { names.iter().any(selects) }
 }
 
-/// A size for people: two decimals and a binary unit, as Redis writes it.
-fn human(bytes: u64) -> String {
+/// Formats a size as Redis does in its `_human` fields, with two decimals and a binary unit.
+fn human_size(bytes: u64) -> String {
     const UNITS: [char; 4] = ['K', 'M', 'G', 'T'];
     if bytes < 1024 {
         return format!("{bytes}B");
@@ -137,8 +188,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_for_people() {
-        let texts = [0, 1023, 1024, 1536, 5 << 20, 3 << 30, 2 << 50].map(human);
+    fn sizes_are_formatted_as_in_redis() {
+        let texts = [0, 1023, 1024, 1536, 5 << 20, 3 << 30, 2 << 50].map(human_size);
         assert_eq!(texts, ["0B", "1023B", "1.00K", "1.50K", "5.00M", "3.00G", "2048.00T"]);
     }
 }

@@ -1,20 +1,25 @@
-//! INFO on what other policies would have scored.
+//! The `shadows` section of INFO: the hit ratios that other eviction policies would have achieved, as estimated by
+//! shadow caches.
 
 use super::{Fields, Request};
 
-/// Nothing, for a tenant without shadows.
+/// Writes the section, which is empty if the client's tenant has no shadow caches.
 pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     let memory = &request.server.context.engine.memory;
-    let Some(judged) = memory.judged(request.session.tenant()) else { return };
-    fields.put("shadow_share_of_keys", format_args!("{:.5}", judged.share));
-    fields.put("shadow_stand_in", judged.stand_in.map_or("none", |kind| kind.name()));
-    fields.put("shadow_entries", judged.entries);
-    for (score, ratio) in &judged.scores {
-        let (all, recent, requests) = (ratio - judged.hit_ratio, score.recent_gain, score.requests);
+    let Some(report) = memory.judged(request.session.tenant()) else { return };
+    fields.put("shadow_share_of_keys", format_args!("{:.5}", report.share));
+    fields.put("shadow_stand_in", report.stand_in.map_or("none", |kind| kind.name()));
+    fields.put("shadow_entries", report.entries);
+    for (score, hit_ratio) in &report.scores {
+        let gain = hit_ratio - report.hit_ratio;
+        let recent_gain = score.recent_gain;
+        let requests = score.requests;
         fields.put(
             &format!("shadow_{}", score.who.name()),
-            format_args!("hit_ratio={ratio:.4},gain={all:.4},recent_gain={recent:.4},requests={requests}"),
+            format_args!(
+                "hit_ratio={hit_ratio:.4},gain={gain:.4},recent_gain={recent_gain:.4},requests={requests}"
+            ),
         );
     }
-    fields.put("drifts", judged.drift.1);
+    fields.put("drifts", report.drift.1);
 }

@@ -1,17 +1,18 @@
-//! INFO on what was counted: stats, commandstats, errorstats, latencystats, keyspace.
+//! The INFO sections of counters: stats, commandstats, errorstats, latencystats and keyspace.
 
 use super::{Fields, Request};
 use predis_resp::CommandId;
 
+/// Writes the `stats` section: the tenant's counters, and the node's totals if the user has cluster scope.
 pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
-    let keys = request.server.context.engine.memory.stats(request.session.tenant()).counters;
-    if request.is_of_cluster() {
-        traffic(request, fields);
+    let counters = request.server.context.engine.memory.stats(request.session.tenant()).counters;
+    if request.has_cluster_scope() {
+        node_totals(request, fields);
     }
-    fields.put("expired_keys", keys.expired);
-    fields.put("evicted_keys", keys.evicted);
-    fields.put("keyspace_hits", keys.hits);
-    fields.put("keyspace_misses", keys.misses);
+    fields.put("expired_keys", counters.expired);
+    fields.put("evicted_keys", counters.evicted);
+    fields.put("keyspace_hits", counters.hits);
+    fields.put("keyspace_misses", counters.misses);
     for (name, source) in ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"]
         .into_iter()
         .zip(crate::channels::Source::ALL)
@@ -20,19 +21,19 @@ pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
     }
 }
 
-/// What was counted of all tenants together.
-fn traffic(request: &Request<'_>, fields: &mut Fields) {
+/// Writes the counters that cover all tenants.
+fn node_totals(request: &Request<'_>, fields: &mut Fields) {
     let stats = request.server.stats();
     let rates = stats.per_second();
-    let kilobits = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
+    let kibibytes = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
     fields.put("total_connections_received", stats.connections_received());
     fields.put("total_commands_processed", stats.commands_processed());
     fields.put("instantaneous_ops_per_sec", rates.commands);
     fields.put("total_net_input_bytes", stats.net_in_bytes());
     fields.put("total_net_output_bytes", stats.net_out_bytes());
-    // Redis's name says kilobits; its value, and so this one, is in kibibytes.
-    fields.put("instantaneous_input_kbps", kilobits(rates.net_in_bytes));
-    fields.put("instantaneous_output_kbps", kilobits(rates.net_out_bytes));
+    // Despite the name, Redis reports these fields in kibibytes per second.
+    fields.put("instantaneous_input_kbps", kibibytes(rates.net_in_bytes));
+    fields.put("instantaneous_output_kbps", kibibytes(rates.net_out_bytes));
     fields.put("rejected_connections", stats.connections_refused());
     fields.put("client_query_buffer_limit_disconnections", stats.clients_cut_off());
     fields.put("migrate_cached_sockets", 0);
@@ -46,6 +47,7 @@ fn traffic(request: &Request<'_>, fields: &mut Fields) {
     fields.put("total_writes_processed", stats.writes());
 }
 
+/// Writes the `commandstats` section, with a line for each command that was called or rejected.
 pub(super) fn commands(request: &Request<'_>, fields: &mut Fields) {
     for id in CommandId::ALL {
         let totals = request.server.stats().command(*id);
@@ -63,12 +65,14 @@ pub(super) fn commands(request: &Request<'_>, fields: &mut Fields) {
     }
 }
 
+/// Writes the `errorstats` section, with a line for each error code.
 pub(super) fn errors(request: &Request<'_>, fields: &mut Fields) {
     for (code, count) in request.server.stats().errors_by_name() {
         fields.put(&format!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
 
+/// Writes the `latencystats` section, with a line for each command that was measured.
 pub(super) fn latency(request: &Request<'_>, fields: &mut Fields) {
     for id in CommandId::ALL {
         let latency = request.server.stats().latency(*id);
@@ -83,6 +87,7 @@ pub(super) fn latency(request: &Request<'_>, fields: &mut Fields) {
     }
 }
 
+/// Writes the `keyspace` section, with a line for each of the tenant's databases that has keys.
 pub(super) fn keyspace(request: &Request<'_>, fields: &mut Fields) {
     let context = &request.server.context;
     let stats = context.engine.memory.stats(request.session.tenant());
@@ -90,7 +95,7 @@ pub(super) fn keyspace(request: &Request<'_>, fields: &mut Fields) {
         return;
     }
     let ttl_ms = stats.mean_expire_at_ms.map_or(0, |at| at.saturating_sub(context.time.now_ms()));
-    // Expiry is counted for all databases together, and told with the first that has keys.
+    // Expiring keys are counted across all databases, so the totals go on the line of the first database.
     let mut expiry = Some((stats.expiring, ttl_ms));
     for (number, keys) in context
         .engine
