@@ -1,61 +1,61 @@
-//! ACL and its subcommands. Knows nothing of what they do.
+//! The command table entries for ACL and its subcommands.
 
 use crate::{CommandId, CommandSpec, Flag, Group, Role};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[CommandSpec::new(CommandId::Acl, -2, Group::Server, "6.0.0")
-    .summary("Commands about users and what they may do")
+    .summary("A container for commands on users and permissions")
     .complexity("Depends on the subcommand")
     .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::AclCat, -2, Group::Server, "6.0.0")
-        .summary("Lists the categories, or the commands of one")
+        .summary("Lists the ACL categories, or the commands in one category")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::AclGetuser, 3, Group::Server, "6.0.0")
-        .summary("Tells what a user may do")
+        .summary("Returns a user's permissions, role and tenant")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclList, 2, Group::Server, "6.0.0")
-        .summary("Lists the users and what they may do")
-        .complexity("O(N), N being the users")
+        .summary("Lists the users and their permissions")
+        .complexity("O(N), where N is the number of users")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclLog, -2, Group::Server, "6.0.0")
-        .summary("Lists what this node refused, or forgets it")
-        .complexity("O(N), N being the entries asked for")
+        .summary("Lists or clears the requests that this node denied")
+        .complexity("O(N), where N is the number of entries requested")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclUsers, 2, Group::Server, "6.0.0")
-        .summary("Lists the names of the users")
-        .complexity("O(N), N being the users")
+        .summary("Lists the user names")
+        .complexity("O(N), where N is the number of users")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclWhoami, 2, Group::Server, "6.0.0")
-        .summary("Tells the name of the connection's user")
+        .summary("Returns the connection's user name")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::AclSetuser, -3, Group::Server, "6.0.0")
-        .summary("Makes or changes a user")
+        .summary("Creates or modifies a user")
         .complexity("O(1) for each element")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclDeluser, -3, Group::Server, "6.0.0")
-        .summary("Removes users")
+        .summary("Deletes users")
         .complexity("O(1) for each element")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclDryrun, -4, Group::Server, "7.0.0")
-        .summary("Tells whether a user may run a command")
+        .summary("Checks whether a user may execute a command")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .role(Role::Admin),
     CommandSpec::new(CommandId::AclGenpass, -2, Group::Server, "6.0.0")
-        .summary("Draws a password")
+        .summary("Generates a random password")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::AclHelp, 2, Group::Server, "6.0.0")

@@ -1,37 +1,37 @@
-//! Commands on the bits of strings, and on HyperLogLogs. Knows nothing of what they do.
+//! The command table entries for bitmap and HyperLogLog commands.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Retry};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Setbit, 4, Group::Bitmap, "2.2.0")
-        .summary("Sets or clears a bit")
+        .summary("Sets or clears the bit at an offset")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Denyoom])
         .categories(&[Category::Bitmap])
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Getbit, 3, Group::Bitmap, "2.2.0")
-        .summary("Answers a bit")
+        .summary("Returns the bit at an offset")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Bitmap])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Bitcount, -2, Group::Bitmap, "2.6.0")
         .summary("Counts the bits that are set")
-        .complexity("O(N), N being the bytes")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Bitmap])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Bitpos, -3, Group::Bitmap, "2.8.7")
-        .summary("Finds the first bit that is set, or clear")
-        .complexity("O(N), N being the bytes")
+        .summary("Finds the first set or clear bit")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Bitmap])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Bitop, -4, Group::Bitmap, "2.6.0")
-        .summary("Stores AND, OR, XOR or NOT of strings")
-        .complexity("O(N), N being the bytes")
+        .summary("Stores the bitwise AND, OR, XOR or NOT of strings")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Write, Flag::Denyoom])
         .categories(&[Category::Bitmap])
         .key(2, &[KeyFlag::Ow, KeyFlag::Update])
@@ -51,30 +51,30 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Bitmap])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Pfadd, -2, Group::Hyperloglog, "2.8.9")
-        .summary("Notes elements in a HyperLogLog")
+        .summary("Adds elements to a HyperLogLog")
         .complexity("O(1) for each element")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
         .categories(&[Category::Hyperloglog])
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert]),
     CommandSpec::new(CommandId::Pfcount, -2, Group::Hyperloglog, "2.8.9")
-        .summary("Estimates how many different elements were noted")
+        .summary("Estimates the number of distinct elements in HyperLogLogs")
         .complexity("O(1) for each key")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hyperloglog])
         .keys_between(1, -1, &[KeyFlag::Rw, KeyFlag::Access]),
     CommandSpec::new(CommandId::Pfdebug, 3, Group::Hyperloglog, "2.8.9")
-        .summary("Shows how a HyperLogLog lies, or makes it dense")
+        .summary("Shows the internal encoding of a HyperLogLog, or converts it to the dense encoding")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Admin])
         .categories(&[Category::Hyperloglog])
         .key(2, &[KeyFlag::Rw, KeyFlag::Access]),
     CommandSpec::new(CommandId::Pfselftest, 1, Group::Hyperloglog, "2.8.9")
-        .summary("Checks the encodings and the estimate of HyperLogLogs")
+        .summary("Tests the HyperLogLog implementation")
         .complexity("O(1)")
         .flags(&[Flag::Admin])
         .categories(&[Category::Hyperloglog]),
     CommandSpec::new(CommandId::Pfmerge, -2, Group::Hyperloglog, "2.8.9")
-        .summary("Notes in one HyperLogLog all that others have")
+        .summary("Merges HyperLogLogs into one")
         .complexity("O(1) for each key")
         .flags(&[Flag::Write, Flag::Denyoom])
         .categories(&[Category::Hyperloglog])

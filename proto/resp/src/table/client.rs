@@ -1,17 +1,17 @@
-//! CLIENT and its subcommands. Knows nothing of what they do.
+//! The command table entries for CLIENT and its subcommands.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, Retry};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] =
     &[CommandSpec::new(CommandId::Client, -2, Group::Connection, "2.4.0")
-        .summary("Commands about client connections")
+        .summary("A container for commands on client connections")
         .complexity("Depends on the subcommand")
         .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::ClientId, 2, Group::Connection, "5.0.0")
-        .summary("Tells the connection's identifier")
+        .summary("Returns the connection's ID")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
@@ -22,18 +22,18 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::ClientList, -2, Group::Connection, "2.4.0")
-        .summary("Describes the open connections")
-        .complexity("O(N), N being the open connections")
+        .summary("Lists the open connections")
+        .complexity("O(N), where N is the number of open connections")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::ClientSetname, 3, Group::Connection, "2.6.9")
-        .summary("Names the connection")
+        .summary("Sets the connection's name")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientGetname, 2, Group::Connection, "2.6.9")
-        .summary("Tells the connection's name")
+        .summary("Returns the connection's name")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
@@ -44,48 +44,48 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Connection])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
     CommandSpec::new(CommandId::ClientNoEvict, 3, Group::Connection, "7.0.0")
-        .summary("Exempts the connection from eviction of clients, or ends the exemption")
+        .summary("Sets whether the connection is exempt from client eviction")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientNoTouch, 3, Group::Connection, "7.2.0")
-        .summary("Has the connection's reads count as no use of keys, or count again")
+        .summary("Sets whether the connection's reads count as key accesses for eviction")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientKill, -3, Group::Connection, "2.4.0")
-        .summary("Closes the connections that match")
-        .complexity("O(N), N being the open connections")
+        .summary("Closes the connections that match an address or filters")
+        .complexity("O(N), where N is the number of open connections")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::ClientCaching, 3, Group::Connection, "6.0.0")
-        .summary("Says whether the next read is one that copies are kept of")
+        .summary("Sets whether the keys of the next command are tracked")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientGetredir, 2, Group::Connection, "6.0.0")
-        .summary("Tells to which connection invalidations go")
+        .summary("Returns the ID of the connection that receives this connection's invalidation messages")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientTracking, -3, Group::Connection, "6.0.0")
-        .summary("Begins or ends to be told when keys change that copies are kept of")
+        .summary("Turns invalidation messages for client-side caching on or off")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientTrackinginfo, 2, Group::Connection, "6.2.0")
-        .summary("Tells how the connection tracks")
+        .summary("Returns the connection's tracking settings")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientPause, -3, Group::Connection, "3.0.0")
-        .summary("Holds back the tenant's commands on this node for a while")
+        .summary("Suspends the tenant's commands on this node for a given time")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientUnpause, 2, Group::Connection, "6.2.0")
-        .summary("Ends a pause")
+        .summary("Resumes the commands that CLIENT PAUSE suspended")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
@@ -95,7 +95,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::ClientUnblock, -3, Group::Connection, "5.0.0")
-        .summary("Ends the waiting of another connection")
+        .summary("Unblocks a connection that is waiting in a blocking command")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),

@@ -1,11 +1,11 @@
-//! Commands about the cluster. Knows nothing of its topology.
+//! The command table entries for CLUSTER and its subcommands, READONLY, READWRITE and ASKING.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, Role};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Cluster, -2, Group::Cluster, "3.0.0")
-        .summary("Commands about the cluster")
+        .summary("A container for commands on the cluster")
         .complexity("Depends on the subcommand")
         .subcommands(SUBCOMMANDS),
     CommandSpec::new(CommandId::Readonly, 1, Group::Cluster, "3.0.0")
@@ -14,12 +14,12 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Loading, Flag::Stale, Flag::Fast])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::Readwrite, 1, Group::Cluster, "3.0.0")
-        .summary("Ends what READONLY began")
+        .summary("Stops the connection from reading from replicas")
         .complexity("O(1)")
         .flags(&[Flag::Loading, Flag::Stale, Flag::Fast])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::Asking, 1, Group::Cluster, "3.0.0")
-        .summary("Lets the next command use a slot that is being imported")
+        .summary("Has no effect, because Predis never sends ASK redirections")
         .complexity("O(1)")
         .flags(&[Flag::Fast])
         .categories(&[Category::Connection]),
@@ -32,28 +32,28 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Stale])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::ClusterMyid, 2, Group::Cluster, "3.0.0")
-        .summary("Tells the node's identifier")
+        .summary("Returns the node's ID")
         .complexity("O(1)")
         .flags(&[Flag::Stale]),
     CommandSpec::new(CommandId::ClusterSlots, 2, Group::Cluster, "3.0.0")
         .summary("Lists which nodes serve which slots")
-        .complexity("O(N), N being the nodes of the cluster")
+        .complexity("O(N), where N is the number of nodes of the cluster")
         .flags(&[Flag::Stale])
         .tips(&["nondeterministic_output"])
         .deprecated("7.0.0", "`CLUSTER SHARDS`"),
     CommandSpec::new(CommandId::ClusterShards, 2, Group::Cluster, "7.0.0")
         .summary("Lists the slots and nodes of every shard")
-        .complexity("O(N), N being the nodes of the cluster")
+        .complexity("O(N), where N is the number of nodes of the cluster")
         .flags(&[Flag::Stale])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::ClusterNodes, 2, Group::Cluster, "3.0.0")
-        .summary("Lists the cluster's nodes in the format of its configuration file")
-        .complexity("O(N), N being the nodes of the cluster")
+        .summary("Lists the cluster's nodes in the format of Redis's nodes.conf")
+        .complexity("O(N), where N is the number of nodes of the cluster")
         .flags(&[Flag::Stale])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::ClusterKeyslot, 3, Group::Cluster, "3.0.0")
-        .summary("Computes the slot of a key")
-        .complexity("O(N), N being the bytes of the key")
+        .summary("Returns the hash slot of a key")
+        .complexity("O(N), where N is the number of bytes of the key")
         .flags(&[Flag::Stale]),
     CommandSpec::new(CommandId::ClusterCountkeysinslot, 3, Group::Cluster, "3.0.0")
         .summary("Counts the node's keys in a slot")
@@ -61,8 +61,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Stale])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::ClusterGetkeysinslot, 4, Group::Cluster, "3.0.0")
-        .summary("Names some of the node's keys in a slot")
-        .complexity("O(log(N)), N being the keys asked for")
+        .summary("Lists the node's keys in a slot, up to a given number")
+        .complexity("O(log(N)), where N is the number of keys requested")
         .flags(&[Flag::Stale])
         .tips(&["nondeterministic_output"])
         .role(Role::ReadOnly),

@@ -1,12 +1,12 @@
-//! COMMAND and its subcommands, which describe this very table.
+//! The command table entries for COMMAND and its subcommands.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] =
     &[CommandSpec::new(CommandId::Command, -1, Group::Server, "2.8.13")
         .summary("Describes every command")
-        .complexity("O(N), N being the known commands")
+        .complexity("O(N), where N is the number of commands")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"])
@@ -19,30 +19,30 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandInfo, -2, Group::Server, "2.8.13")
-        .summary("Describes the commands named, or all")
-        .complexity("O(N), N being the commands asked for")
+        .summary("Describes the named commands, or all commands")
+        .complexity("O(N), where N is the number of commands requested")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::CommandDocs, -2, Group::Server, "7.0.0")
-        .summary("Documents the commands named, or all")
-        .complexity("O(N), N being the commands asked for")
+        .summary("Returns the documentation of the named commands, or of all commands")
+        .complexity("O(N), where N is the number of commands requested")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::CommandGetkeys, -4, Group::Server, "2.8.13")
-        .summary("Finds the keys in a whole command")
-        .complexity("O(N), N being the arguments of the command")
+        .summary("Extracts the keys from a command and its arguments")
+        .complexity("O(N), where N is the number of arguments of the command")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandGetkeysandflags, -3, Group::Server, "7.0.0")
-        .summary("Finds the keys in a whole command, and what is done with each")
-        .complexity("O(N), N being the arguments of the command")
+        .summary("Extracts the keys and their access flags from a command and its arguments")
+        .complexity("O(N), where N is the number of arguments of the command")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection]),
     CommandSpec::new(CommandId::CommandList, -2, Group::Server, "7.0.0")
-        .summary("Lists the commands' names")
-        .complexity("O(N), N being the known commands")
+        .summary("Lists the command names")
+        .complexity("O(N), where N is the number of commands")
         .flags(&[Flag::Loading, Flag::Stale])
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"]),

@@ -1,8 +1,8 @@
-//! Commands on hashes. Knows nothing of what they do.
+//! The command table entries for hash commands.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Retry};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Hset, -4, Group::Hash, "2.0.0")
         .summary("Sets fields of a hash")
@@ -18,52 +18,52 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(1, &[KeyFlag::Rw, KeyFlag::Update])
         .deprecated("4.0.0", "HSET"),
     CommandSpec::new(CommandId::Hsetnx, 4, Group::Hash, "2.0.0")
-        .summary("Sets a field that a hash does not have yet")
+        .summary("Sets a field of a hash unless the field exists")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Insert])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Hdel, -3, Group::Hash, "2.0.0")
-        .summary("Removes fields of a hash")
+        .summary("Deletes fields from a hash")
         .complexity("O(1) for each field")
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Delete]),
     CommandSpec::new(CommandId::Hincrby, 4, Group::Hash, "2.0.0")
-        .summary("Adds an integer to a field")
+        .summary("Increments a field by an integer")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Hincrbyfloat, 4, Group::Hash, "2.6.0")
-        .summary("Adds a number to a field")
+        .summary("Increments a field by a floating-point number")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Hget, 3, Group::Hash, "2.0.0")
-        .summary("Answers the value of a field")
+        .summary("Returns the value of a field")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Hmget, -3, Group::Hash, "2.0.0")
-        .summary("Answers the values of some fields")
+        .summary("Returns the values of several fields")
         .complexity("O(1) for each field")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access]),
     CommandSpec::new(CommandId::Hexists, 3, Group::Hash, "2.0.0")
-        .summary("Says whether a hash has a field")
+        .summary("Checks whether a field exists in a hash")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Hstrlen, 3, Group::Hash, "3.2.0")
-        .summary("Answers the length of a field's value")
+        .summary("Returns the length of a field's value")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Hash])
@@ -75,35 +75,35 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Hgetall, 2, Group::Hash, "2.0.0")
-        .summary("Answers all fields with their values")
-        .complexity("O(N), N being the fields")
+        .summary("Returns all fields and values of a hash")
+        .complexity("O(N), where N is the number of fields")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::Hkeys, 2, Group::Hash, "2.0.0")
-        .summary("Names all fields of a hash")
-        .complexity("O(N), N being the fields")
+        .summary("Returns all field names of a hash")
+        .complexity("O(N), where N is the number of fields")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::Hvals, 2, Group::Hash, "2.0.0")
-        .summary("Answers all values of a hash")
-        .complexity("O(N), N being the fields")
+        .summary("Returns all values of a hash")
+        .complexity("O(N), where N is the number of fields")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output_order"]),
     CommandSpec::new(CommandId::Hrandfield, -2, Group::Hash, "6.2.0")
-        .summary("Names fields chosen at random")
-        .complexity("O(N), N being the fields answered")
+        .summary("Returns random fields of a hash")
+        .complexity("O(N), where N is the number of fields returned")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::Hscan, -3, Group::Hash, "2.8.0")
-        .summary("Goes over the fields of a hash, some at a time")
+        .summary("Iterates over the fields of a hash")
         .complexity("O(1) for each call")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Hash])

@@ -1,38 +1,38 @@
-//! What operators look at first. Knows nothing of what the commands do.
+//! The command table entries for diagnostic commands: SLOWLOG, LATENCY, MONITOR and PREDIS.TRACE.
 
 use crate::{CommandId, CommandSpec, Flag, Group};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Slowlog, -2, Group::Server, "2.2.12")
-        .summary("Commands about slow commands")
+        .summary("A container for commands on the slow log")
         .complexity("O(1)")
         .subcommands(SLOWLOG),
     CommandSpec::new(CommandId::Latency, -2, Group::Server, "2.8.13")
-        .summary("Commands about spikes of latency")
+        .summary("A container for commands on latency measurements")
         .complexity("O(1)")
         .subcommands(LATENCY),
     CommandSpec::new(CommandId::Monitor, 1, Group::Server, "1.0.0")
-        .summary("Streams the tenant's commands")
+        .summary("Streams the commands that the tenant executes on this node")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::PredisTrace, 2, Group::Server, "0.1.0")
-        .summary("Makes the next command on keys a part of a trace")
+        .summary("Attaches a W3C trace context to the next command on keys")
         .complexity("O(1)")
         .flags(&[Flag::Fast]),
 ];
 
 static SLOWLOG: &[CommandSpec] = &[
     CommandSpec::new(CommandId::SlowlogGet, -2, Group::Server, "2.2.12")
-        .summary("Lists the latest slow commands")
+        .summary("Returns the latest entries of the slow log")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::SlowlogLen, 2, Group::Server, "2.2.12")
-        .summary("Counts them")
+        .summary("Counts the entries of the slow log")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::SlowlogReset, 2, Group::Server, "2.2.12")
-        .summary("Forgets them")
+        .summary("Clears the slow log")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::SlowlogHelp, 2, Group::Server, "6.2.0")
@@ -43,23 +43,23 @@ static SLOWLOG: &[CommandSpec] = &[
 
 static LATENCY: &[CommandSpec] = &[
     CommandSpec::new(CommandId::LatencyDoctor, 2, Group::Server, "2.8.13")
-        .summary("Describes the spikes in words")
+        .summary("Returns a human-readable summary of the latency spikes")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyHistogram, -2, Group::Server, "7.0.0")
-        .summary("Gives the distribution of the time of commands")
+        .summary("Returns the cumulative latency distribution of commands")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyHistory, 3, Group::Server, "2.8.13")
-        .summary("Lists the spikes of an event")
+        .summary("Lists the latency spikes of an event")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyLatest, 2, Group::Server, "2.8.13")
-        .summary("Gives the last and the worst spike")
+        .summary("Returns the latest and the worst latency spike")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyReset, -2, Group::Server, "2.8.13")
-        .summary("Forgets the spikes")
+        .summary("Clears the recorded latency spikes")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::LatencyHelp, 2, Group::Server, "2.8.13")

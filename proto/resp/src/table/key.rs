@@ -1,12 +1,12 @@
-//! Commands on keys of any type, expiry excepted. Knows nothing of what they do.
+//! The command table entries for commands on keys of any type, except those on expiration.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Retry};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Del, -2, Group::Generic, "1.0.0")
         .summary("Deletes keys")
-        .complexity("O(N), N being the keys removed")
+        .complexity("O(N), where N is the number of keys removed")
         .flags(&[Flag::Write])
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
@@ -19,51 +19,51 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .keys_to_end(1, &[KeyFlag::Rm, KeyFlag::Delete]),
     CommandSpec::new(CommandId::Exists, -2, Group::Generic, "1.0.0")
-        .summary("Counts which of the keys exist")
-        .complexity("O(N), N being the keys checked")
+        .summary("Counts how many of the given keys exist")
+        .complexity("O(N), where N is the number of keys checked")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .keys_to_end(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Type, 2, Group::Generic, "1.0.0")
-        .summary("Tells the type of a key's value")
+        .summary("Returns the type of a key's value")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace])
         .key(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Touch, -2, Group::Generic, "3.2.1")
-        .summary("Marks keys as just used and counts those that exist")
-        .complexity("O(N), N being the keys touched")
+        .summary("Marks keys as accessed and counts those that exist")
+        .complexity("O(N), where N is the number of keys touched")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .keys_to_end(1, &[KeyFlag::Ro]),
     CommandSpec::new(CommandId::Scan, -2, Group::Generic, "2.8.0")
-        .summary("Walks over the keys step by step")
+        .summary("Iterates over the keys")
         .complexity("O(1) for every call; O(N) for the whole iteration over N keys")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace])
         .tips(&["nondeterministic_output", "request_policy:special"]),
     CommandSpec::new(CommandId::Wait, 3, Group::Generic, "3.0.0")
-        .summary("Waits until so many replicas have what this connection wrote")
-        .complexity("O(N), N being the partitions that it wrote to")
+        .summary("Waits until a given number of replicas have acknowledged the connection's writes")
+        .complexity("O(N), where N is the number of partitions that the connection wrote to")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
     CommandSpec::new(CommandId::Keys, 2, Group::Generic, "1.0.0")
         .summary("Lists the keys that match a pattern")
-        .complexity("O(N), N being the keys of the database")
+        .complexity("O(N), where N is the number of keys of the database")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace, Category::Dangerous])
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"]),
     CommandSpec::new(CommandId::Randomkey, 1, Group::Generic, "1.0.0")
-        .summary("Names a key chosen at random")
+        .summary("Returns a random key")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:all_shards", "nondeterministic_output"]),
     CommandSpec::new(CommandId::Rename, 3, Group::Generic, "1.0.0")
-        .summary("Renames a key and replaces the one that had the new name")
+        .summary("Renames a key, overwriting the destination")
         .complexity("O(1)")
         .flags(&[Flag::Write])
         .categories(&[Category::Keyspace])
@@ -71,7 +71,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Ow, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Renamenx, 3, Group::Generic, "1.0.0")
-        .summary("Renames a key unless the new name is taken")
+        .summary("Renames a key unless the destination exists")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace])
@@ -87,13 +87,13 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .key(2, &[KeyFlag::Ow, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PredisHint, -3, Group::Generic, "0.1.0")
-        .summary("Tells eviction to keep a key, to expect it soon, or to drop it first")
-        .complexity("O(log N), N being the hints of the key's partition")
+        .summary("Advises the learned eviction policy to keep a key, to expect an access soon, or to evict it first")
+        .complexity("O(log N), where N is the number of hints of the key's partition")
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update]),
     CommandSpec::new(CommandId::Sort, -2, Group::Generic, "1.0.0")
-        .summary("Answers or stores the elements of a collection in order")
+        .summary("Sorts the elements of a list, set or sorted set, and returns or stores them")
         .complexity("O(N log N)")
         .flags(&[Flag::Write, Flag::Denyoom])
         .categories(&[Category::Set, Category::Sortedset, Category::List, Category::Dangerous])
@@ -101,29 +101,29 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .movable(Movable::Stored(2))
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::SortRo, -2, Group::Generic, "7.0.0")
-        .summary("Answers the elements of a collection in order")
+        .summary("Returns the sorted elements of a list, set or sorted set")
         .complexity("O(N log N)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Set, Category::Sortedset, Category::List, Category::Dangerous])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .movable(Movable::Stored(2)),
     CommandSpec::new(CommandId::Dump, 2, Group::Generic, "2.6.0")
-        .summary("Answers a value in Redis's format")
-        .complexity("O(N), N being the bytes")
+        .summary("Serializes a key's value in Redis's format")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output"]),
     CommandSpec::new(CommandId::Restore, -4, Group::Generic, "2.6.0")
-        .summary("Sets a key to a value in Redis's format")
-        .complexity("O(N), N being the bytes")
+        .summary("Creates a key from a value that DUMP serialized")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Write, Flag::Denyoom])
         .categories(&[Category::Keyspace, Category::Dangerous])
         .key(1, &[KeyFlag::Ow, KeyFlag::Update])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::Move, 3, Group::Generic, "1.0.0")
-        .summary("Takes a key to another database")
-        .complexity("O(N), N being the bytes")
+        .summary("Moves a key to another database")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace])
         .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])

@@ -1,7 +1,7 @@
-//! The command table: every family's rows, and the index by which a name finds its row.
+//! The command table: the entries of all command families, and the index that finds an entry by name.
 //!
-//! The index is an open-addressing hash table of small numbers, built by the compiler; a look-up hashes the
-//! name once and compares it once or twice, whatever its case. Knows nothing of what commands do.
+//! The index is an open-addressing hash table of entry numbers, built at compile time. A lookup hashes the name once
+//! and usually compares it once or twice, ignoring case. The table only describes commands; it does not execute them.
 
 mod acl;
 mod bits;
@@ -31,6 +31,7 @@ mod transaction;
 
 use crate::CommandSpec;
 
+/// The entries of each command family, in the order in which COMMAND lists them.
 static FAMILIES: &[&[CommandSpec]] = &[
     connection::COMMANDS,
     acl::COMMANDS,
@@ -59,35 +60,38 @@ static FAMILIES: &[&[CommandSpec]] = &[
     partition::COMMANDS,
 ];
 
+/// The number of top-level commands.
 const COUNT: usize = count();
 
+/// All top-level commands.
 static TABLE: [&CommandSpec; COUNT] = flatten();
 
-/// A power of two that leaves at least three quarters of the index empty.
+/// The size of the index: a power of two that leaves at least three quarters of the slots empty.
 const INDEX_SLOTS: usize = (4 * COUNT).next_power_of_two();
 
-/// In the index: nothing here.
+/// Marks an unused slot of the index.
 const EMPTY: u16 = u16::MAX;
 
+/// The hash index. Each used slot holds a position in [`TABLE`].
 static INDEX: [u16; INDEX_SLOTS] = index();
 
-/// Every command in the order of the families; subcommands are in their containers.
+/// Returns all top-level commands. Subcommands are listed in the entry of their container command.
 pub fn commands() -> impl ExactSizeIterator<Item = &'static CommandSpec> + Clone {
     TABLE.iter().copied()
 }
 
-/// How many commands there are, subcommands not counted: what COMMAND COUNT answers.
+/// Returns the number of top-level commands, which is the reply to COMMAND COUNT.
 pub const fn command_count() -> usize {
     COUNT
 }
 
-/// The command of this name, in whatever case.
+/// Returns the top-level command called `name`, ignoring case.
 #[inline(always)]
 pub fn command_named(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut slot = slot_of(name);
     while INDEX[slot] != EMPTY {
         let spec = TABLE[INDEX[slot] as usize];
-        if is_named(spec.name.as_bytes(), name) {
+        if name_matches(spec.name.as_bytes(), name) {
             return Some(spec);
         }
         slot = (slot + 1) % INDEX_SLOTS;
@@ -95,9 +99,10 @@ pub fn command_named(name: &[u8]) -> Option<&'static CommandSpec> {
     None
 }
 
-/// Whether a name is this one, which is in small letters. A short one is compared as a word: its two ends cover it.
+/// Returns true if `given` equals the lowercase name `lower`, ignoring case. A name of 3 to 8 bytes is compared as one
+/// `u64`, made of its first and last bytes.
 #[inline(always)]
-fn is_named(lower: &[u8], given: &[u8]) -> bool {
+fn name_matches(lower: &[u8], given: &[u8]) -> bool {
     let ends = |name: &[u8]| match *name {
         [a, b, c] => Some(u64::from_le_bytes([a, b, c, 0, 0, 0, 0, 0])),
         [a, b, c, d, ..] if name.len() <= 8 => {
@@ -107,7 +112,8 @@ fn is_named(lower: &[u8], given: &[u8]) -> bool {
     };
     lower.len() == given.len()
         && match (ends(lower), ends(given)) {
-            // Of what names are made of, letters alone have both the bit of small ones and the next.
+            // Among the characters of command names, only letters have both bit 0x20 and bit 0x40 set. The mask
+            // therefore sets the lowercase bit of `given` exactly where `lower` has a letter.
             (Some(lower), Some(given)) => {
                 given | (lower & lower >> 1 & u64::from_le_bytes([0x20; 8])) == lower
             }
@@ -115,13 +121,14 @@ fn is_named(lower: &[u8], given: &[u8]) -> bool {
         }
 }
 
-/// The subcommand of this name, in whatever case.
+/// Returns the subcommand of `container` called `name`, ignoring case.
 pub(crate) fn subcommand_named(container: &CommandSpec, name: &[u8]) -> Option<&'static CommandSpec> {
     container.subcommands.iter().find(|spec| spec.short_name().as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// Where the search for a name begins: its length and its two letters at either end, whatever their case,
-/// spread by one multiplication (Knuth's). Enough for names that nobody chooses in order to collide.
+/// Returns the first index slot to probe for `name`. The hash covers the length and the first and last two letters,
+/// ignoring case, and mixes them by Knuth's multiplicative method. That is enough because the set of indexed names is
+/// fixed, so a client cannot create collisions.
 const fn slot_of(name: &[u8]) -> usize {
     if name.is_empty() {
         return 0;
@@ -143,9 +150,12 @@ const fn count() -> usize {
     total
 }
 
+/// Concatenates the families into one array.
 const fn flatten() -> [&'static CommandSpec; COUNT] {
     let mut table = [&FAMILIES[0][0]; COUNT];
-    let (mut family, mut row, mut at) = (0, 0, 0);
+    let mut family = 0;
+    let mut row = 0;
+    let mut at = 0;
     while at < COUNT {
         if row == FAMILIES[family].len() {
             family += 1;
@@ -159,6 +169,7 @@ const fn flatten() -> [&'static CommandSpec; COUNT] {
     table
 }
 
+/// Builds the index with linear probing.
 const fn index() -> [u16; INDEX_SLOTS] {
     assert!(COUNT < EMPTY as usize, "a row's number must fit the index");
     let mut index = [EMPTY; INDEX_SLOTS];
@@ -179,18 +190,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_itself_in_any_case_and_with_no_other_byte() {
+    fn names_match_in_any_case_and_no_other_byte_matches() {
         for lower in commands().map(|spec| spec.name.as_bytes()) {
             for (at, byte) in (0..lower.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
                 let mut given = lower.to_ascii_uppercase();
                 given[at] = byte;
-                assert_eq!(is_named(lower, &given), lower.eq_ignore_ascii_case(&given), "{given:?}");
+                assert_eq!(name_matches(lower, &given), lower.eq_ignore_ascii_case(&given), "{given:?}");
             }
         }
     }
 
     #[test]
-    fn a_name_is_compared_with_few_others() {
+    fn lookups_need_few_probes() {
         let probes = |spec: &CommandSpec| {
             let home = slot_of(spec.name.as_bytes());
             (0..).take_while(|step| TABLE[INDEX[(home + step) % INDEX_SLOTS] as usize].id != spec.id).count()

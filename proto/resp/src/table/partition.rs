@@ -1,54 +1,60 @@
-//! PARTITION and its subcommands: one partition's share of the commands over all keys. Predis's own, for clients
-//! that put such a command together from the shares of all nodes. Knows nothing of what they do.
+//! The command table entries for PARTITION and its subcommands.
+//!
+//! These are Predis's own commands. Clients use them to execute a keyspace-wide command one partition at a time, and to
+//! send a transaction in one request.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, Retry, Role};
 
-/// The version of Predis that brought them.
+/// The version of Predis that introduced these commands.
 const SINCE: &str = "0.1.0";
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] =
     &[CommandSpec::new(CommandId::Partition, -2, Group::Generic, SINCE)
-        .summary("Commands about the keys of one partition")
+        .summary("A container for commands on a single partition")
         .complexity("Depends on the subcommand")
         .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::PartitionExec, -4, Group::Generic, SINCE)
-        .summary("Carries out commands on keys of a partition as one, unless watched keys have changed")
+        .summary("Executes commands atomically on one partition, unless a watched key has changed")
         .complexity("Depends on the commands")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Transaction])
         .role(Role::ReadOnly)
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PartitionFlush, 3, Group::Generic, SINCE)
-        .summary("Removes every key of a partition")
-        .complexity("O(N), N being the keys of the partition")
+        .summary("Deletes the tenant's keys in one partition, in all databases")
+        .complexity("O(N), where N is the number of keys of the partition")
         .flags(&[Flag::Write])
         .categories(&[Category::Keyspace, Category::Dangerous]),
-    CommandSpec::new(CommandId::PartitionFlushdb, 3, Group::Generic, SINCE).summary("Removes the keys of a partition that are in the chosen database").complexity("O(N), N being the keys of the partition").flags(&[Flag::Write]).categories(&[Category::Keyspace, Category::Dangerous]),
+    CommandSpec::new(CommandId::PartitionFlushdb, 3, Group::Generic, SINCE)
+        .summary("Deletes the tenant's keys in one partition, in the selected database")
+        .complexity("O(N), where N is the number of keys of the partition")
+        .flags(&[Flag::Write])
+        .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::PartitionKeys, 4, Group::Generic, SINCE)
-        .summary("Lists the keys of a partition that match a pattern")
-        .complexity("O(N), N being the keys of the partition")
+        .summary("Lists the keys in one partition that match a pattern")
+        .complexity("O(N), where N is the number of keys of the partition")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::PartitionLen, 3, Group::Generic, SINCE)
-        .summary("Counts the keys of a partition")
+        .summary("Counts the keys in one partition")
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace]),
     CommandSpec::new(CommandId::PartitionRandomkey, 3, Group::Generic, SINCE)
-        .summary("Answers a key of a partition, chosen by chance")
+        .summary("Returns a random key from one partition")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
     CommandSpec::new(CommandId::PartitionScan, -4, Group::Generic, SINCE)
-        .summary("Walks over the keys of a partition step by step")
+        .summary("Iterates over the keys in one partition")
         .complexity("O(1) for every call; O(N) for the whole iteration over N keys")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
     CommandSpec::new(CommandId::PartitionWatch, -4, Group::Generic, SINCE)
-        .summary("Answers a version of keys of a partition, by which PARTITION EXEC knows whether they have changed")
+        .summary("Returns a version that lets PARTITION EXEC detect changes to the given keys")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript, Flag::Fast])
         .categories(&[Category::Transaction])

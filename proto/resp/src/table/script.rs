@@ -1,8 +1,8 @@
-//! Scripts and functions. Knows nothing of what they do.
+//! The command table entries for scripts and functions.
 
 use crate::{Category, CommandId, CommandSpec, Flag, Group, Movable, Retry, Role};
 
-/// The rows of this family.
+/// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::new(CommandId::Eval, -3, Group::Scripting, "2.6.0")
         .summary("Runs a Lua script")
@@ -13,7 +13,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .retry(Retry::Ambiguous)
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::Evalsha, -3, Group::Scripting, "2.6.0")
-        .summary("Runs a loaded script")
+        .summary("Runs a cached Lua script by its SHA-1 digest")
         .complexity("Depends on the script")
         .flags(&[Flag::Noscript, Flag::Stale, Flag::SkipMonitor, Flag::NoMandatoryKeys])
         .categories(&[Category::Scripting])
@@ -21,13 +21,13 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .retry(Retry::Ambiguous)
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::EvalRo, -3, Group::Scripting, "7.0.0")
-        .summary("Runs a Lua script that may not write")
+        .summary("Runs a read-only Lua script")
         .complexity("Depends on the script")
         .flags(&[Flag::Readonly, Flag::Noscript, Flag::Stale, Flag::SkipMonitor, Flag::NoMandatoryKeys])
         .categories(&[Category::Scripting])
         .movable(Movable::Counted(2)),
     CommandSpec::new(CommandId::EvalshaRo, -3, Group::Scripting, "7.0.0")
-        .summary("Runs a loaded script that may not write")
+        .summary("Runs a cached read-only Lua script by its SHA-1 digest")
         .complexity("Depends on the script")
         .flags(&[Flag::Readonly, Flag::Noscript, Flag::Stale, Flag::SkipMonitor, Flag::NoMandatoryKeys])
         .categories(&[Category::Scripting])
@@ -41,38 +41,38 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .retry(Retry::Ambiguous)
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::FcallRo, -3, Group::Scripting, "7.0.0")
-        .summary("Runs a function that may not write")
+        .summary("Runs a read-only function")
         .complexity("Depends on the script")
         .flags(&[Flag::Readonly, Flag::Noscript, Flag::Stale, Flag::SkipMonitor, Flag::NoMandatoryKeys])
         .categories(&[Category::Scripting])
         .movable(Movable::Counted(2)),
     CommandSpec::new(CommandId::Script, -2, Group::Scripting, "2.6.0")
-        .summary("Commands about loaded scripts")
+        .summary("A container for commands on the script cache")
         .complexity("Depends on the subcommand")
         .subcommands(SCRIPT),
     CommandSpec::new(CommandId::Function, -2, Group::Scripting, "7.0.0")
-        .summary("Commands about libraries of functions")
+        .summary("A container for commands on function libraries")
         .complexity("Depends on the subcommand")
         .subcommands(FUNCTION),
 ];
 
 static SCRIPT: &[CommandSpec] = &[
     CommandSpec::new(CommandId::ScriptExists, -3, Group::Scripting, "2.6.0")
-        .summary("Says which scripts are loaded")
+        .summary("Checks whether scripts are in the script cache")
         .complexity("O(1) for each element")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::ScriptFlush, -2, Group::Scripting, "2.6.0")
-        .summary("Forgets all scripts")
+        .summary("Removes the tenant's scripts from the script cache of all nodes")
         .complexity("O(N)")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Scripting])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .role(Role::ReadWrite),
     CommandSpec::new(CommandId::ScriptKill, 2, Group::Scripting, "2.6.0")
-        .summary("Ends the scripts that run long and have not written")
+        .summary("Terminates long-running scripts that have not written")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::AllowBusy])
         .categories(&[Category::Scripting])
@@ -80,7 +80,7 @@ static SCRIPT: &[CommandSpec] = &[
         .role(Role::ReadWrite),
     CommandSpec::new(CommandId::ScriptLoad, 3, Group::Scripting, "2.6.0")
         .summary("Loads a script on all nodes")
-        .complexity("O(N), N being the bytes")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Noscript, Flag::Stale])
         .categories(&[Category::Scripting])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
@@ -94,31 +94,31 @@ static SCRIPT: &[CommandSpec] = &[
 
 static FUNCTION: &[CommandSpec] = &[
     CommandSpec::new(CommandId::FunctionDelete, 3, Group::Scripting, "7.0.0")
-        .summary("Removes a library")
+        .summary("Deletes a library")
         .complexity("O(1)")
         .flags(&[Flag::Write, Flag::Noscript])
         .categories(&[Category::Scripting])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::FunctionDump, 2, Group::Scripting, "7.0.0")
-        .summary("Answers all libraries as one payload")
-        .complexity("O(N), N being the bytes")
+        .summary("Serializes all libraries into one payload")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Scripting])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::FunctionFlush, -2, Group::Scripting, "7.0.0")
-        .summary("Removes all libraries")
+        .summary("Deletes all libraries")
         .complexity("O(N)")
         .flags(&[Flag::Write, Flag::Noscript])
         .categories(&[Category::Scripting]),
     CommandSpec::new(CommandId::FunctionKill, 2, Group::Scripting, "7.0.0")
-        .summary("Ends the functions that run long and have not written")
+        .summary("Terminates long-running functions that have not written")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::AllowBusy])
         .categories(&[Category::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
         .role(Role::ReadWrite),
     CommandSpec::new(CommandId::FunctionList, -2, Group::Scripting, "7.0.0")
-        .summary("Describes the libraries")
+        .summary("Lists the libraries and their functions")
         .complexity("O(N)")
         .flags(&[Flag::Noscript])
         .categories(&[Category::Scripting])
@@ -126,18 +126,18 @@ static FUNCTION: &[CommandSpec] = &[
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::FunctionLoad, -3, Group::Scripting, "7.0.0")
         .summary("Loads a library on all nodes")
-        .complexity("O(N), N being the bytes")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Noscript])
         .categories(&[Category::Scripting])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::FunctionRestore, -3, Group::Scripting, "7.0.0")
-        .summary("Loads the libraries of a payload")
-        .complexity("O(N), N being the bytes")
+        .summary("Restores libraries from a FUNCTION DUMP payload")
+        .complexity("O(N), where N is the number of bytes")
         .flags(&[Flag::Write, Flag::Denyoom, Flag::Noscript])
         .categories(&[Category::Scripting])
         .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::FunctionStats, 2, Group::Scripting, "7.0.0")
-        .summary("Tells which function runs, and how many there are")
+        .summary("Reports the running function and the numbers of libraries and functions")
         .complexity("O(1)")
         .flags(&[Flag::Noscript, Flag::AllowBusy])
         .categories(&[Category::Scripting])

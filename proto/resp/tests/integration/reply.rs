@@ -1,11 +1,12 @@
-//! Replies there and back: every reply survives encoding and decoding in any pieces, and no bytes break the
-//! decoder.
+//! Round trips of replies: every reply survives encoding and decoding however the bytes are split, and no input makes
+//! the decoder panic.
 
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Protocol, ProtocolError, Reply, ReplyDecoder, ReplyLimits};
 use proptest::prelude::*;
 
-/// Decodes all replies; `cuts` are the sizes of the pieces, repeated. The error, if any, comes last.
+/// Decodes all replies from input that is split into chunks whose sizes cycle through `cuts`. An error, if there is
+/// one, is the last item.
 fn decode_in_pieces(
     input: &[u8],
     cuts: &[usize],
@@ -127,7 +128,7 @@ fn line() -> impl Strategy<Value = String> {
     "[^\r\n]{0,20}"
 }
 
-/// Any reply, without NaN, which equals nothing.
+/// Generates any reply, except NaN, which does not equal itself.
 fn reply() -> impl Strategy<Value = Reply> {
     let bytes = || prop::collection::vec(any::<u8>(), 0..30).prop_map(Bytes::from);
     let leaf = prop_oneof![
@@ -156,7 +157,7 @@ fn reply() -> impl Strategy<Value = Reply> {
     })
 }
 
-/// What a reader can know of a reply that was written in a protocol.
+/// Returns the reply that a client decodes after the given reply was encoded in the given protocol.
 fn as_read(reply: Reply, protocol: Protocol) -> Reply {
     let all = |items: Vec<Reply>| items.into_iter().map(|item| as_read(item, protocol)).collect();
     match (protocol, reply) {
@@ -181,7 +182,7 @@ fn as_read(reply: Reply, protocol: Protocol) -> Reply {
     }
 }
 
-/// Doubles become bulk strings in RESP2; this reads them back so that the two sides compare.
+/// Parses the bulk strings that RESP2 makes of doubles, so that sent and received replies can be compared.
 fn doubles_read(expected: &Reply, found: Reply) -> Reply {
     match (expected, found) {
         (Reply::Double(_), Reply::Bulk(bytes)) => {
@@ -194,7 +195,7 @@ fn doubles_read(expected: &Reply, found: Reply) -> Reply {
     }
 }
 
-/// Bytes that look enough like replies to get past the first check.
+/// Generates bytes that resemble replies closely enough to pass the decoder's first check.
 fn replyish() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         "[*~>%|$!=:][-+0-9]{0,2}\r\n".prop_map(String::into_bytes),
@@ -228,7 +229,7 @@ proptest! {
     #[test]
     fn pieces_change_nothing(input in replyish(), cuts in prop::collection::vec(1usize..9, 1..8)) {
         let limits = ReplyLimits { max_depth: 3, max_bulk_bytes: 20, max_line_bytes: 10, max_elements: 12 };
-        // Debug text, because NaN equals nothing.
+        // Compare the debug output, because NaN does not equal itself.
         let whole = format!("{:?}", decode_in_pieces(&input, &[], limits));
         prop_assert_eq!(&format!("{:?}", decode_in_pieces(&input, &cuts, limits)), &whole);
         prop_assert_eq!(&format!("{:?}", decode_in_pieces(&input, &[1], limits)), &whole);

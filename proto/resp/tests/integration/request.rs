@@ -1,5 +1,5 @@
-//! The request decoder from outside: what it takes, what it refuses and in which words, however the bytes are
-//! cut into pieces.
+//! Tests of the request decoder's public API: the input that it accepts, and the errors for input that it rejects,
+//! however the bytes are split.
 
 use bytes::{Buf, BytesMut};
 use predis_resp::{Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder, encode_command};
@@ -7,7 +7,8 @@ use proptest::prelude::*;
 
 type Command = Vec<Vec<u8>>;
 
-/// Decodes all commands; `cuts` are the sizes of the pieces, repeated. The error, if any, comes last.
+/// Decodes all commands from input that is split into chunks whose sizes cycle through `cuts`. An error, if there is
+/// one, is the last item.
 fn decode_in_pieces(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Command>, Option<ProtocolError>) {
     let mut decoder = RequestDecoder::new(limits);
     let mut buf = BytesMut::new();
@@ -32,7 +33,8 @@ fn decode_in_pieces(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Comman
     (commands, None)
 }
 
-/// The same by reading commands where they lie, and lines of words by decoding.
+/// Decodes all commands like the function above, but reads arrays in place and uses the copying decoder only for inline
+/// commands.
 fn read_in_pieces(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Command>, Option<ProtocolError>) {
     let mut decoder = RequestDecoder::new(limits);
     let mut buf = BytesMut::new();
@@ -188,7 +190,7 @@ fn arguments_share_the_buffers_memory() {
     assert_eq!(&buf[..], b"rest");
 }
 
-/// Bytes that look enough like requests to get past the first check.
+/// Generates bytes that resemble requests closely enough to pass the decoder's first check.
 fn requestish() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         Just(&b"*1\r\n"[..]).prop_map(<[u8]>::to_vec),

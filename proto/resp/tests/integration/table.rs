@@ -1,4 +1,4 @@
-//! The command table against Redis 7.0's facts, and the rules every row keeps.
+//! Checks the command table against the metadata of Redis 7.0, and the invariants of its entries.
 
 use predis_resp::{
     Category, CommandId, CommandSpec, Flag, Protocol, Reply, Retry, Role, command_count, command_docs_reply,
@@ -23,7 +23,7 @@ fn keys_of(line: &str) -> Vec<&str> {
     spec_of(line).keys_of(&args).map(|index| args[index]).collect()
 }
 
-/// The row in the golden file's format.
+/// Formats a command's entry as a line of the golden file.
 fn golden_line(spec: &CommandSpec) -> String {
     let join = |names: Vec<String>| if names.is_empty() { "-".to_owned() } else { names.join(",") };
     let flags = join(spec.flags.iter().map(|flag| flag.name().to_owned()).collect());
@@ -42,7 +42,7 @@ fn golden_line(spec: &CommandSpec) -> String {
 }
 
 #[test]
-fn the_table_has_the_facts_of_redis() {
+fn the_table_matches_redis_metadata() {
     let mut found: Vec<String> = rows().into_iter().map(golden_line).collect();
     found.sort();
     let golden: Vec<&str> =
@@ -80,7 +80,7 @@ fn names_are_found_in_any_case() {
 }
 
 #[test]
-fn unknown_names_get_the_words_of_redis() {
+fn unknown_commands_get_redis_error_messages() {
     let error = |line: &str| lookup(&words(line)).unwrap_err().to_string();
     assert_eq!(error("foo a b"), "ERR unknown command 'foo', with args beginning with: 'a' 'b' ");
     assert_eq!(error("FOO"), "ERR unknown command 'FOO', with args beginning with: ");
@@ -114,7 +114,7 @@ fn arity_is_exact_or_a_minimum() {
 }
 
 #[test]
-fn keys_are_found_where_they_are() {
+fn keys_are_extracted_from_arguments() {
     for (line, keys) in [
         ("get a", &["a"][..]),
         ("set a b nx", &["a"]),
@@ -146,7 +146,7 @@ fn keys_are_found_where_they_are() {
 }
 
 #[test]
-fn every_row_keeps_the_rules() {
+fn every_entry_satisfies_the_invariants() {
     for spec in rows() {
         let name = spec.name;
         assert!(spec.arity != 0 && !spec.summary.is_empty() && !spec.complexity.is_empty(), "{name}");
@@ -156,7 +156,7 @@ fn every_row_keeps_the_rules() {
             "{name}"
         );
         assert!(!(spec.flags.contains(Flag::Write) && spec.flags.contains(Flag::Readonly)), "{name}");
-        // These change no key, but what others see.
+        // These commands change no keys, but they affect other clients.
         let affects_others =
             ["publish", "spublish", "script|flush", "script|kill", "function|kill"].contains(&name);
         assert_eq!(
@@ -170,9 +170,9 @@ fn every_row_keeps_the_rules() {
             continue;
         }
         if spec.keys.first > 0 {
-            // WATCH looks at no key's value.
-            let looks_or_writes = spec.flags.contains(Flag::Write) || spec.flags.contains(Flag::Readonly);
-            assert!(looks_or_writes || spec.id == CommandId::Watch, "{name}");
+            // WATCH takes keys but neither reads nor writes their values.
+            let reads_or_writes = spec.flags.contains(Flag::Write) || spec.flags.contains(Flag::Readonly);
+            assert!(reads_or_writes || spec.id == CommandId::Watch, "{name}");
             assert!(spec.arity.unsigned_abs() as usize > spec.keys.first, "{name}");
             assert_eq!(spec.key_ranges[0].map(|range| range.first), Some(spec.keys.first), "{name}");
         } else {
@@ -183,7 +183,7 @@ fn every_row_keeps_the_rules() {
 }
 
 #[test]
-fn what_may_be_repeated_is_known() {
+fn commands_are_classified_as_safe_or_ambiguous_to_retry() {
     for (line, retry) in [
         ("get k", Retry::Safe),
         ("del k", Retry::Safe),
@@ -209,7 +209,7 @@ fn what_may_be_repeated_is_known() {
 }
 
 #[test]
-fn roles_are_as_narrow_as_the_command() {
+fn commands_require_the_expected_role() {
     for (line, role) in [
         ("ping", Role::Any),
         ("hello 3", Role::Any),
@@ -252,8 +252,8 @@ fn command_info_has_the_shape_of_redis() {
 fn command_docs_has_the_shape_of_redis() {
     assert_eq!(
         wire(&command_docs_reply(spec_of("substr k 0 1"))),
-        "%7 $7 summary $24 Reads a part of a string $5 since $5 1.0.0 $5 group $6 string \
-         $10 complexity $32 O(N), N being the bytes returned $9 doc_flags ~1 +deprecated \
+        "%7 $7 summary $19 Returns a substring $5 since $5 1.0.0 $5 group $6 string \
+         $10 complexity $45 O(N), where N is the number of bytes returned $9 doc_flags ~1 +deprecated \
          $16 deprecated_since $5 2.0.0 $11 replaced_by $10 `GETRANGE` "
     );
     let Reply::Map(docs) = command_docs_reply(spec_of("cluster")) else { panic!("a map") };
@@ -265,7 +265,7 @@ fn command_docs_has_the_shape_of_redis() {
 }
 
 #[test]
-fn getkeys_answers_the_keys_or_why_there_are_none() {
+fn getkeys_returns_the_keys_or_an_error() {
     let answer = |line: &str| {
         let args: Vec<bytes::Bytes> = line.split(' ').map(|word| word.to_owned().into()).collect();
         wire(&command_getkeys_reply(&args, false))
@@ -283,13 +283,13 @@ fn help_lists_the_subcommands() {
     assert_eq!(
         wire(&help_reply(spec_of("memory"))),
         "*7 +MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are: +USAGE \
-         +    Estimates the memory a key takes. +STATS +    Says what the tenant's keys take. \
+         +    Estimates the memory usage of a key. +STATS +    Reports the tenant's memory usage on this node. \
          +HELP +    Lists the subcommands. "
     );
 }
 
 #[test]
-fn pairs_are_flat_in_resp2_alone() {
+fn pairs_are_flattened_only_in_resp2() {
     let flat = Reply::Array(vec![Reply::text("a"), Reply::text("1")]);
     let pairs = Reply::Array(vec![flat.clone()]);
     assert_eq!(spec_of("hrandfield").shape(4, pairs.clone(), Protocol::Resp2), flat);
