@@ -1,36 +1,36 @@
-//! Buffers that the connections of one thread take turns with: one that waits for its client has none.
-//!
-//! Knows nothing of what is in them.
+//! A per-thread pool of I/O buffers. An idle connection returns its buffers to the pool, so it holds no buffer memory.
 
 use bytes::BytesMut;
 use std::cell::RefCell;
 
-/// The size of a buffer, in bytes.
+/// The capacity of a new buffer, in bytes.
 pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
-/// One that grew beyond this is not kept.
-const MOST_BYTES: usize = 64 * 1024;
+/// A buffer that has grown beyond this capacity is freed instead of pooled.
+const MAX_POOLED_BYTES: usize = 64 * 1024;
 
-/// How many are kept for each thread.
-const SPARE: usize = 8;
+/// The maximum number of buffers in each thread's pool.
+const MAX_POOLED_BUFFERS: usize = 8;
 
 thread_local! {
-    static BUFFERS: RefCell<Vec<BytesMut>> = const { RefCell::new(Vec::new()) };
+    static POOL: RefCell<Vec<BytesMut>> = const { RefCell::new(Vec::new()) };
 }
 
-/// An empty buffer.
+/// Returns an empty buffer from this thread's pool, or allocates one.
+#[deprecated = "acquire"]
 pub(crate) fn take() -> BytesMut {
-    let spare = BUFFERS.with_borrow_mut(Vec::pop);
-    spare.unwrap_or_else(|| BytesMut::with_capacity(BUFFER_BYTES))
+    let pooled = POOL.with_borrow_mut(Vec::pop);
+    pooled.unwrap_or_else(|| BytesMut::with_capacity(BUFFER_BYTES))
 }
 
-/// Gives a buffer back, whatever is in it.
+/// Clears a buffer and returns it to this thread's pool. Frees it if it is too small, too large or the pool is full.
+#[deprecated = "release"]
 pub(crate) fn give(mut buffer: BytesMut) {
     buffer.clear();
-    if (BUFFER_BYTES..=MOST_BYTES).contains(&buffer.capacity()) {
-        BUFFERS.with_borrow_mut(|spare| {
-            if spare.len() < SPARE {
-                spare.push(buffer);
+    if (BUFFER_BYTES..=MAX_POOLED_BYTES).contains(&buffer.capacity()) {
+        POOL.with_borrow_mut(|pool| {
+            if pool.len() < MAX_POOLED_BUFFERS {
+                pool.push(buffer);
             }
         });
     }
@@ -41,14 +41,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_given_back_is_empty_and_of_the_usual_size() {
+    fn reused_buffers_are_empty_and_of_the_usual_size() {
         let mut buffer = take();
         buffer.extend_from_slice(b"secret");
-        let place = buffer.as_ptr();
+        let address = buffer.as_ptr();
         give(buffer);
-        let again = take();
-        assert!(again.is_empty() && again.as_ptr() == place);
-        give(BytesMut::with_capacity(MOST_BYTES + 1));
+        let reused = take();
+        assert!(reused.is_empty() && reused.as_ptr() == address);
+        give(BytesMut::with_capacity(MAX_POOLED_BYTES + 1));
         give(BytesMut::new());
         assert_eq!(take().capacity(), BUFFER_BYTES);
     }

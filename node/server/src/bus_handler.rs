@@ -1,4 +1,4 @@
-//! What a node makes of a [note](crate::cluster_bus), another's or its own.
+//! Handles [cluster bus](crate::cluster_bus) messages, whether they come from another node or from this one.
 
 use crate::cluster_bus::note;
 use crate::{Server, channels::Source};
@@ -7,90 +7,106 @@ use predis_resp::parse_integer;
 use predis_script::Script;
 use predis_shard::glob_matches;
 use predis_types::TenantId;
+use std::time::Duration;
+
+/// How long a node waits to apply a metadata index before it replies to [`Topic::CatchUp`] anyway.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Server {
-    /// Does what a note says, and answers it.
-    pub async fn hear(&self, note: &Note) -> NoteAnswer {
-        let (tenant, channels, mut answer) =
-            (TenantId(note.tenant), &self.context.channels, NoteAnswer::default());
-        match (note.topic(), note.args.first()) {
-            (Topic::Publish | Topic::Notify, _) => answer.counts.push(channels.deliver(note)),
+    /// Executes a cluster bus message and returns the reply. An unknown or malformed message gets an empty reply.
+    #[deprecated = "handle_bus_message"]
+    pub async fn hear(&self, message: &Note) -> NoteAnswer {
+        let context = &self.context;
+        let channels = &context.channels;
+        let tenant = TenantId(message.tenant);
+        let mut reply = NoteAnswer::default();
+        match (message.topic(), message.args.first()) {
+            // Pub/Sub.
+            (Topic::Publish | Topic::Notify, _) => reply.counts.push(channels.deliver(message)),
             (Topic::Channels, pattern) => {
-                answer.texts = channels.names(tenant, Source::of(note));
-                answer.texts.retain(|name| pattern.is_none_or(|pattern| glob_matches(pattern, name)));
+                reply.texts = channels.names(tenant, Source::of_message(message));
+                reply.texts.retain(|name| pattern.is_none_or(|pattern| glob_matches(pattern, name)));
             }
-            (Topic::Subscribers, _) => answer
-                .counts
-                .extend(note.args.iter().map(|name| channels.count(tenant, Source::of(note), name))),
-            (Topic::Patterns, _) => answer.texts = channels.names(tenant, Source::Pattern),
-            (Topic::LoadScript, Some(text)) => {
-                Script::new(text).into_iter().for_each(|script| self.scripts.keep(tenant, script.into()))
+            (Topic::Subscribers, _) => {
+                let kind = Source::of_message(message);
+                reply
+                    .counts
+                    .extend(message.args.iter().map(|name| channels.subscriber_count(tenant, kind, name)));
+            }
+            (Topic::Patterns, _) => reply.texts = channels.names(tenant, Source::Pattern),
+
+            // Scripts.
+            (Topic::LoadScript, Some(source)) => {
+                if let Ok(script) = Script::new(source) {
+                    self.scripts.insert(tenant, script.into());
+                }
             }
             (Topic::FindScript, Some(sha)) => {
-                answer.texts.extend(self.scripts.get(tenant, sha).map(|script| script.text.clone()))
+                reply.texts.extend(self.scripts.get(tenant, sha).map(|script| script.text.clone()));
             }
             (Topic::FlushScripts, _) => self.scripts.flush(tenant),
-            (Topic::KillScripts, kind) => answer.counts.extend(
-                self.context.engine.executor.kill_scripts(tenant, kind.map(|kind| kind == "function")),
-            ),
+            (Topic::KillScripts, kind) => {
+                let functions = kind.map(|kind| kind == "function");
+                reply.counts.extend(context.engine.executor.kill_scripts(tenant, functions));
+            }
+
+            // Client-side caching.
             (Topic::TrackPrefixes, _) => {
-                self.context.tracking.abroad.want(tenant, &note.args, self.context.clock.mono_us());
-                answer.counts.extend([
-                    self.context.node().0,
-                    self.context.identity.incarnation.0,
+                context.tracking.abroad.register(tenant, &message.args, context.clock.mono_us());
+                // The sender compares these with the previous reply to detect invalidations that it may have missed.
+                reply.counts.extend([
+                    context.node().0,
+                    context.identity.incarnation.0,
                     channels.relay.dropped(),
                 ]);
             }
-            (Topic::Invalidate, _) => self.context.tracking.changed_abroad(tenant, &note.args),
+            (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
+
+            // Snapshots and metadata.
             (topic @ (Topic::Save | Topic::Saving), _) => {
                 if topic == Topic::Save {
                     self.snapshots.schedule();
                 }
                 let status = self.snapshots.status();
-                answer.counts.extend([status.is_in_progress, status.has_failed].map(u64::from));
+                reply.counts.extend([status.is_in_progress, status.has_failed].map(u64::from));
             }
             (Topic::CatchUp, Some(index)) => {
-                let (index, mut applied) = (
-                    parse_integer(index).unwrap_or(0) as u64,
-                    self.context.engine.replicas.watch_metadata_index(),
-                );
-                // A node that is behind for longer is not waited for.
-                let _ = tokio::time::timeout(
-                    std::time::Duration::from_millis(500),
-                    applied.wait_for(|applied| *applied >= index),
-                )
-                .await;
+                let index = parse_integer(index).unwrap_or(0) as u64;
+                let mut applied = context.engine.replicas.watch_metadata_index();
+                // A node that lags by more than the timeout must not hold up the sender.
+                let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, applied.wait_for(|applied| *applied >= index))
+                    .await;
             }
             _ => {}
         }
-        answer
+        reply
     }
 
-    /// The answers of all nodes that give one, this one's first.
-    pub(crate) async fn ask_all(&self, note: &Note) -> Vec<NoteAnswer> {
-        [vec![self.hear(note).await], self.context.channels.relay.ask(note).await].concat()
+    /// Executes a message on this node and then on all others. Returns the replies that arrive, with this node's first.
+    #[deprecated = "query_all_nodes"]
+    pub(crate) async fn ask_all(&self, message: &Note) -> Vec<NoteAnswer> {
+        [vec![self.hear(message).await], self.context.channels.relay.ask(message).await].concat()
     }
 
-    /// Whether every other node that is up has answered with counts: one that does not know a topic has none.
-    pub(crate) fn are_of_all_others(&self, answers: &[NoteAnswer]) -> bool {
-        let others = self
-            .context
-            .topology
-            .load()
-            .nodes
-            .iter()
-            .filter(|(id, node)| node.up && **id != self.context.node())
-            .count();
-        answers.iter().filter(|answer| !answer.counts.is_empty()).count() >= others
+    /// Returns true if `replies` has a reply with counts from every other node that is up. A node whose release does not
+    /// know the topic replies without counts.
+    #[deprecated = "all_peers_replied"]
+    pub(crate) fn are_of_all_others(&self, replies: &[NoteAnswer]) -> bool {
+        let topology = self.context.topology.load();
+        let peers = topology.nodes.iter().filter(|(id, node)| node.up && **id != self.context.node()).count();
+        replies.iter().filter(|reply| !reply.counts.is_empty()).count() >= peers
     }
 
-    /// Waits until all nodes obey what was agreed on up to an index.
+    /// Waits until all nodes have applied the cluster metadata up to `index`. This is best effort: each node waits for at
+    /// most [`CATCH_UP_TIMEOUT`].
+    #[deprecated = "wait_until_applied_by_all"]
     pub(crate) async fn until_obeyed(&self, index: u64) {
         self.ask_all(&note(TenantId::default(), Topic::CatchUp, &[index.to_string().into()])).await;
     }
 }
 
-/// The sum of the counts at one place of all answers.
-pub(crate) fn sum(answers: &[NoteAnswer], at: usize) -> i64 {
-    answers.iter().filter_map(|answer| answer.counts.get(at)).sum::<u64>() as i64
+/// Returns the sum of `counts[index]` over all replies.
+#[deprecated = "sum_counts"]
+pub(crate) fn sum(replies: &[NoteAnswer], index: usize) -> i64 {
+    replies.iter().filter_map(|reply| reply.counts.get(index)).sum::<u64>() as i64
 }

@@ -1,18 +1,20 @@
-//! When chores are done that come again and again: all at the same moments, since waking a thread costs more than most of them.
+//! Aligns periodic background tasks to common ticks, because waking a thread costs more than most of these tasks do.
 
 use predis_types::Clock;
 use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
-/// Sleeps until the node's monotonic clock is at a multiple of the period.
+/// Sleeps until the node's monotonic clock reaches the next multiple of `period`.
+#[deprecated = "next_tick"]
 pub fn beat(clock: &dyn Clock, period: Duration) -> Sleep {
-    sleep(until_beat(clock.mono_us(), period))
+    sleep(until_next_tick(clock.mono_us(), period))
 }
 
-fn until_beat(now_us: u64, period: Duration) -> Duration {
-    let left = period - Duration::from_micros(now_us % (period.as_micros() as u64).max(1));
-    // A timer that is a little ahead of the clock has rung for this beat already.
-    if left < period / 8 { left + period } else { left }
+/// Returns the time until the next multiple of `period`, skipping one that is less than an eighth of a period away.
+fn until_next_tick(now_us: u64, period: Duration) -> Duration {
+    let remaining = period - Duration::from_micros(now_us % (period.as_micros() as u64).max(1));
+    // A timer can fire slightly before the clock reaches the tick. Without the skip, the task would run twice for that tick.
+    if remaining < period / 8 { remaining + period } else { remaining }
 }
 
 #[cfg(test)]
@@ -20,10 +22,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chores_meet_whenever_they_began_and_none_is_done_twice() {
-        let at = |now_ms: u64, period_ms| {
-            now_ms + until_beat(now_ms * 1000, Duration::from_millis(period_ms)).as_millis() as u64
+    fn ticks_align_regardless_of_start_time_and_never_repeat() {
+        let next_ms = |now_ms: u64, period_ms| {
+            now_ms + until_next_tick(now_ms * 1000, Duration::from_millis(period_ms)).as_millis() as u64
         };
-        assert_eq!([at(1003, 100), at(1051, 50), at(1000, 100), at(1099, 100)], [1100, 1100, 1100, 1200]);
+        assert_eq!(
+            [next_ms(1003, 100), next_ms(1051, 50), next_ms(1000, 100), next_ms(1099, 100)],
+            [1100, 1100, 1100, 1200]
+        );
     }
 }

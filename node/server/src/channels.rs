@@ -1,9 +1,10 @@
-//! Who listens to which channels at this node. Each tenant has its own.
+//! The Pub/Sub subscriptions on this node. Each tenant has its own channels.
 //!
-//! A message goes to every node, that of a sharded channel too: so a subscription holds wherever its slot moves. Confirmations
-//! are queued as messages are, under the same lock, so none comes before its subscription or after its end.
+//! Every message is sent to every node, even for a sharded channel, so a subscription stays valid when its slot moves.
+//! Confirmations are queued in the same way as messages and under the same lock, so a client never receives a message
+//! before the confirmation of its subscription or after the confirmation of its end.
 
-use crate::cluster_bus::Relay;
+use crate::cluster_bus::ClusterBus;
 use crate::error::Error;
 use crate::notifications::Classes;
 use crate::session::{ListenerKind, Session};
@@ -19,168 +20,202 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-/// What the names that one connection listens to may take.
-const MOST_BYTES: usize = 64 << 20;
+/// The limit on the memory that the subscriptions of one connection use.
+const MAX_SUBSCRIPTION_BYTES: usize = 64 << 20;
 
-/// What a subscription takes besides its name, about.
-const ENTRY_BYTES: usize = 256;
+/// The approximate memory that one subscription uses in addition to its name.
+const SUBSCRIPTION_OVERHEAD_BYTES: usize = 256;
 
-/// What is listened to.
+/// The kind of a subscription.
+#[deprecated = "SubscriptionKind"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
+    /// SUBSCRIBE.
     Channel,
+    /// PSUBSCRIBE.
     Pattern,
+    /// SSUBSCRIBE.
     Sharded,
 }
 
 impl Source {
+    /// All kinds, in the order of their discriminants.
     pub(crate) const ALL: [Source; 3] = [Source::Channel, Source::Pattern, Source::Sharded];
 
-    pub(crate) fn of(note: &Note) -> Source {
-        if note.is_sharded { Source::Sharded } else { Source::Channel }
+    /// Returns the kind of channel, plain or sharded, to which a cluster bus message refers.
+    pub(crate) fn of_message(message: &Note) -> Source {
+        if message.is_sharded { Source::Sharded } else { Source::Channel }
     }
 
-    /// A push whose first word has this source's letter before it.
-    fn push(self, word: &str, rest: impl IntoIterator<Item = Reply>) -> Reply {
-        Reply::Push(
-            [Reply::bulk([["", "p", "s"][self as usize], word].concat())].into_iter().chain(rest).collect(),
-        )
+    /// Builds a push whose first element is `word` with this kind's prefix, such as `message`, `pmessage` or `smessage`.
+    fn build_push(self, word: &str, rest: impl IntoIterator<Item = Reply>) -> Reply {
+        let prefix = ["", "p", "s"][self as usize];
+        Reply::Push([Reply::bulk([prefix, word].concat())].into_iter().chain(rest).collect())
     }
 }
 
-/// What one connection listens to.
+/// The subscriptions of one connection.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
-    /// By [`Source`], each with the tenant in whose name.
-    pub(crate) names: [BTreeMap<Bytes, TenantId>; 3],
+    /// The subscribed channels or patterns, indexed by kind. Each maps to the client's tenant at the time of subscribing.
+    names: [BTreeMap<Bytes, TenantId>; 3],
     size_bytes: usize,
 }
 
-/// By name and connection.
-type Listeners = BTreeMap<Bytes, BTreeMap<u64, Arc<Session>>>;
+impl Subscriptions {
+    /// Returns the numbers of subscribed channels, patterns and sharded channels.
+    pub(crate) fn counts(&self) -> [usize; 3] {
+        self.names.each_ref().map(BTreeMap::len)
+    }
 
-/// The channels of one life of a node.
-#[derive(Default)]
-pub struct Channels {
-    listeners: Mutex<BTreeMap<(TenantId, Source), Listeners>>,
-    /// Which keyspace notifications each tenant wants that wants any, and whether one does.
-    pub(crate) notified: ArcSwap<BTreeMap<TenantId, Classes>>,
-    pub(crate) is_any_notified: AtomicBool,
-    /// To the other nodes.
-    pub relay: Relay,
+    /// Builds the push that confirms a subscription or its end. As in Redis, sharded channels are counted separately.
+    fn confirmation(&self, kind: Source, word: &str, name: Option<Bytes>) -> Reply {
+        let [channels, patterns, sharded] = self.counts();
+        let count = if kind == Source::Sharded { sharded } else { channels + patterns };
+        kind.build_push(word, [name.map_or(Reply::Null, Reply::Bulk), Reply::Integer(count as i64)])
+    }
 }
 
-fn confirmation(own: &Subscriptions, source: Source, word: &str, name: Option<Bytes>) -> Reply {
-    let [channels, patterns, sharded] = own.names.each_ref().map(BTreeMap::len);
-    let count = if source == Source::Sharded { sharded } else { channels + patterns };
-    source.push(word, [name.map_or(Reply::Null, Reply::Bulk), Reply::Integer(count as i64)])
+/// For each channel or pattern, the subscribed sessions by client id.
+type SubscribersByName = BTreeMap<Bytes, BTreeMap<u64, Arc<Session>>>;
+
+/// The Pub/Sub state of one incarnation of a node.
+#[derive(Default)]
+pub struct Channels {
+    subscribers: Mutex<BTreeMap<(TenantId, Source), SubscribersByName>>,
+    /// The value of `notify-keyspace-events` for each tenant that has one.
+    #[deprecated = "notification_classes"]
+    pub(crate) notified: ArcSwap<BTreeMap<TenantId, Classes>>,
+    /// Whether any tenant has a value for `notify-keyspace-events`.
+    pub(crate) has_notifications: AtomicBool,
+    /// The cluster bus, which carries messages to the other nodes.
+    #[deprecated = "bus"]
+    pub relay: ClusterBus,
 }
 
 impl Channels {
+    /// Subscribes a client to `names`, and queues a confirmation for each.
+    ///
+    /// # Errors
+    /// Fails without subscribing to anything if the client's subscriptions could exceed [`MAX_SUBSCRIPTION_BYTES`].
     pub(crate) fn subscribe(
         &self,
         session: &Arc<Session>,
-        source: Source,
+        kind: Source,
         names: &[Bytes],
     ) -> Result<(), Error> {
-        let (mut all, mut own, tenant) =
-            (lock(&self.listeners), lock(&session.subscriptions), session.tenant());
-        if own.size_bytes + names.iter().map(|name| name.len() + ENTRY_BYTES).sum::<usize>() > MOST_BYTES {
-            return Err(Error::Plain("the subscriptions of a connection may take 64 MiB at most"));
+        let mut subscribers = lock(&self.subscribers);
+        let mut subscriptions = lock(&session.subscriptions);
+        let tenant = session.tenant();
+        let added_bytes: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_OVERHEAD_BYTES).sum();
+        if subscriptions.size_bytes + added_bytes > MAX_SUBSCRIPTION_BYTES {
+            return Err(Error::Plain(
+                "the subscriptions of this connection would exceed the limit of 64 MiB",
+            ));
         }
         session.is_subscriber.store(true, Relaxed);
         for name in names {
-            if own.names[source as usize].insert(name.clone(), tenant).is_none() {
-                own.size_bytes += name.len() + ENTRY_BYTES;
-                all.entry((tenant, source))
-                    .or_default()
-                    .entry(name.clone())
-                    .or_default()
-                    .insert(session.id, session.clone());
+            let is_new = subscriptions.names[kind as usize].insert(name.clone(), tenant).is_none();
+            if is_new {
+                subscriptions.size_bytes += name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
+                let by_name = subscribers.entry((tenant, kind)).or_default();
+                by_name.entry(name.clone()).or_default().insert(session.id, session.clone());
             }
-            session.send(&confirmation(&own, source, "subscribe", Some(name.clone())));
+            session.send(&subscriptions.confirmation(kind, "subscribe", Some(name.clone())));
         }
         Ok(())
     }
 
-    /// Without names, of all.
+    /// Unsubscribes a client from `names`, or from everything of this kind if `names` is empty. Passes each confirmation
+    /// to `confirm`.
     pub(crate) fn unsubscribe(
         &self,
         session: &Session,
-        source: Source,
+        kind: Source,
         names: &[Bytes],
         mut confirm: impl FnMut(Reply),
     ) {
-        let (mut all, mut own) = (lock(&self.listeners), lock(&session.subscriptions));
+        let mut subscribers = lock(&self.subscribers);
+        let mut subscriptions = lock(&session.subscriptions);
         let names: Vec<Bytes> = if names.is_empty() {
-            own.names[source as usize].keys().cloned().collect()
+            subscriptions.names[kind as usize].keys().cloned().collect()
         } else {
             names.to_vec()
         };
+        // The client expects at least one confirmation, even if it had no subscription.
         if names.is_empty() {
-            confirm(confirmation(&own, source, "unsubscribe", None));
+            confirm(subscriptions.confirmation(kind, "unsubscribe", None));
         }
         for name in names {
-            if let Some(listeners) =
-                own.names[source as usize].remove(&name).and_then(|tenant| all.get_mut(&(tenant, source)))
+            if let Some(tenant) = subscriptions.names[kind as usize].remove(&name)
+                && let Some(by_name) = subscribers.get_mut(&(tenant, kind))
             {
-                own.size_bytes -= name.len() + ENTRY_BYTES;
-                if listeners
+                subscriptions.size_bytes -= name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
+                let was_last = by_name
                     .get_mut(&name)
-                    .is_some_and(|sessions| sessions.remove(&session.id).is_some() && sessions.is_empty())
-                {
-                    listeners.remove(&name);
+                    .is_some_and(|sessions| sessions.remove(&session.id).is_some() && sessions.is_empty());
+                if was_last {
+                    by_name.remove(&name);
                 }
             }
-            confirm(confirmation(&own, source, "unsubscribe", Some(name)));
+            confirm(subscriptions.confirmation(kind, "unsubscribe", Some(name)));
         }
-        session.is_subscriber.store(own.size_bytes > 0, Relaxed);
+        session.is_subscriber.store(subscriptions.size_bytes > 0, Relaxed);
     }
 
-    /// Has a connection listen to nothing.
+    /// Removes all subscriptions of a client, without confirmations.
+    #[deprecated = "unsubscribe_all"]
     pub(crate) fn leave(&self, session: &Session) {
         if session.is_subscriber.load(Relaxed) {
-            Source::ALL.into_iter().for_each(|source| self.unsubscribe(session, source, &[], drop));
-        }
-    }
-
-    /// Gives a message to those who listen here; how many got it.
-    pub(crate) fn deliver(&self, note: &Note) -> u64 {
-        let [channel, _] = &note.args[..] else { return 0 };
-        let (all, tenant, source) = (lock(&self.listeners), TenantId(note.tenant), Source::of(note));
-        let exact = all
-            .get(&(tenant, source))
-            .and_then(|listeners| listeners.get(channel))
-            .map(|sessions| (source, None, sessions));
-        let patterns = all.get(&(tenant, Source::Pattern)).filter(|_| !note.is_sharded).into_iter().flatten();
-        let matching = patterns
-            .filter(|(pattern, _)| glob_matches(pattern, channel))
-            .map(|(pattern, sessions)| (Source::Pattern, Some(pattern), sessions));
-        let mut count = 0;
-        for (source, pattern, sessions) in exact.into_iter().chain(matching) {
-            let message =
-                source.push("message", pattern.into_iter().chain(&note.args).cloned().map(Reply::Bulk));
-            for session in sessions
-                .values()
-                .filter(|session| note.topic() != Topic::Notify || session.listener == ListenerKind::Proxy)
-            {
-                session.send(&message);
-                count += 1;
+            for kind in Source::ALL {
+                self.unsubscribe(session, kind, &[], drop);
             }
         }
-        count
     }
 
-    /// The names that are listened to here.
-    pub(crate) fn names(&self, tenant: TenantId, source: Source) -> Vec<Bytes> {
-        lock(&self.listeners).get(&(tenant, source)).into_iter().flat_map(BTreeMap::keys).cloned().collect()
+    /// Delivers a published message to the subscribers on this node, and returns the number of deliveries. The arguments
+    /// of `message` are the channel and the payload.
+    pub(crate) fn deliver(&self, message: &Note) -> u64 {
+        let [channel, _] = &message.args[..] else { return 0 };
+        let subscribers = lock(&self.subscribers);
+        let tenant = TenantId(message.tenant);
+        let kind = Source::of_message(message);
+        let exact_match = subscribers
+            .get(&(tenant, kind))
+            .and_then(|by_name| by_name.get(channel))
+            .map(|sessions| (kind, None, sessions));
+        // Patterns do not apply to sharded channels.
+        let patterns = subscribers.get(&(tenant, Source::Pattern)).filter(|_| !message.is_sharded);
+        let pattern_matches = patterns
+            .into_iter()
+            .flatten()
+            .filter(|(pattern, _)| glob_matches(pattern, channel))
+            .map(|(pattern, sessions)| (Source::Pattern, Some(pattern), sessions));
+        // Keyspace notifications from other nodes go to proxy clients only. A cluster client subscribes on each node.
+        let is_proxy_only = message.topic() == Topic::Notify;
+        let mut deliveries = 0;
+        for (kind, pattern, sessions) in exact_match.into_iter().chain(pattern_matches) {
+            let push = kind
+                .build_push("message", pattern.into_iter().chain(&message.args).cloned().map(Reply::Bulk));
+            for session in sessions.values() {
+                if !is_proxy_only || session.listener == ListenerKind::Proxy {
+                    session.send(&push);
+                    deliveries += 1;
+                }
+            }
+        }
+        deliveries
     }
 
-    /// How many listen to one.
-    pub(crate) fn count(&self, tenant: TenantId, source: Source, name: &[u8]) -> u64 {
-        lock(&self.listeners)
-            .get(&(tenant, source))
-            .and_then(|listeners| listeners.get(name))
-            .map_or(0, BTreeMap::len) as u64
+    /// Returns the tenant's channels or patterns of one kind that have subscribers on this node.
+    #[deprecated = "active_names"]
+    pub(crate) fn names(&self, tenant: TenantId, kind: Source) -> Vec<Bytes> {
+        lock(&self.subscribers).get(&(tenant, kind)).into_iter().flat_map(BTreeMap::keys).cloned().collect()
+    }
+
+    /// Returns the number of subscribers that a channel or pattern has on this node.
+    pub(crate) fn subscriber_count(&self, tenant: TenantId, kind: Source, name: &[u8]) -> u64 {
+        let subscribers = lock(&self.subscribers);
+        subscribers.get(&(tenant, kind)).and_then(|by_name| by_name.get(name)).map_or(0, BTreeMap::len) as u64
     }
 }

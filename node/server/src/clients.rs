@@ -1,4 +1,4 @@
-//! Who is connected: the registry behind CLIENT LIST, CLIENT KILL and the limit on connections.
+//! The registry of connected clients. It serves CLIENT LIST and CLIENT KILL and enforces the limit on connections.
 
 use crate::session::{ListenerKind, Session};
 use predis_types::lock;
@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The connections that are open, by id.
+/// The sessions of all open connections, by client id.
 #[derive(Default)]
 pub(crate) struct Clients {
     open: Mutex<BTreeMap<u64, Arc<Session>>>,
@@ -19,7 +19,8 @@ impl Clients {
         lock(&self.open)
     }
 
-    /// Enters a connection unless there are `limit` already.
+    /// Creates and registers the session of a new connection. Returns `None` if `limit` connections are already open.
+    #[deprecated = "register"]
     pub(crate) fn enter(
         self: &Arc<Self>,
         listener_kind: ListenerKind,
@@ -37,21 +38,22 @@ impl Clients {
         Some(Entered { clients: self.clone(), session })
     }
 
-    /// How many there are.
+    /// Returns the number of open connections.
     pub(crate) fn len(&self) -> usize {
         self.lock().len()
     }
 
-    /// All of them, the oldest first.
+    /// Returns the sessions of all open connections, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Session>> {
         self.lock().values().cloned().collect()
     }
 }
 
-/// A connection's place in the registry, given up when dropped.
+/// A connection's entry in the registry. Dropping it removes the entry.
+#[deprecated = "Registration"]
 pub(crate) struct Entered {
     clients: Arc<Clients>,
-    /// The connection.
+    /// The connection's session.
     pub(crate) session: Arc<Session>,
 }
 
@@ -66,14 +68,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_limited_and_given_back_and_ids_never_return() {
+    fn the_limit_counts_open_connections_and_ids_are_never_reused() {
         let clients = Arc::new(Clients::default());
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
-        let enter = || clients.enter(ListenerKind::Cluster, (addr, addr), 0, 2);
-        let (first, second) = (enter().unwrap(), enter().unwrap());
-        assert!(enter().is_none());
+        let register = || clients.enter(ListenerKind::Cluster, (addr, addr), 0, 2);
+        let first = register().unwrap();
+        let second = register().unwrap();
+        assert!(register().is_none());
         drop(first);
-        let third = enter().unwrap();
+        let third = register().unwrap();
         let ids: Vec<u64> = clients.all().iter().map(|session| session.id).collect();
         assert_eq!(ids, [second.session.id, third.session.id]);
         assert_eq!(ids, [2, 3]);

@@ -1,10 +1,10 @@
-//! Notes to all other members that are up: messages, scripts, and questions about them.
+//! The cluster bus, which sends Pub/Sub messages, scripts, invalidations and queries to all other members that are up.
 //!
 //! ```text
-//!   tell, ask --> a queue for each member --> one call at a time, with all that has gathered --> Replica.Relay
+//! broadcast, query --> a queue for each member --> one call at a time, with everything queued --> Replica.Relay
 //! ```
-//! Notes of one node arrive in order, and at most once: those for a member that cannot be reached, or does not keep up, are dropped
-//! and counted. Does not know what they mean.
+//! A node's messages arrive in order and at most once. Messages for a member that is unreachable or too slow are dropped
+//! and counted. The type of a message is [`Note`]. This module only transports messages; `bus_handler` interprets them.
 
 use crate::context::NodeContext;
 use bytes::Bytes;
@@ -21,124 +21,161 @@ use std::{
 };
 use tokio::{
     sync::{Notify, oneshot},
-    task::JoinSet,
+    task::{AbortHandle, JoinSet},
 };
 
-/// From so many bytes in a queue on, whoever can wait does; from so many on, notes are dropped.
-const BEHIND_BYTES: usize = 1 << 20;
-const FULL_BYTES: usize = 32 << 20;
+/// While a member's queue is larger than this, senders that are able to wait do so. See [`ClusterBus::is_congested`].
+const BACKPRESSURE_BYTES: usize = 1 << 20;
 
-/// How long a call may take, besides round trips.
-const LIMIT: Duration = Duration::from_secs(2);
+/// While a member's queue is larger than this, new messages for the member are dropped.
+const MAX_QUEUE_BYTES: usize = 32 << 20;
 
-#[derive(Default)]
-struct Queue {
-    notes: Vec<(Note, Option<oneshot::Sender<NoteAnswer>>)>,
-    size_bytes: usize,
-    filled: Arc<Notify>,
+/// The timeout of one call, not including the allowance for round trips.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A message that waits to be sent to one member.
+struct QueuedMessage {
+    message: Note,
+    /// Where the member's reply goes, if the sender waits for it.
+    reply_to: Option<oneshot::Sender<NoteAnswer>>,
 }
 
-/// The notes of one life of a node.
+/// The messages that wait to be sent to one member.
 #[derive(Default)]
-pub struct Relay {
+struct Queue {
+    messages: Vec<QueuedMessage>,
+    size_bytes: usize,
+    /// Wakes the member's sender task when a message is added.
+    wakeup: Arc<Notify>,
+}
+
+/// The outgoing message queues of one incarnation of a node.
+#[derive(Default)]
+pub struct ClusterBus {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
     dropped: AtomicU64,
 }
 
-/// A note that is not about sharded channels.
+/// Builds a cluster bus message that does not refer to a sharded channel.
+#[deprecated = "bus_message"]
 pub fn note(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
     Note { tenant: tenant.0, topic: topic.into(), is_sharded: false, args: args.to_vec() }
 }
 
-impl Relay {
-    /// Sends a note, and does not wait.
-    pub fn tell(&self, note: &Note) {
-        self.add(note, false);
+impl ClusterBus {
+    /// Queues a message for all other members, without waiting.
+    #[deprecated = "broadcast"]
+    pub fn tell(&self, message: &Note) {
+        self.enqueue(message, false);
     }
 
-    /// Sends a note; the answers of those that give one.
-    pub async fn ask(&self, note: &Note) -> Vec<NoteAnswer> {
-        futures_util::future::join_all(self.add(note, true)).await.into_iter().flatten().collect()
+    /// Sends a message to all other members and returns their replies. Members that fail to reply are omitted.
+    #[deprecated = "query"]
+    pub async fn ask(&self, message: &Note) -> Vec<NoteAnswer> {
+        futures_util::future::join_all(self.enqueue(message, true)).await.into_iter().flatten().collect()
     }
 
-    /// Whether some member has much still to be told.
+    /// Returns true if some member's queue is so large that publishers should wait.
+    #[deprecated = "is_congested"]
     pub fn is_behind(&self) -> bool {
-        lock(&self.queues).values().any(|queue| queue.size_bytes > BEHIND_BYTES)
+        lock(&self.queues).values().any(|queue| queue.size_bytes > BACKPRESSURE_BYTES)
     }
 
-    /// How many notes may not have reached a member.
+    /// Returns the number of messages that may not have reached a member.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)
     }
 
-    fn add(&self, note: &Note, is_asked: bool) -> Vec<oneshot::Receiver<NoteAnswer>> {
-        let mut answers = Vec::new();
+    /// Adds a message to every queue that is not full. If `wants_reply` is true, returns a receiver for each such queue.
+    fn enqueue(&self, message: &Note, wants_reply: bool) -> Vec<oneshot::Receiver<NoteAnswer>> {
+        let mut receivers = Vec::new();
         for queue in lock(&self.queues).values_mut() {
-            if queue.size_bytes > FULL_BYTES {
+            if queue.size_bytes > MAX_QUEUE_BYTES {
                 self.dropped.fetch_add(1, Relaxed);
                 continue;
             }
-            let (sender, answer) = is_asked.then(oneshot::channel).unzip();
-            answers.extend(answer);
-            queue.size_bytes +=
-                size_of::<Note>() + note.args.iter().map(|arg| size_of::<Bytes>() + arg.len()).sum::<usize>();
-            queue.notes.push((note.clone(), sender));
-            queue.filled.notify_one();
+            let (reply_to, receiver) = wants_reply.then(oneshot::channel).unzip();
+            receivers.extend(receiver);
+            let args_bytes: usize = message.args.iter().map(|arg| size_of::<Bytes>() + arg.len()).sum();
+            queue.size_bytes += size_of::<Note>() + args_bytes;
+            queue.messages.push(QueuedMessage { message: message.clone(), reply_to });
+            queue.wakeup.notify_one();
         }
-        answers
+        receivers
     }
 }
 
-/// Keeps a queue and its sender for every other member that is up and knows notes.
+/// Maintains a queue and a sender task for every other member that is up and whose release supports the cluster bus.
+/// Runs until Raft stops, and then returns the reason.
+#[deprecated = "run"]
 pub async fn relay(context: Arc<NodeContext>) -> String {
-    let (mut published, mut tasks) = (context.meta.watch(), JoinSet::new());
-    let (relay, mut senders) = (&context.channels.relay, BTreeMap::<NodeId, tokio::task::AbortHandle>::new());
+    let mut metadata = context.meta.watch();
+    let mut tasks = JoinSet::new();
+    let bus = &context.channels.relay;
+    let mut senders = BTreeMap::<NodeId, AbortHandle>::new();
     loop {
-        let state = published.borrow_and_update().state.clone();
-        let hears = |node: NodeId| {
+        let state = metadata.borrow_and_update().state.clone();
+        let is_recipient = |node: NodeId| {
             node != context.node()
                 && state
                     .node(node)
                     .is_some_and(|member| member.is_up() && member.metadata_version >= Kind::LEVEL)
         };
+        // Removing a member's queue drops its reply channels, so queries stop waiting for that member.
         senders.retain(|node, sender| {
-            if !hears(*node) {
+            let is_kept = is_recipient(*node);
+            if !is_kept {
                 sender.abort();
-                lock(&relay.queues).remove(node);
+                lock(&bus.queues).remove(node);
             }
-            hears(*node)
+            is_kept
         });
-        for node in state.nodes().keys().copied().filter(|node| hears(*node)) {
-            let filled = || lock(&relay.queues).entry(node).or_default().filled.clone();
-            senders.entry(node).or_insert_with(|| tasks.spawn(send(context.clone(), node, filled())));
+        for node in state.nodes().keys().copied().filter(|node| is_recipient(*node)) {
+            senders.entry(node).or_insert_with(|| {
+                let wakeup = lock(&bus.queues).entry(node).or_default().wakeup.clone();
+                tasks.spawn(send_to_member(context.clone(), node, wakeup))
+            });
         }
+        // Reap the aborted tasks.
         while tasks.try_join_next().is_some() {}
-        if published.changed().await.is_err() {
+        if metadata.changed().await.is_err() {
             return "raft stopped".to_owned();
         }
     }
 }
 
-async fn send(context: Arc<NodeContext>, node: NodeId, filled: Arc<Notify>) {
-    let (relay, meta) = (&context.channels.relay, &context.meta);
+/// Sends one member's queued messages until the task is aborted. Only one call is in flight, which keeps them in order.
+async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Notify>) {
+    let bus = &context.channels.relay;
+    let meta = &context.meta;
     loop {
-        filled.notified().await;
-        let taken = lock(&relay.queues)
+        wakeup.notified().await;
+        let queue = lock(&bus.queues)
             .get_mut(&node)
-            .map(|queue| std::mem::replace(queue, Queue { filled: filled.clone(), ..Queue::default() }));
-        let (notes, askers): (Vec<Note>, Vec<_>) = taken.into_iter().flat_map(|queue| queue.notes).unzip();
-        let Some(addr) = meta.address(node).filter(|_| !notes.is_empty()) else { continue };
-        let request = RelayRequest { cluster: context.topology.load().cluster.to_string(), notes };
-        let call = |line| async move {
-            ReplicaClient::new(line).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
+            .map(|queue| std::mem::replace(queue, Queue { wakeup: wakeup.clone(), ..Queue::default() }));
+        let (messages, reply_senders): (Vec<Note>, Vec<_>) = queue
+            .into_iter()
+            .flat_map(|queue| queue.messages)
+            .map(|queued| (queued.message, queued.reply_to))
+            .unzip();
+        let Some(addr) = meta.address(node).filter(|_| !messages.is_empty()) else { continue };
+        let request = RelayRequest { cluster: context.topology.load().cluster.to_string(), notes: messages };
+        let call = |channel| async move {
+            ReplicaClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).relay(request).await
         };
-        match meta.channels().call(&addr, LIMIT + 4 * context.round_trip, call).await {
-            // Whoever asked may have left.
-            Ok(reply) => askers
-                .into_iter()
-                .zip(reply.answers)
-                .for_each(|(asker, answer)| drop(asker.map(|asker| asker.send(answer)))),
-            Err(_) => drop(relay.dropped.fetch_add(askers.len() as u64, Relaxed)),
+        match meta.channels().call(&addr, CALL_TIMEOUT + 4 * context.round_trip, call).await {
+            Ok(response) => {
+                for (reply_to, reply) in reply_senders.into_iter().zip(response.answers) {
+                    if let Some(reply_to) = reply_to {
+                        // The task that sent the query may have ended.
+                        let _ = reply_to.send(reply);
+                    }
+                }
+            }
+            // The messages may have arrived, so a retry could deliver them twice.
+            Err(_) => {
+                bus.dropped.fetch_add(reply_senders.len() as u64, Relaxed);
+            }
         }
     }
 }

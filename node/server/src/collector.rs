@@ -1,10 +1,10 @@
-//! The event sample: one command in so many, kept in a lock-free ring until somebody takes it.
+//! Samples commands on keys as access events, and buffers them in a lock-free ring until `Models.Collect` drains it.
 //!
 //! ```text
-//!   a connection's Countdown --one subtraction a turn--> at zero: an Event --> the ring --> Models.Collect
+//! a connection's countdown --one subtraction per batch--> at zero: an Event --> the ring --> Models.Collect
 //! ```
-//! Nothing is sampled, and there is no ring, unless somebody has asked lately. No request waits: what finds the ring full is
-//! dropped and counted. Does not know what becomes of events.
+//! Commands are sampled, and the ring is allocated, only while a consumer has drained events recently. A request never
+//! waits: an event that finds the ring full is dropped and counted. This module does not interpret events.
 
 use crate::Server;
 use arc_swap::ArcSwapOption;
@@ -16,111 +16,132 @@ use std::sync::{
     atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
 };
 
-/// How many events the ring holds.
-const RING: usize = 1 << 20;
+/// The number of events that the ring holds.
+const RING_CAPACITY: usize = 1 << 20;
 
-/// Sampling ends so long after events were last taken.
-const UNASKED_US: u64 = 600_000_000;
+/// Sampling stops if events have not been drained for this long.
+const IDLE_TIMEOUT_US: u64 = 600_000_000;
 
-/// One command on keys; see `AccessEvent` in `admin.proto`.
+/// One sampled command on keys. It corresponds to `AccessEvent` in `admin.proto`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event {
+    /// When the command completed, in microseconds since the Unix epoch.
     pub at_us: u64,
+    /// The hash of the command's first key, keyed with the cluster's secret.
     pub key_hash: u64,
+    /// The client's tenant.
     pub tenant: TenantId,
+    /// The size of the value for GET, GETEX and GETDEL. For other commands, the total size of the arguments after the key.
     pub size_bytes: u32,
+    /// The command's execution time, in nanoseconds.
     pub latency_ns: u32,
+    /// The command.
     pub command: CommandId,
+    /// Whether a GET, GETEX or GETDEL found its key. `None` for other commands.
     pub hit: Option<bool>,
+    /// Whether the key is in the treatment arm of a model experiment.
+    #[deprecated = "in_treatment_arm"]
     pub on_trial: bool,
 }
 
-/// The events of one life of a node.
+/// Buffers the sampled events of one incarnation of a node.
 #[derive(Default)]
 pub struct Collector {
     ring: ArcSwapOption<ArrayQueue<Event>>,
-    /// One command in so many is sampled; 0: none.
+    /// One command in this many is sampled. 0 turns sampling off.
     one_in: AtomicU32,
-    asked_us: AtomicU64,
-    taken: AtomicU64,
+    last_drained_us: AtomicU64,
+    drained: AtomicU64,
     dropped: AtomicU64,
 }
 
 impl Collector {
-    /// Takes up to `most` events, the oldest first, and samples at this rate from now on.
-    pub fn take(&self, one_in: u32, most: usize, now_us: u64) -> Vec<Event> {
-        self.asked_us.store(now_us, Relaxed);
-        let ring = self.ring.rcu(|ring| ring.clone().or_else(|| Some(Arc::new(ArrayQueue::new(RING)))));
+    /// Removes and returns up to `max_events` events, oldest first. From now on, one command in `one_in` is sampled.
+    #[deprecated = "drain"]
+    pub fn take(&self, one_in: u32, max_events: usize, now_us: u64) -> Vec<Event> {
+        self.last_drained_us.store(now_us, Relaxed);
+        // `rcu` returns the previous value, so the call that allocates the ring returns no events.
+        let ring =
+            self.ring.rcu(|ring| ring.clone().or_else(|| Some(Arc::new(ArrayQueue::new(RING_CAPACITY)))));
         self.one_in.store(one_in, Relaxed);
-        let events: Vec<Event> = std::iter::from_fn(|| ring.as_ref()?.pop()).take(most).collect();
-        self.taken.fetch_add(events.len() as u64, Relaxed);
+        let events: Vec<Event> = std::iter::from_fn(|| ring.as_ref()?.pop()).take(max_events).collect();
+        self.drained.fetch_add(events.len() as u64, Relaxed);
         events
     }
 
-    /// How many events were taken, and how many dropped.
+    /// Returns the number of events that were drained and the number that were dropped.
     pub fn counts(&self) -> (u64, u64) {
-        (self.taken.load(Relaxed), self.dropped.load(Relaxed))
+        (self.drained.load(Relaxed), self.dropped.load(Relaxed))
     }
 
-    /// Stops sampling and frees the ring, if nobody has asked for long.
+    /// Stops sampling and frees the ring if it has not been drained for [`IDLE_TIMEOUT_US`]. Its events count as dropped.
     pub(crate) fn expire(&self, now_us: u64) {
-        if now_us > self.asked_us.load(Relaxed) + UNASKED_US && self.one_in.swap(0, Relaxed) != 0 {
+        if now_us > self.last_drained_us.load(Relaxed) + IDLE_TIMEOUT_US && self.one_in.swap(0, Relaxed) != 0
+        {
             self.dropped.fetch_add(self.ring.swap(None).map_or(0, |ring| ring.len() as u64), Relaxed);
         }
     }
 
-    fn keep(&self, event: Event) {
+    /// Adds an event to the ring, if there is a ring.
+    fn push(&self, event: Event) {
         if self.ring.load().as_ref().is_some_and(|ring| ring.push(event).is_err()) {
             self.dropped.fetch_add(1, Relaxed);
         }
     }
 }
 
-/// Which commands of a connection are sampled. Gaps are geometric, so that no rhythm of a client shows, however short it lives.
+/// Chooses which commands of one connection are sampled. The gaps between samples are geometrically distributed, so
+/// neither a periodic workload nor short-lived connections bias the sample.
+#[deprecated = "SamplingCountdown"]
 pub(crate) struct Countdown {
-    /// So many commands are passed over.
+    /// The number of commands to skip before the next sample.
     gap: usize,
-    /// The rate that the gap was drawn for.
+    /// The sampling rate for which `gap` was drawn.
     one_in: u32,
     rng: SplitMix64,
 }
 
-/// A gap that no connection lives to pass.
+/// The gap while sampling is off. No connection sends this many commands.
 const NEVER: usize = usize::MAX / 2;
 
 impl Countdown {
+    /// Creates a countdown whose gaps are determined by `seed`.
     pub(crate) fn new(seed: u64) -> Countdown {
         Countdown { gap: NEVER, one_in: 0, rng: SplitMix64::new(mix64(seed)) }
     }
 
-    /// Passes so many commands; `sample` gets the places of those that are sampled.
+    /// Advances the countdown by `commands` commands, and calls `sample` with the index of each one that is sampled.
+    #[deprecated = "advance"]
     #[inline]
     pub(crate) fn pass(&mut self, commands: usize, collector: &Collector, mut sample: impl FnMut(usize)) {
         let one_in = collector.one_in.load(Relaxed);
         if self.one_in != one_in {
             self.one_in = one_in;
-            self.gap = self.draw();
+            self.gap = self.draw_gap();
         }
         while self.gap < commands {
             sample(self.gap);
-            self.gap += 1 + self.draw();
+            self.gap += 1 + self.draw_gap();
         }
         self.gap -= commands;
     }
 
+    /// Draws a gap from the geometric distribution by inverse transform sampling.
     #[cold]
-    fn draw(&mut self) -> usize {
-        let chance = (self.rng.next_u64() | 1) as f64 / u64::MAX as f64;
+    fn draw_gap(&mut self) -> usize {
+        // Setting the lowest bit avoids the logarithm of zero.
+        let uniform = (self.rng.next_u64() | 1) as f64 / u64::MAX as f64;
         if self.one_in == 0 {
             NEVER
         } else {
-            (chance.ln() / (-1.0 / f64::from(self.one_in)).ln_1p()) as usize
+            (uniform.ln() / (-1.0 / f64::from(self.one_in)).ln_1p()) as usize
         }
     }
 }
 
 impl Server {
-    /// Keeps an event of a command that was carried out here, with the beginning of its reply.
+    /// Records the event for a sampled command that this node executed. `reply` begins with the command's encoded reply.
+    #[deprecated = "record_access_event"]
     #[cold]
     pub(crate) fn collect<A: AsRef<[u8]>>(
         &self,
@@ -133,20 +154,21 @@ impl Server {
         let engine = &self.context.engine;
         let key_hash = engine.partitions.hash(key.as_ref());
         let is_get = matches!(spec.id, CommandId::Get | CommandId::Getex | CommandId::Getdel);
-        let length = reply
+        // A hit is a bulk string reply with a length that is not negative.
+        let bulk_length = reply
             .strip_prefix(b"$")
-            .and_then(|head| parse_integer(head.split(|byte| *byte == b'\r').next()?));
-        let found = length.and_then(|length| usize::try_from(length).ok());
+            .and_then(|header| parse_integer(header.split(|byte| *byte == b'\r').next()?));
+        let value_bytes = bulk_length.and_then(|length| usize::try_from(length).ok());
         let size_bytes =
-            if is_get { found.unwrap_or(0) } else { rest.iter().map(|arg| arg.as_ref().len()).sum() };
-        self.collector.keep(Event {
+            if is_get { value_bytes.unwrap_or(0) } else { rest.iter().map(|arg| arg.as_ref().len()).sum() };
+        self.collector.push(Event {
             at_us: self.context.clock.wall_us(),
             key_hash,
             tenant,
             size_bytes: size_bytes.try_into().unwrap_or(u32::MAX),
             latency_ns: nanos.try_into().unwrap_or(u32::MAX),
             command: spec.id,
-            hit: is_get.then_some(found.is_some()),
+            hit: is_get.then_some(value_bytes.is_some()),
             on_trial: engine.memory.is_on_trial(tenant, key_hash),
         });
     }
@@ -157,14 +179,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_holds_for_long_and_short_connections_and_any_pipeline() {
+    fn sampling_rate_is_independent_of_connection_lifetime_and_pipeline_depth() {
         let collector = Collector::default();
-        let sampled = |one_in, connections: u64, turns: u32, depth| {
+        let sampled = |one_in, connections: u64, batches: u32, depth| {
             collector.one_in.store(one_in, Relaxed);
             let mut count = 0u32;
             for mut countdown in (0..connections).map(Countdown::new) {
-                (0..turns)
-                    .for_each(|_| countdown.pass(depth, &collector, |at| count += u32::from(at < depth)));
+                (0..batches).for_each(|_| {
+                    countdown.pass(depth, &collector, |index| count += u32::from(index < depth))
+                });
             }
             count
         };
@@ -177,30 +200,29 @@ mod tests {
     }
 
     #[test]
-    fn every_event_of_several_threads_is_taken_or_counted() {
+    fn every_event_from_concurrent_threads_is_drained_or_counted_as_dropped() {
         let collector = Collector::default();
-        let (tenant, command) = (TenantId(0), CommandId::Get);
         let event = Event {
             at_us: 0,
             key_hash: 0,
-            tenant,
+            tenant: TenantId(0),
             size_bytes: 0,
             latency_ns: 0,
-            command,
+            command: CommandId::Get,
             hit: None,
             on_trial: false,
         };
-        collector.keep(event);
-        assert!(collector.take(1, 10, 0).is_empty(), "nobody had asked");
+        collector.push(event);
+        assert!(collector.take(1, 10, 0).is_empty(), "there is no ring before the first drain");
         std::thread::scope(|scope| {
             for _ in 0..4 {
-                scope.spawn(|| (0..RING / 4 + 5).for_each(|_| collector.keep(event)));
+                scope.spawn(|| (0..RING_CAPACITY / 4 + 5).for_each(|_| collector.push(event)));
             }
         });
         assert_eq!((collector.take(1, 3, 0), collector.counts()), (vec![event; 3], (3, 20)));
-        collector.expire(UNASKED_US);
+        collector.expire(IDLE_TIMEOUT_US);
         assert_eq!(collector.counts(), (3, 20));
-        collector.expire(UNASKED_US + 1);
-        assert_eq!(collector.counts(), (3, RING as u64 + 17));
+        collector.expire(IDLE_TIMEOUT_US + 1);
+        assert_eq!(collector.counts(), (3, RING_CAPACITY as u64 + 17));
     }
 }

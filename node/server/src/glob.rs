@@ -1,8 +1,8 @@
-//! Glob patterns over names of parameters and commands, in whatever case.
+//! Case-insensitive glob matching for the names of configuration parameters and commands.
 //!
-//! Names are in small letters, so a pattern in small letters matches as one without case would.
+//! These names are lowercase, so lowercasing the pattern is enough to ignore case.
 
-/// Whether a name, in small letters, matches a pattern as a whole.
+/// Returns true if `pattern` matches all of `name`, which must be lowercase.
 pub(crate) fn matches(pattern: &[u8], name: &str) -> bool {
     predis_shard::glob_matches(&pattern.to_ascii_lowercase(), name.as_bytes())
 }
@@ -29,7 +29,8 @@ mod tests {
         ] {
             assert_eq!(matches(pattern.as_bytes(), name), expected, "{pattern} {name}");
         }
+        // A matcher that backtracks exponentially would never finish this case.
         let long = "a".repeat(5_000);
-        assert!(!matches("*a".repeat(1_000).as_bytes(), &(long + "b")), "and it took no exponential time");
+        assert!(!matches("*a".repeat(1_000).as_bytes(), &(long + "b")));
     }
 }

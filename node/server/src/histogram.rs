@@ -1,18 +1,18 @@
-//! Latency as counts in buckets whose bounds double.
+//! A latency histogram whose bucket bounds are powers of two.
 //!
-//! Adding is one atomic addition. Percentiles are read off the buckets, so they are exact to a factor of two.
+//! Recording costs one atomic addition. Percentiles are bucket bounds, so they are accurate to a factor of two.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// How many buckets there are.
+/// The number of buckets.
 pub const BUCKETS: usize = 24;
 
-/// The upper bound of a bucket, inclusive, in microseconds: 1, 2, 4, ...; the last bucket has none.
+/// Returns the inclusive upper bound of a bucket in microseconds (1, 2, 4, ...), or `None` for the unbounded last bucket.
 pub const fn bound_us(bucket: usize) -> Option<u64> {
     if bucket + 1 < BUCKETS { Some(1 << bucket) } else { None }
 }
 
-/// Counts that many threads add to.
+/// Bucket counts that many threads can update concurrently.
 pub(crate) struct Histogram([AtomicU64; BUCKETS]);
 
 impl Histogram {
@@ -20,35 +20,37 @@ impl Histogram {
         Histogram([const { AtomicU64::new(0) }; BUCKETS])
     }
 
-    /// Counts `times` events that took `nanos` each.
-    pub(crate) fn add(&self, nanos: u64, times: u64) {
-        self.0[bucket(nanos)].fetch_add(times, Relaxed);
+    /// Records `count` events that took `nanos` nanoseconds each.
+    pub(crate) fn add(&self, nanos: u64, count: u64) {
+        self.0[bucket_index(nanos)].fetch_add(count, Relaxed);
     }
 
+    /// Sets all counts to zero.
     pub(crate) fn reset(&self) {
         self.0.iter().for_each(|count| count.store(0, Relaxed));
     }
 }
 
-fn bucket(nanos: u64) -> usize {
+/// Returns the index of the first bucket whose bound is at least `nanos` nanoseconds.
+fn bucket_index(nanos: u64) -> usize {
     let micros = nanos.div_ceil(1000).max(1);
     (micros.next_power_of_two().trailing_zeros() as usize).min(BUCKETS - 1)
 }
 
-/// What a histogram held at one moment.
+/// A snapshot of one or more latency histograms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// How many events fell into each bucket; see [`bound_us`].
+    /// The number of events in each bucket. See [`bound_us`] for the bounds.
     pub buckets: [u64; BUCKETS],
-    /// How many events there were.
+    /// The total number of events.
     pub count: u64,
-    /// How long they took together, in nanoseconds.
+    /// The total duration of the events, in nanoseconds.
     pub sum_ns: u64,
 }
 
 impl Latency {
-    /// Adds a histogram and the summed time of its events.
-    pub(crate) fn join(&mut self, histogram: &Histogram, sum_ns: u64) {
+    /// Adds the events of `histogram`, whose total duration is `sum_ns`.
+    pub(crate) fn merge(&mut self, histogram: &Histogram, sum_ns: u64) {
         for (bucket, count) in self.buckets.iter_mut().zip(&histogram.0) {
             let count = count.load(Relaxed);
             *bucket += count;
@@ -57,14 +59,14 @@ impl Latency {
         self.sum_ns += sum_ns;
     }
 
-    /// The time in microseconds that `percent` of the events did not exceed, rounded up to a bucket's bound;
-    /// the last bucket counts as twice the bound before it. 0 when there were no events.
+    /// Returns a latency percentile in microseconds, rounded up to a bucket bound, or 0 if there are no events. The
+    /// unbounded last bucket is reported as twice the previous bound.
     pub fn percentile_us(&self, percent: f64) -> u64 {
         let rank = (self.count as f64 * percent / 100.0).ceil() as u64;
-        let mut seen = 0;
+        let mut cumulative = 0;
         for (bucket, count) in self.buckets.iter().enumerate() {
-            seen += count;
-            if seen >= rank && seen > 0 {
+            cumulative += count;
+            if cumulative >= rank && cumulative > 0 {
                 return 1 << bucket;
             }
         }
@@ -79,22 +81,22 @@ mod tests {
     #[test]
     fn events_fall_into_the_smallest_bucket_that_holds_them() {
         for (nanos, bound) in [(0, 1), (1000, 1), (1001, 2), (2000, 2), (4001, 8), (1_000_000, 1024)] {
-            assert_eq!(bound_us(bucket(nanos)), Some(bound), "{nanos}");
+            assert_eq!(bound_us(bucket_index(nanos)), Some(bound), "{nanos}");
         }
-        assert_eq!(bound_us(bucket(u64::MAX)), None);
+        assert_eq!(bound_us(bucket_index(u64::MAX)), None);
     }
 
     #[test]
-    fn percentiles_are_bounds_of_buckets() {
+    fn percentiles_are_bucket_bounds() {
         let histogram = Histogram::new();
         histogram.add(900, 98);
         histogram.add(3_000, 1);
         histogram.add(900_000, 1);
         let mut latency = Latency::default();
         assert_eq!(latency.percentile_us(50.0), 0);
-        latency.join(&histogram, 7);
+        latency.merge(&histogram, 7);
         assert_eq!((latency.count, latency.sum_ns), (100, 7));
-        let of = |percent| latency.percentile_us(percent);
-        assert_eq!((of(50.0), of(98.0), of(99.0), of(99.9)), (1, 1, 4, 1024));
+        let percentile = |percent| latency.percentile_us(percent);
+        assert_eq!([50.0, 98.0, 99.0, 99.9].map(percentile), [1, 1, 4, 1024]);
     }
 }

@@ -1,4 +1,6 @@
-//! How a tenant's libraries of functions change, by a command or by a restore. Errors are Redis's lines.
+//! Validates changes to a tenant's function libraries, for FUNCTION commands and for restores from a backup.
+//!
+//! Errors are complete RESP error lines, with Redis's text where Redis has the same error.
 
 use crate::Server;
 use predis_meta::{Action, ClusterState};
@@ -6,53 +8,69 @@ use predis_script::Library;
 use predis_types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is loaded at once is one entry of the log.
-const LOADED_BYTES: usize = 96 << 10;
+/// The limit on the total size of the libraries that are loaded together, because they become one Raft log entry.
+const MAX_LOAD_BYTES: usize = 96 << 10;
 
 impl Server {
-    /// The libraries of these texts.
+    /// Parses the source code of libraries.
+    ///
+    /// # Errors
+    /// Fails if the sources are too large in total, or if one is not UTF-8 or not a valid library.
+    #[deprecated = "parse_libraries"]
     pub fn read_libraries<T: AsRef<[u8]>>(
         &self,
         tenant: TenantId,
-        texts: &[T],
+        sources: &[T],
     ) -> Result<Vec<Library>, String> {
-        let texts = || texts.iter().map(AsRef::as_ref);
-        if texts().map(<[u8]>::len).sum::<usize>() > LOADED_BYTES
-            || texts().any(|text| std::str::from_utf8(text).is_err())
+        let sources = || sources.iter().map(AsRef::as_ref);
+        if sources().map(<[u8]>::len).sum::<usize>() > MAX_LOAD_BYTES
+            || sources().any(|source| std::str::from_utf8(source).is_err())
         {
-            return Err("ERR the libraries of one command must be UTF-8, and 96 KiB at most".into());
+            return Err("ERR libraries must be valid UTF-8, and one command can load at most 96 KiB".into());
         }
-        self.with_machine(tenant, |machine| texts().map(|text| machine.library(text)).collect())
+        self.with_vm(tenant, |vm| sources().map(|source| vm.library(source)).collect())
     }
 
-    /// What removes the libraries that go and adds new ones, if that changes anything.
+    /// Returns the metadata action that removes the libraries for which `should_remove` is true and adds `added`, or `None`
+    /// if that would change nothing.
+    ///
+    /// # Errors
+    /// Fails if two libraries or two functions would have the same name.
+    #[deprecated = "plan_library_change"]
     pub fn change_libraries(
         &self,
         (tenant, state): (TenantId, &ClusterState),
-        new: &[Library],
-        goes: impl Fn(&Library) -> bool,
+        added: &[Library],
+        should_remove: impl Fn(&Library) -> bool,
     ) -> Result<Option<Action>, String> {
-        let (version, known) = self.libraries(tenant, state);
-        let (gone, kept): (Vec<&Library>, Vec<_>) = known.iter().map(|old| &**old).partition(|old| goes(old));
-        let (mut libraries, mut functions) = (BTreeSet::new(), BTreeSet::new());
-        for library in kept.into_iter().chain(new) {
-            if !libraries.insert(&library.name) {
+        let (version, existing) = self.libraries(tenant, state);
+        let (removed, kept): (Vec<&Library>, Vec<_>) =
+            existing.iter().map(|library| &**library).partition(|library| should_remove(library));
+
+        // Function names must be unique across all of the tenant's libraries, ignoring case.
+        let mut library_names = BTreeSet::new();
+        let mut function_names = BTreeSet::new();
+        for library in kept.into_iter().chain(added) {
+            if !library_names.insert(&library.name) {
                 return Err(format!("ERR Library '{}' already exists", library.name));
             }
-            if let Some(function) =
-                library.functions.iter().find(|function| !functions.insert(function.name.to_lowercase()))
-            {
-                return Err(format!("ERR Function {} already exists", function.name));
+            for function in &library.functions {
+                if !function_names.insert(function.name.to_lowercase()) {
+                    return Err(format!("ERR Function {} already exists", function.name));
+                }
             }
         }
-        let mut texts: BTreeMap<String, Option<String>> =
-            gone.iter().map(|library| (library.name.clone(), None)).collect();
-        texts.extend(new.iter().map(|library| {
-            (library.name.clone(), Some(String::from_utf8_lossy(&library.script.text).into_owned()))
-        }));
-        texts.retain(|name, text| {
-            state.libraries(tenant).and_then(|old| old.texts.get(name)) != text.as_ref()
+
+        // `None` deletes a library. One that is both removed and added is replaced.
+        let mut changes: BTreeMap<String, Option<String>> =
+            removed.iter().map(|library| (library.name.clone(), None)).collect();
+        for library in added {
+            let source = String::from_utf8_lossy(&library.script.text).into_owned();
+            changes.insert(library.name.clone(), Some(source));
+        }
+        changes.retain(|name, source| {
+            state.libraries(tenant).and_then(|stored| stored.texts.get(name)) != source.as_ref()
         });
-        Ok((!texts.is_empty()).then_some(Action::ChangeLibraries { tenant, version, texts }))
+        Ok((!changes.is_empty()).then_some(Action::ChangeLibraries { tenant, version, texts: changes }))
     }
 }

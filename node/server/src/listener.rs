@@ -3,32 +3,33 @@
 use predis_raft::{BoxedStream, Pending};
 use std::{io, net::SocketAddr, sync::Arc};
 
-/// What whoever connected has proved.
+/// What the transport has verified about the other end of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Peer {
-    /// Nothing: there was no TLS, or no certificate.
+    /// Nothing is verified: the connection does not use TLS, or the peer presented no certificate.
+    #[deprecated = "Unverified"]
     #[default]
     Unproven,
-    /// That it runs on this machine: it came by the Unix socket, without TLS.
+    /// The peer runs on this machine: it connected through the Unix socket, without TLS.
     Local,
-    /// A certificate of the cluster's authority.
+    /// The peer presented a certificate issued by the cluster's CA.
     Client,
-    /// A member's certificate.
+    /// The peer presented the certificate of a cluster member.
     Member,
 }
 
-/// A connection that was accepted.
+/// An accepted connection.
 pub struct Incoming {
-    /// Its bytes.
+    /// The connection's byte stream.
     pub stream: BoxedStream,
-    /// Where it comes from.
+    /// The peer's address.
     pub addr: SocketAddr,
-    /// Who it comes from, as far as TLS says.
+    /// What the transport has verified about the peer.
     pub peer: Peer,
 }
 
 impl Incoming {
-    /// A connection without TLS.
+    /// Wraps a connection that does not use TLS.
     pub fn plain(stream: BoxedStream, addr: SocketAddr) -> Incoming {
         Incoming { stream, addr, peer: Peer::Unproven }
     }
@@ -36,14 +37,14 @@ impl Incoming {
 
 /// Accepts connections on one address.
 pub trait Listener: Send + 'static {
-    /// Where it listens, the port chosen if none was asked for.
+    /// Returns the address that is listened on. If port 0 was requested, the address has the port that was assigned.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
-    /// The next connection.
+    /// Waits for the next connection.
     fn accept(&mut self) -> Pending<'_, io::Result<Incoming>>;
 }
 
-/// A listener that one life after the other accepts from.
+/// A listener that can be cloned, so that its port stays open across successive incarnations of a node.
 #[derive(Clone)]
 pub struct SharedListener {
     addr: Option<SocketAddr>,
@@ -51,7 +52,7 @@ pub struct SharedListener {
 }
 
 impl SharedListener {
-    /// Shares a listener.
+    /// Wraps a listener for sharing.
     pub fn new(listener: Box<dyn Listener>) -> SharedListener {
         SharedListener {
             addr: listener.local_addr().ok(),

@@ -1,4 +1,4 @@
-//! Keyspace notifications: which a tenant wants, and the channels that they go to.
+//! Keyspace notifications: each tenant's `notify-keyspace-events` setting, and the publishing of events.
 
 use crate::channels::Channels;
 use crate::cluster_bus::note;
@@ -10,58 +10,74 @@ use predis_types::{Database, TenantId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-/// Redis's letters, and those of them that `A` stands for.
+/// The letters that Redis accepts in `notify-keyspace-events` besides `A`, in canonical order.
 const LETTERS: &str = "g$lshzxetdnKEm";
-const ALL: &str = "g$lshzxetd";
 
-/// A value of `notify-keyspace-events`: its letters, each once and in order.
+/// The letters for which `A` is an alias.
+const LETTERS_OF_A: &str = "g$lshzxetd";
+
+/// A value of `notify-keyspace-events`. It holds each letter once, in canonical order, with `A` expanded.
+#[deprecated = "EventClasses"]
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Classes(String);
 
 impl Classes {
+    /// Parses a value of the setting. Returns `None` if it contains an unknown letter.
     pub(crate) fn parse(text: &str) -> Option<Classes> {
-        let text = Some(text.replace('A', ALL))
-            .filter(|text| text.chars().all(|letter| LETTERS.contains(letter)))?;
-        Some(Classes(LETTERS.chars().filter(|letter| text.contains(*letter)).collect()))
+        let expanded = text.replace('A', LETTERS_OF_A);
+        if !expanded.chars().all(|letter| LETTERS.contains(letter)) {
+            return None;
+        }
+        Some(Classes(LETTERS.chars().filter(|letter| expanded.contains(*letter)).collect()))
     }
 
+    /// Returns the value as CONFIG GET shows it, with `A` in place of the letters that it stands for.
     pub(crate) fn text(&self) -> String {
-        self.0.replace(ALL, "A")
+        self.0.replace(LETTERS_OF_A, "A")
+    }
+
+    fn contains(&self, letter: u8) -> bool {
+        self.0.as_bytes().contains(&letter)
     }
 }
 
-/// The name of a tenant's value among the agreed settings.
+/// Returns the name of the cluster setting that stores a tenant's `notify-keyspace-events`.
+#[deprecated = "setting_name"]
 pub(crate) fn setting(tenant: TenantId) -> String {
     format!("notify-keyspace-events.{tenant}")
 }
 
 impl Channels {
-    /// Takes over what is agreed on.
+    /// Loads each tenant's `notify-keyspace-events` from the cluster metadata.
+    #[deprecated = "apply_notification_settings"]
     pub fn follow(&self, state: &ClusterState) {
-        let wanted =
-            |tenant: &TenantId| Some((*tenant, Classes::parse(state.config().get(&setting(*tenant))?)?));
-        let notified: BTreeMap<TenantId, Classes> = state.tenants().keys().filter_map(wanted).collect();
-        self.is_any_notified.store(!notified.is_empty(), Relaxed);
-        self.notified.store(Arc::new(notified));
+        let classes_of = |tenant: &TenantId| {
+            let value = state.config().get(&setting(*tenant))?;
+            Some((*tenant, Classes::parse(value)?))
+        };
+        let by_tenant: BTreeMap<TenantId, Classes> = state.tenants().keys().filter_map(classes_of).collect();
+        self.has_notifications.store(!by_tenant.is_empty(), Relaxed);
+        self.notified.store(Arc::new(by_tenant));
     }
 
-    pub(crate) fn notify(&self, tenant: TenantId, events: &[Event<'_>]) {
-        let notified = self.notified.load();
-        let wants =
-            |letter: u8| notified.get(&tenant).is_some_and(|classes| classes.0.as_bytes().contains(&letter));
-        for event in events.iter().filter(|event| wants(event.class)) {
-            let ((database, key), name) = (Database::split(event.key), event.name.as_bytes());
-            for (letter, space, channel, message) in
+    /// Publishes the events that the tenant's setting enables, to local subscribers and to other nodes' proxy clients.
+    pub(crate) fn publish_keyspace_events(&self, tenant: TenantId, events: &[Event<'_>]) {
+        let by_tenant = self.notified.load();
+        let is_enabled = |letter: u8| by_tenant.get(&tenant).is_some_and(|classes| classes.contains(letter));
+        for event in events.iter().filter(|event| is_enabled(event.class)) {
+            let (database, key) = Database::split(event.key);
+            let name = event.name.as_bytes();
+            // `__keyspace@0__:<key>` carries the event's name, and `__keyevent@0__:<event>` carries the key.
+            for (letter, namespace, suffix, payload) in
                 [(b'K', "keyspace", key, name), (b'E', "keyevent", name, key)]
             {
-                if wants(letter) {
-                    let channel =
-                        [format!("__{space}@{}__:", database.number()).as_bytes(), channel].concat();
-                    let here =
-                        note(tenant, Topic::Publish, &[channel.into(), Bytes::copy_from_slice(message)]);
-                    self.deliver(&here);
-                    self.relay.tell(&Note { topic: Topic::Notify.into(), ..here });
+                if !is_enabled(letter) {
+                    continue;
                 }
+                let channel = [format!("__{namespace}@{}__:", database.number()).as_bytes(), suffix].concat();
+                let local = note(tenant, Topic::Publish, &[channel.into(), Bytes::copy_from_slice(payload)]);
+                self.deliver(&local);
+                self.relay.tell(&Note { topic: Topic::Notify.into(), ..local });
             }
         }
     }

@@ -1,26 +1,27 @@
-//! What the kernel says of this process, for INFO: memory and processor time.
+//! Reads this process's memory usage and CPU time from `/proc`, for INFO and metrics.
 //!
-//! Read from `/proc`, so only where there is one; elsewhere INFO leaves the fields out. Nothing a node does
-//! depends on these numbers.
+//! On systems without `/proc`, INFO omits these fields. The node's behaviour never depends on these numbers.
 
-/// Resident memory in bytes.
+/// Returns the resident set size in bytes.
 pub fn resident_bytes() -> Option<u64> {
     parse_resident(&std::fs::read_to_string("/proc/self/status").ok()?)
 }
 
-/// Processor time in hundredths of a second: (system, user).
+/// Returns the system and user CPU time, in that order, in hundredths of a second.
 pub fn cpu_ticks() -> Option<(u64, u64)> {
     parse_cpu(&std::fs::read_to_string("/proc/self/stat").ok()?)
 }
 
+/// Parses the `VmRSS` line of `/proc/self/status` into bytes.
 fn parse_resident(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     Some(line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
-/// The 14th and 15th fields; the second is a name in parentheses that may itself hold blanks and parentheses.
-/// The kernel counts in USER_HZ, which is 100 on every architecture that this runs on.
+/// Parses the system and user time, which are fields 15 and 14 of `/proc/self/stat`. The kernel counts them in `USER_HZ`,
+/// which is 100 on every supported architecture.
 fn parse_cpu(stat: &str) -> Option<(u64, u64)> {
+    // Field 2 is the process name in parentheses. It may contain spaces and parentheses, so counting starts after it.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace().skip(11);
     let user = fields.next()?.parse().ok()?;
@@ -33,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found() {
+    fn parses_memory_and_cpu_fields() {
         assert_eq!(parse_resident("Name:\tx\nVmRSS:\t    1234 kB\nVmData: 1 kB\n"), Some(1234 * 1024));
         assert_eq!(parse_resident("Name:\tx\n"), None);
         let stat = "7 (a) b) S 1 2 3 4 5 6 7 8 9 10 111 222 0 0 20";

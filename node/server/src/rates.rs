@@ -1,48 +1,58 @@
-//! Events a second, from samples of totals taken now and then.
+//! Computes the per-second rates that INFO reports, from periodic samples of cumulative totals.
 
-/// Totals at one moment, or events a second.
+use std::collections::VecDeque;
+
+/// Command and traffic counts, either as cumulative totals or as rates per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Commands executed.
+    /// The number of commands executed.
     pub commands: u64,
-    /// Bytes received.
+    /// The number of bytes received from clients.
     pub net_in_bytes: u64,
-    /// Bytes sent.
+    /// The number of bytes sent to clients.
     pub net_out_bytes: u64,
 }
 
-/// How many samples are kept; with ten samples a second they span about as long as Redis's do.
-const SAMPLES: usize = 16;
+/// The number of samples that are kept. At ten samples per second, they span about the same time as in Redis.
+const MAX_SAMPLES: usize = 16;
 
-/// The last samples, oldest first.
+/// The totals at one moment.
+#[derive(Debug)]
+struct Sample {
+    at_us: u64,
+    totals: Totals,
+}
+
+/// The most recent samples, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Rates {
-    samples: std::collections::VecDeque<(u64, Totals)>,
+    samples: VecDeque<Sample>,
 }
 
 impl Rates {
-    /// Adds the totals at a moment, in microseconds of a monotonic clock.
+    /// Records the totals at `now_us`, in microseconds of a monotonic clock.
     pub(crate) fn sample(&mut self, now_us: u64, totals: Totals) {
-        if self.samples.len() == SAMPLES {
+        if self.samples.len() == MAX_SAMPLES {
             self.samples.pop_front();
         }
-        self.samples.push_back((now_us, totals));
+        self.samples.push_back(Sample { at_us: now_us, totals });
     }
 
-    /// What happened a second between the oldest sample and the newest.
+    /// Returns the average rates per second between the oldest and the newest sample.
     pub(crate) fn per_second(&self) -> Totals {
-        let (Some((from_us, from)), Some((to_us, to))) = (self.samples.front(), self.samples.back()) else {
+        let (Some(oldest), Some(newest)) = (self.samples.front(), self.samples.back()) else {
             return Totals::default();
         };
+        let elapsed_us = u128::from(newest.at_us.saturating_sub(oldest.at_us));
         let rate = |from: u64, to: u64| {
             let events = u128::from(to.saturating_sub(from)) * 1_000_000;
-            // A clock that stands still tells nothing.
-            events.checked_div(u128::from(to_us.saturating_sub(*from_us))).unwrap_or(0) as u64
+            // If no time has passed, the rate is reported as 0.
+            events.checked_div(elapsed_us).unwrap_or(0) as u64
         };
         Totals {
-            commands: rate(from.commands, to.commands),
-            net_in_bytes: rate(from.net_in_bytes, to.net_in_bytes),
-            net_out_bytes: rate(from.net_out_bytes, to.net_out_bytes),
+            commands: rate(oldest.totals.commands, newest.totals.commands),
+            net_in_bytes: rate(oldest.totals.net_in_bytes, newest.totals.net_in_bytes),
+            net_out_bytes: rate(oldest.totals.net_out_bytes, newest.totals.net_out_bytes),
         }
     }
 }
@@ -59,11 +69,11 @@ mod tests {
         rates.sample(0, Totals { commands: 99, ..Totals::default() });
         assert_eq!(rates.per_second(), Totals::default());
         for step in 0..100_u64 {
-            // Fast at first, then 20 commands every 100 ms.
+            // The rate is high at first, and then falls to 20 commands every 100 ms.
             let commands = if step < 50 { step * 1000 } else { 50_000 + step * 20 };
             rates.sample(step * 100_000, Totals { commands, net_in_bytes: step, net_out_bytes: 0 });
         }
         assert_eq!(rates.per_second(), Totals { commands: 200, net_in_bytes: 10, net_out_bytes: 0 });
-        assert_eq!(rates.samples.len(), SAMPLES);
+        assert_eq!(rates.samples.len(), MAX_SAMPLES);
     }
 }

@@ -1,36 +1,72 @@
-//! One client connection as the rest of the front sees it: who it is, what it chose, what it did, and how to
-//! end it.
+//! The state of one client connection: its identity, options, pending push messages, activity and shutdown signals.
 //!
-//! Shared between the connection's own task, which writes it, and CLIENT LIST and KILL, which read it from
-//! other connections. Knows nothing of sockets.
+//! A [`Session`] is shared. The connection's own task updates it, while other tasks read it (CLIENT LIST), queue push
+//! messages for it (Pub/Sub, CLIENT TRACKING) or end it (CLIENT KILL). This module does no socket I/O.
 
-mod activity;
 mod client_info;
-mod listener_kind;
-mod options;
-mod pushes;
-mod signals;
-mod writes;
+mod pending_writes;
 
-pub use listener_kind::ListenerKind;
-pub(crate) use signals::Signal;
-
+use crate::channels::Subscriptions;
 use crate::proxy::{Presented, Upstream};
 use crate::tracking::Mode;
 use arc_swap::{ArcSwapOption, Guard};
 use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
+use pending_writes::PendingWrites;
 use predis_access::{Identity, OverQuota, Seat};
 use predis_device::Ring;
-use predis_resp::{Protocol, Reply};
+use predis_engine::Caller;
+use predis_resp::{CommandId, Protocol, Reply, Role};
 use predis_types::{Database, Epoch, PartitionId, Secret, Sequence, TenantId, lock};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
-use writes::Written;
+use std::task::{Context, Poll};
+use tokio::sync::oneshot;
 
-/// What a client calls itself; empty when it did not say.
+/// A client is disconnected if its queued pushes exceed this size when an invalidation or a MONITOR line is added.
+const MAX_PUSH_BYTES: usize = 8 * 1024 * 1024;
+
+/// A client is disconnected if its queued pushes exceed this size when a Pub/Sub message is added, as in Redis.
+const MAX_PUBSUB_BYTES: usize = 32 * 1024 * 1024;
+
+/// The value of the `last_command` field before the first command.
+const NO_COMMAND: u64 = u64::MAX;
+
+/// The RESP port through which a client connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerKind {
+    /// The port for cluster-aware clients, which send each command to the node that serves its keys.
+    Cluster,
+    /// The port for standalone clients. The node forwards commands for other nodes' keys.
+    Proxy,
+}
+
+impl ListenerKind {
+    /// Returns the name under which the listener is shown to users.
+    pub fn name(self) -> &'static str {
+        match self {
+            ListenerKind::Cluster => "resp",
+            ListenerKind::Proxy => "proxy",
+        }
+    }
+}
+
+/// An event other than socket readiness that a connection's task must handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    /// The connection was killed.
+    Killed,
+    /// The node is shutting down.
+    Stop,
+    /// Push messages are queued for the client.
+    Push,
+}
+
+/// The names that a client set with CLIENT SETNAME and CLIENT SETINFO. Each is empty until it is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Labels {
     /// The connection's name.
@@ -41,94 +77,111 @@ pub(crate) struct Labels {
     pub(crate) lib_ver: Bytes,
 }
 
-/// How much a connection holds, as of its last round.
+/// The sizes of a connection's buffers, as of its last read or write.
 #[derive(Debug, Default)]
-pub struct Held {
-    /// Bytes read and not yet executed.
+pub struct BufferUsage {
+    /// The bytes that were read but not yet executed.
     pub query: AtomicU64,
-    /// Room in the read buffer beyond those.
+    /// The unused capacity of the read buffer, in bytes.
     pub(crate) query_free: AtomicU64,
-    /// Bytes of replies not yet taken by the socket.
+    /// The bytes of replies that the socket has not accepted yet.
     pub output: AtomicU64,
 }
 
-/// One connection.
+/// The shared state of one client connection.
 pub struct Session {
-    /// Unique in the life of this node, ascending.
+    /// The client id. Ids ascend and are unique within one incarnation of the node.
     pub id: u64,
-    /// Where the client is.
+    /// The client's address.
     pub(crate) addr: SocketAddr,
-    /// Where it was accepted.
+    /// The address on which the connection was accepted.
     pub(crate) local_addr: SocketAddr,
-    /// When it was accepted, in microseconds of the node's monotonic clock.
+    /// When the connection was accepted, in microseconds of the node's monotonic clock.
     pub(crate) created_us: u64,
-    /// How it came in.
+    /// The listener that accepted the connection.
     pub(crate) listener: ListenerKind,
-    /// How much it holds.
-    pub buffered: Held,
-    /// Whether it came by the Unix socket, and the ring that it has then asked for.
+    /// The sizes of the connection's buffers.
+    pub buffered: BufferUsage,
+    /// Whether the client connected through the Unix socket.
     pub(crate) is_local: AtomicBool,
+    /// The shared-memory ring that a client on the Unix socket has requested, if any.
     pub(crate) ring: ArcSwapOption<Ring>,
-    /// Whether it is shown all commands, and how many of its own pass before the next is sampled.
+    /// Whether the client has sent MONITOR.
     pub(crate) is_monitor: AtomicBool,
-    pub(crate) unsampled: AtomicU64,
-    /// Who it is; nobody before it has authenticated.
+    /// How many of the client's commands are skipped before the next one is sampled for hot and big keys.
+    pub(crate) commands_until_sample: AtomicU64,
+
+    // Identity.
+    /// The client's user, tenant and role, or `None` before it has authenticated.
     identity: ArcSwapOption<Identity>,
-    /// What it presents to other nodes, when it came in by the proxy.
-    presented: Mutex<Presented>,
-    /// Its place among its tenant's connections. Held while the identity changes.
-    seat: Mutex<Option<Seat>>,
-    /// Since when it is nobody, while it is.
-    nameless_us: AtomicU64,
+    /// The token and the upstream client with which a proxy connection reaches other nodes.
+    proxy_state: Mutex<Presented>,
+    /// The permit that counts this connection against its tenant's quota. The lock is held while the identity changes.
+    permit: Mutex<Option<Seat>>,
+    /// When the client last became unauthenticated. Meaningful only while `identity` is `None`.
+    unauthenticated_since_us: AtomicU64,
+
+    // Options and modes.
     labels: Mutex<Labels>,
     resp3: AtomicBool,
     database: AtomicU8,
-    /// What it listens to, and whether that is anything.
-    pub(crate) subscriptions: Mutex<super::channels::Subscriptions>,
+    /// The client's Pub/Sub subscriptions.
+    pub(crate) subscriptions: Mutex<Subscriptions>,
+    /// Whether the client has any subscription. This can be read without taking the lock.
     pub(crate) is_subscriber: AtomicBool,
-    /// Ends its waiting with a reply, while it is blocked.
-    unblock: Mutex<Option<tokio::sync::oneshot::Sender<Reply>>>,
+    /// While the client is blocked, the channel through which CLIENT UNBLOCK sends the reply.
+    unblock: Mutex<Option<oneshot::Sender<Reply>>>,
     readonly: AtomicBool,
     no_evict: AtomicBool,
+    /// Whether CLIENT NO-TOUCH is on.
     pub(crate) no_touch: AtomicBool,
-    /// Whether another node's proxy endpoint shares it between clients.
+    /// Whether this is a connection that another node's proxy shares between its clients. It must never block.
     pub(crate) is_shared: AtomicBool,
-    /// Whether writes of its tenant are paused during the command at hand.
+    /// Whether CLIENT PAUSE applies to the tenant's writes during the current command.
     pub(crate) is_paused: AtomicBool,
-    /// How it tracks; read for each command only while it does.
+
+    // Client-side caching.
+    /// The CLIENT TRACKING options. Commands load them only while `tracking_id` is not 0.
     tracking: ArcSwapOption<Mode>,
-    /// By which the entries are known that it made since it began to track; 0 while it does not.
+    /// The id of the client's entries in the tracking table since it turned tracking on, or 0 while tracking is off.
     tracking_id: AtomicU64,
-    caching_next: AtomicBool,
-    /// Where it wrote what not every replica is known to have.
-    written: Mutex<Written>,
-    /// What it is to be told besides replies, encoded.
+    /// Whether CLIENT CACHING applies to the next command.
+    caching_override: AtomicBool,
+
+    /// The client's writes that are not known to have reached every replica, for WAIT.
+    pending_writes: Mutex<PendingWrites>,
+
+    // Push messages.
+    /// The encoded push messages that have not been moved to the connection's output yet.
     pushes: Mutex<BytesMut>,
-    pushed: AtomicBool,
-    /// Whether there ever was any.
-    was_pushed: AtomicBool,
-    active_us: AtomicU64,
-    /// Since when not a byte has moved of a request that has begun to come, or of replies that are to be taken; 0 while
-    /// nothing is half done.
-    stalled_us: AtomicU64,
+    /// Whether a push was queued since [`Signal::Push`] was last returned.
+    has_new_push: AtomicBool,
+    /// Whether a push was ever queued. Until then, writing replies does not need to lock `pushes`.
+    has_ever_pushed: AtomicBool,
+
+    // Activity.
+    /// When the client was last active, or `u64::MAX` while it waits for a reply.
+    last_active_us: AtomicU64,
+    /// When a partly received request or a partly sent reply last made progress, or 0 if there is neither.
+    stalled_since_us: AtomicU64,
+    /// The [`CommandId`] of the last command as a number, or [`NO_COMMAND`].
     last_command: AtomicU64,
-    /// How many commands are queued since MULTI, and one more; 0 without one.
-    queued: AtomicU64,
+    /// The number of commands queued since MULTI plus one, or 0 outside a transaction.
+    queued_plus_one: AtomicU64,
     net_in: AtomicU64,
     net_out: AtomicU64,
     commands: AtomicU64,
+
+    // Signals.
     closing: AtomicBool,
     stopping: AtomicBool,
     killed: AtomicBool,
-    /// Wakes the connection's task for whatever is not on its socket.
+    /// Wakes the connection's task for a [`Signal`].
     waker: AtomicWaker,
 }
 
-/// In `last_command`: none yet.
-const NO_COMMAND: u64 = u64::MAX;
-
 impl Session {
-    /// A connection that was accepted now, of nobody yet.
+    /// Creates the session of an unauthenticated connection that was accepted at `now_us`.
     pub(crate) fn new(
         id: u64,
         listener_kind: ListenerKind,
@@ -142,37 +195,38 @@ impl Session {
             local_addr,
             created_us: now_us,
             listener: listener_kind,
-            buffered: Held::default(),
-            is_monitor: AtomicBool::new(false),
-            unsampled: AtomicU64::new(id % 128),
+            buffered: BufferUsage::default(),
             is_local: AtomicBool::new(false),
-            is_shared: AtomicBool::new(false),
             ring: ArcSwapOption::empty(),
+            is_monitor: AtomicBool::new(false),
+            // Connections start at different offsets, so that short-lived ones are sampled too.
+            commands_until_sample: AtomicU64::new(id % 128),
             identity: ArcSwapOption::empty(),
-            presented: Mutex::default(),
-            seat: Mutex::default(),
-            nameless_us: AtomicU64::new(now_us),
+            proxy_state: Mutex::default(),
+            permit: Mutex::default(),
+            unauthenticated_since_us: AtomicU64::new(now_us),
             labels: Mutex::default(),
             resp3: AtomicBool::new(false),
             database: AtomicU8::new(0),
             subscriptions: Mutex::default(),
             is_subscriber: AtomicBool::new(false),
             unblock: Mutex::default(),
-            was_pushed: AtomicBool::new(false),
             readonly: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
+            is_shared: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             tracking: ArcSwapOption::empty(),
             tracking_id: AtomicU64::new(0),
-            caching_next: AtomicBool::new(false),
-            written: Mutex::default(),
+            caching_override: AtomicBool::new(false),
+            pending_writes: Mutex::default(),
             pushes: Mutex::default(),
-            pushed: AtomicBool::new(false),
-            active_us: AtomicU64::new(now_us),
-            stalled_us: AtomicU64::new(0),
+            has_new_push: AtomicBool::new(false),
+            has_ever_pushed: AtomicBool::new(false),
+            last_active_us: AtomicU64::new(now_us),
+            stalled_since_us: AtomicU64::new(0),
             last_command: AtomicU64::new(NO_COMMAND),
-            queued: AtomicU64::new(0),
+            queued_plus_one: AtomicU64::new(0),
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
             commands: AtomicU64::new(0),
@@ -183,129 +237,11 @@ impl Session {
         }
     }
 
-    /// Notes that it wrote to partitions.
-    pub(crate) fn note_writes(&self, partitions: impl Iterator<Item = PartitionId>) {
-        let mut partitions = partitions.peekable();
-        if partitions.peek().is_some() {
-            let mut written = lock(&self.written);
-            partitions.for_each(|partition| written.add(partition));
-        }
-    }
-
-    /// Where it wrote what not every replica is known to have, and up to which change that has been looked at; `None` where
-    /// it wrote since. Nothing of it is remembered.
-    pub(crate) fn take_written(&self) -> BTreeMap<PartitionId, Option<(Epoch, Sequence)>> {
-        std::mem::take(&mut *lock(&self.written)).partitions()
-    }
-
-    /// Remembers that some replica has not all that was written to a partition before a change.
-    pub(crate) fn note_lacking(&self, partition: PartitionId, at: (Epoch, Sequence)) {
-        lock(&self.written).lacks(partition, at);
-    }
-
-    /// Who it is; `None` before it has authenticated.
-    pub(crate) fn identity(&self) -> Guard<Option<Arc<Identity>>> {
-        self.identity.load()
-    }
-
-    /// Whose keys its commands mean. Nobody's commands mean any.
-    pub(crate) fn tenant(&self) -> TenantId {
-        self.identity().as_ref().map_or_else(TenantId::default, |identity| identity.tenant)
-    }
-
-    /// The partition of all keys of its tenant, when they are kept together.
-    pub(crate) fn home(&self) -> Option<PartitionId> {
-        self.identity().as_ref().and_then(|identity| identity.gate.colocated)
-    }
-
-    /// The user's name; empty before it has authenticated.
-    pub(crate) fn user(&self) -> Arc<str> {
-        self.identity().as_ref().map_or_else(|| Arc::from(""), |identity| identity.user.clone())
-    }
-
-    /// Acts as somebody from now on.
+    /// Restores the options and identity of a new connection (RESET). The library name and version are kept, as in Redis.
+    /// The client becomes the `anonymous` user if there is one, and unauthenticated otherwise.
     ///
     /// # Errors
-    /// When that somebody's tenant has no connection to spare; then it is who it was.
-    pub(crate) fn assume(&self, identity: Arc<Identity>) -> Result<(), OverQuota> {
-        let mut seat = lock(&self.seat);
-        self.settle(&mut seat, identity)
-    }
-
-    /// The token that it authenticated with; kept only where it has to be presented to other nodes.
-    pub(crate) fn token(&self) -> Option<Secret> {
-        self.presented().token.clone()
-    }
-
-    /// Keeps the token, or forgets the one before, and with it the way to other nodes.
-    pub(crate) fn set_token(&self, token: Option<Secret>) {
-        if self.listener == ListenerKind::Proxy {
-            *self.presented() = Presented { token, upstream: None };
-        }
-    }
-
-    /// Its way to other nodes, once it has one.
-    pub(crate) fn upstream(&self) -> Option<Arc<Upstream>> {
-        self.presented().upstream.clone()
-    }
-
-    pub(crate) fn set_upstream(&self, upstream: Option<Arc<Upstream>>) {
-        self.presented().upstream = upstream;
-    }
-
-    fn presented(&self) -> MutexGuard<'_, Presented> {
-        lock(&self.presented)
-    }
-
-    /// Takes over what has become of the identity that it was `before`; without effect when it is another by now.
-    ///
-    /// # Errors
-    /// As [`Session::assume`].
-    pub(crate) fn renew(&self, before: &Arc<Identity>, now: Arc<Identity>) -> Result<(), OverQuota> {
-        let mut seat = lock(&self.seat);
-        if self.is_still(before) {
-            self.settle(&mut seat, now)?;
-        }
-        Ok(())
-    }
-
-    /// Whether it is who it was.
-    pub(crate) fn is_still(&self, before: &Arc<Identity>) -> bool {
-        self.identity().as_ref().is_some_and(|now| Arc::ptr_eq(now, before))
-    }
-
-    fn settle(&self, seat: &mut Option<Seat>, identity: Arc<Identity>) -> Result<(), OverQuota> {
-        let seated = self.identity().as_ref().is_some_and(|now| Arc::ptr_eq(&now.gate, &identity.gate));
-        if !seated {
-            *seat = Some(identity.gate.enter()?);
-        }
-        self.identity.store(Some(identity));
-        Ok(())
-    }
-
-    /// Is nobody from now on.
-    fn forget(&self, now_us: u64) {
-        let mut seat = lock(&self.seat);
-        self.nameless_us.store(now_us, Relaxed);
-        self.identity.store(None);
-        *seat = None;
-    }
-
-    /// For how long it has been nobody, in microseconds; only while it is.
-    pub(crate) fn nameless_for_us(&self, now_us: u64) -> u64 {
-        now_us.saturating_sub(self.nameless_us.load(Relaxed))
-    }
-
-    /// What it calls itself.
-    pub(crate) fn labels(&self) -> MutexGuard<'_, Labels> {
-        lock(&self.labels)
-    }
-
-    /// Back to how it was accepted; the library's name and version stay, as in Redis. It is `anonymous` again, or
-    /// nobody.
-    ///
-    /// # Errors
-    /// When the anonymous one's tenant has no connection to spare; then it is nobody.
+    /// Fails if the anonymous user's tenant has reached its connection quota. The client is then unauthenticated.
     pub(crate) fn reset(&self, anonymous: Option<Arc<Identity>>, now_us: u64) -> Result<(), OverQuota> {
         self.set_protocol(Protocol::Resp2);
         self.select(Database::FIRST);
@@ -314,21 +250,509 @@ impl Session {
         self.no_touch.store(false, Relaxed);
         self.labels().name = Bytes::new();
         self.set_token(None);
-        let assumed = match anonymous {
-            Some(anonymous) => self.assume(anonymous),
+        match anonymous {
+            Some(anonymous) => self.assume(anonymous).inspect_err(|_| self.clear_identity(now_us)),
             None => {
-                self.forget(now_us);
+                self.clear_identity(now_us);
                 Ok(())
             }
+        }
+    }
+
+    // ---- Identity ----
+
+    /// Returns the client's identity, or `None` before it has authenticated.
+    pub(crate) fn identity(&self) -> Guard<Option<Arc<Identity>>> {
+        self.identity.load()
+    }
+
+    /// Returns the tenant whose keys the client's commands access. For an unauthenticated client, which cannot execute
+    /// commands on keys, returns the default id.
+    pub(crate) fn tenant(&self) -> TenantId {
+        self.identity().as_ref().map_or_else(TenantId::default, |identity| identity.tenant)
+    }
+
+    /// Returns the partition that holds all keys of the client's tenant, if the tenant is colocated.
+    #[deprecated = "colocated_partition"]
+    pub(crate) fn home(&self) -> Option<PartitionId> {
+        self.identity().as_ref().and_then(|identity| identity.gate.colocated)
+    }
+
+    /// Returns the user's name, which is empty before the client has authenticated.
+    pub(crate) fn user(&self) -> Arc<str> {
+        self.identity().as_ref().map_or_else(|| Arc::from(""), |identity| identity.user.clone())
+    }
+
+    /// Makes `identity` the client's identity.
+    ///
+    /// # Errors
+    /// Fails if the identity's tenant has reached its connection quota. The client then keeps its previous identity.
+    #[deprecated = "authenticate_as"]
+    pub(crate) fn assume(&self, identity: Arc<Identity>) -> Result<(), OverQuota> {
+        let mut permit = lock(&self.permit);
+        self.set_identity(&mut permit, identity)
+    }
+
+    /// Replaces the identity `old` with its `updated` version. Does nothing if the client has a different identity by now.
+    ///
+    /// # Errors
+    /// As [`Session::authenticate_as`].
+    #[deprecated = "refresh_identity"]
+    pub(crate) fn renew(&self, old: &Arc<Identity>, updated: Arc<Identity>) -> Result<(), OverQuota> {
+        let mut permit = lock(&self.permit);
+        if self.is_still(old) {
+            self.set_identity(&mut permit, updated)?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if `identity` is the client's current identity. The comparison is by pointer.
+    #[deprecated = "has_identity"]
+    pub(crate) fn is_still(&self, identity: &Arc<Identity>) -> bool {
+        self.identity().as_ref().is_some_and(|current| Arc::ptr_eq(current, identity))
+    }
+
+    /// Returns how long the client has been unauthenticated, in microseconds. Meaningless once it has an identity.
+    #[deprecated = "unauthenticated_for_us"]
+    pub(crate) fn nameless_for_us(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(self.unauthenticated_since_us.load(Relaxed))
+    }
+
+    /// Stores `identity`, after acquiring a connection permit from its tenant unless the client already holds one.
+    fn set_identity(&self, permit: &mut Option<Seat>, identity: Arc<Identity>) -> Result<(), OverQuota> {
+        let has_permit =
+            self.identity().as_ref().is_some_and(|current| Arc::ptr_eq(&current.gate, &identity.gate));
+        if !has_permit {
+            *permit = Some(identity.gate.enter()?);
+        }
+        self.identity.store(Some(identity));
+        Ok(())
+    }
+
+    /// Makes the client unauthenticated and releases its connection permit.
+    fn clear_identity(&self, now_us: u64) {
+        let mut permit = lock(&self.permit);
+        self.unauthenticated_since_us.store(now_us, Relaxed);
+        self.identity.store(None);
+        *permit = None;
+    }
+
+    // ---- Proxy credentials ----
+
+    /// Returns the token with which the client authenticated. Only proxy connections keep it, to present it to other nodes.
+    pub(crate) fn token(&self) -> Option<Secret> {
+        lock(&self.proxy_state).token.clone()
+    }
+
+    /// Sets or clears the token of a proxy connection, and drops the upstream client that used the previous token.
+    pub(crate) fn set_token(&self, token: Option<Secret>) {
+        if self.listener == ListenerKind::Proxy {
+            *lock(&self.proxy_state) = Presented { token, upstream: None };
+        }
+    }
+
+    /// Returns the upstream client through which commands are forwarded to other nodes, if one has been set.
+    pub(crate) fn upstream(&self) -> Option<Arc<Upstream>> {
+        lock(&self.proxy_state).upstream.clone()
+    }
+
+    /// Sets or clears the upstream client.
+    pub(crate) fn set_upstream(&self, upstream: Option<Arc<Upstream>>) {
+        lock(&self.proxy_state).upstream = upstream;
+    }
+
+    // ---- Options ----
+
+    /// Returns what the engine needs to know about the client to execute the current command.
+    pub(crate) fn caller(&self) -> Caller {
+        self.caller_as(self.identity().as_deref())
+    }
+
+    /// Like [`Session::caller`], for code that has already loaded the client's identity.
+    #[inline]
+    pub(crate) fn caller_as(&self, identity: Option<&Identity>) -> Caller {
+        Caller {
+            tenant: identity.map_or_else(Default::default, |identity| identity.tenant),
+            database: self.database(),
+            protocol: self.protocol(),
+            role: identity.map_or(Role::Any, |identity| identity.role),
+            is_colocated: identity.is_some_and(|identity| identity.gate.colocated.is_some()),
+            no_touch: self.no_touch.load(Relaxed) | self.is_paused.load(Relaxed),
+            tracking_id: self.tracking_id(),
+            tracked_reader: self.tracked(),
+            may_block: !self.is_shared.load(Relaxed),
+        }
+    }
+
+    /// Locks and returns the client's name and library information.
+    pub(crate) fn labels(&self) -> MutexGuard<'_, Labels> {
+        lock(&self.labels)
+    }
+
+    /// Returns the selected database.
+    pub(crate) fn database(&self) -> Database {
+        Database::new(self.database.load(Relaxed).into()).unwrap_or_default()
+    }
+
+    /// Selects a database. A change drops the upstream client, because each one is bound to a database.
+    pub(crate) fn select(&self, database: Database) {
+        if self.database.swap(database.number(), Relaxed) != database.number() {
+            self.set_upstream(None);
+        }
+    }
+
+    /// Returns the protocol in which replies are encoded.
+    pub(crate) fn protocol(&self) -> Protocol {
+        if self.resp3.load(Relaxed) { Protocol::Resp3 } else { Protocol::Resp2 }
+    }
+
+    /// Sets the protocol in which replies are encoded (HELLO).
+    pub(crate) fn set_protocol(&self, protocol: Protocol) {
+        self.resp3.store(protocol == Protocol::Resp3, Relaxed);
+    }
+
+    /// Returns true if the client accepts reads from replicas, which may be stale.
+    pub(crate) fn is_readonly(&self) -> bool {
+        self.readonly.load(Relaxed)
+    }
+
+    /// Allows or forbids reads from replicas (READONLY, READWRITE).
+    pub(crate) fn set_readonly(&self, readonly: bool) {
+        self.readonly.store(readonly, Relaxed);
+    }
+
+    /// Sets the CLIENT NO-EVICT flag.
+    pub(crate) fn set_no_evict(&self, no_evict: bool) {
+        self.no_evict.store(no_evict, Relaxed);
+    }
+
+    /// Returns true if the client is subscribed and uses RESP2, in which replies cannot be distinguished from messages.
+    pub(crate) fn is_in_subscriber_mode(&self) -> bool {
+        self.is_subscriber.load(Relaxed) && !self.resp3.load(Relaxed)
+    }
+
+    /// Returns the client's type, as used by the TYPE filter of CLIENT LIST and CLIENT KILL.
+    #[deprecated = "client_type"]
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.is_subscriber.load(Relaxed) { "pubsub" } else { "normal" }
+    }
+
+    // ---- Client-side caching (CLIENT TRACKING) ----
+
+    /// Returns the client's tracking options, or `None` if tracking is off.
+    pub(crate) fn tracking(&self) -> Guard<Option<Arc<Mode>>> {
+        self.tracking.load()
+    }
+
+    /// Returns the id of the client's entries in the tracking table, or `None` if tracking is off.
+    pub(crate) fn tracking_id(&self) -> Option<u64> {
+        Some(self.tracking_id.load(Relaxed)).filter(|id| *id > 0)
+    }
+
+    /// Returns the id of the client that receives this client's invalidations: 0 without REDIRECT, -1 if tracking is off.
+    #[deprecated = "tracking_redirect"]
+    pub(crate) fn redirect(&self) -> i64 {
+        self.tracking().as_ref().map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64)
+    }
+
+    /// Turns tracking on, or changes its options.
+    pub(crate) fn set_tracking(&self, mode: Mode, tracking_id: u64) {
+        self.tracking.store(Some(Arc::new(mode)));
+        self.tracking_id.store(tracking_id, Relaxed);
+    }
+
+    /// Turns tracking off and discards the queued invalidations, which the client no longer needs.
+    pub(crate) fn end_tracking(&self) {
+        let mut pushes = lock(&self.pushes);
+        self.tracking_id.store(0, Relaxed);
+        self.tracking.store(None);
+        self.clear_caching_override();
+        // A subscriber's queue may also hold Pub/Sub messages, which must still be delivered.
+        if !self.is_subscriber.load(Relaxed) {
+            pushes.clear();
+        }
+    }
+
+    /// Records CLIENT CACHING: the next command is an exception to the default of OPTIN or OPTOUT mode.
+    #[deprecated = "set_caching_override"]
+    pub(crate) fn set_caching_next(&self) {
+        self.caching_override.store(true, Relaxed);
+    }
+
+    /// Returns true if CLIENT CACHING applies to the next command.
+    #[deprecated = "has_caching_override"]
+    pub(crate) fn is_caching_next(&self) -> bool {
+        self.caching_override.load(Relaxed)
+    }
+
+    /// Clears the effect of CLIENT CACHING. Call it after the command to which it applied.
+    pub(crate) fn clear_caching_override(&self) {
+        if self.caching_override.load(Relaxed) {
+            self.caching_override.store(false, Relaxed);
+        }
+    }
+
+    /// Returns the client's tracking id if the keys that the current command reads must be added to the tracking table.
+    #[deprecated = "tracked_reader"]
+    pub(crate) fn tracked(&self) -> Option<u64> {
+        let tracking_id = self.tracking_id()?;
+        let has_override = self.caching_override.load(Relaxed);
+        let mode = self.tracking();
+        let is_tracked = match mode.as_deref() {
+            Some(Mode { broadcast: None, opt_in, opt_out, .. }) => {
+                if *opt_in {
+                    has_override
+                } else {
+                    !(*opt_out && has_override)
+                }
+            }
+            // A client in BCAST mode has no entries in the table.
+            _ => false,
         };
-        assumed.inspect_err(|_| self.forget(now_us))
+        is_tracked.then_some(tracking_id)
+    }
+
+    // ---- Push messages ----
+    //
+    // Any task may queue a push. A client that lets too many bytes pile up is killed.
+
+    /// Queues a CLIENT TRACKING message. The message is dropped if the client uses RESP2, or no longer has `tracking_id`
+    /// because it has turned tracking off, or off and on again.
+    pub(crate) fn push_tracking_message(&self, tracking_id: u64, message: &Reply) {
+        let is_wanted = || self.tracking_id() == Some(tracking_id) && self.protocol() == Protocol::Resp3;
+        self.push_if(is_wanted, message, MAX_PUSH_BYTES);
+    }
+
+    /// Queues a line of MONITOR output.
+    #[deprecated = "push_monitor_line"]
+    pub(crate) fn show(&self, line: &Reply) {
+        self.push_if(|| true, line, MAX_PUSH_BYTES);
+    }
+
+    /// Queues a Pub/Sub message, a subscription confirmation or a redirected invalidation.
+    #[deprecated = "push_message"]
+    pub(crate) fn send(&self, message: &Reply) {
+        self.push_if(|| !self.is_killed(), message, MAX_PUBSUB_BYTES);
+    }
+
+    /// Queues `message` and wakes the connection's task, or kills the connection if the queue then exceeds `max_bytes`.
+    /// `is_wanted` is evaluated under the queue's lock, so that it cannot race with [`Session::end_tracking`].
+    fn push_if(&self, is_wanted: impl FnOnce() -> bool, message: &Reply, max_bytes: usize) {
+        let mut pushes = lock(&self.pushes);
+        if !is_wanted() {
+            return;
+        }
+        message.encode(self.protocol(), &mut pushes);
+        self.has_ever_pushed.store(true, Relaxed);
+        let is_over_limit = pushes.len() > max_bytes;
+        drop(pushes);
+        if is_over_limit {
+            self.kill();
+        } else {
+            self.has_new_push.store(true, Release);
+            self.waker.wake();
+        }
+    }
+
+    /// Moves the queued push messages to the end of `out`.
+    pub(crate) fn take_pushes(&self, out: &mut BytesMut) {
+        if self.has_ever_pushed.load(Relaxed) {
+            out.extend_from_slice(&std::mem::take(&mut *lock(&self.pushes)));
+        }
+    }
+
+    // ---- Writes that WAIT must cover ----
+
+    /// Records that the client wrote to these partitions.
+    #[deprecated = "record_writes"]
+    pub(crate) fn note_writes(&self, partitions: impl Iterator<Item = PartitionId>) {
+        // A batch of reads does not take the lock.
+        let mut partitions = partitions.peekable();
+        if partitions.peek().is_some() {
+            let mut pending = lock(&self.pending_writes);
+            partitions.for_each(|partition| pending.add(partition));
+        }
+    }
+
+    /// Removes and returns the partitions in which the client's writes may not have reached every replica. Each comes with
+    /// the position that an earlier WAIT waited for, or with `None` if the client has written to the partition since.
+    #[deprecated = "take_pending_writes"]
+    pub(crate) fn take_written(&self) -> BTreeMap<PartitionId, Option<(Epoch, Sequence)>> {
+        std::mem::take(&mut *lock(&self.pending_writes)).partitions()
+    }
+
+    /// Records for the next WAIT that some replica of `partition` has not reached `position` yet.
+    #[deprecated = "record_unreplicated"]
+    pub(crate) fn note_lacking(&self, partition: PartitionId, position: (Epoch, Sequence)) {
+        lock(&self.pending_writes).add_unreplicated(partition, position);
+    }
+
+    // ---- Activity and timeouts ----
+    //
+    // All times are in microseconds of the node's monotonic clock.
+
+    /// Counts one command from the client.
+    #[deprecated = "record_command"]
+    pub(crate) fn note_command(&self, id: CommandId) {
+        self.note_commands(id, 1);
+    }
+
+    /// Counts `count` commands from the client, the last of which was `last`.
+    #[deprecated = "record_commands"]
+    pub(crate) fn note_commands(&self, last: CommandId, count: u64) {
+        self.last_command.store(last as u64, Relaxed);
+        self.commands.fetch_add(count, Relaxed);
+    }
+
+    /// Sets the number of commands that are queued for EXEC. `None` means that the client is not in a transaction.
+    #[deprecated = "set_queued_count"]
+    pub(crate) fn note_queued(&self, count: Option<usize>) {
+        self.queued_plus_one.store(count.map_or(0, |count| count as u64 + 1), Relaxed);
+    }
+
+    /// Counts bytes received from the client, and restarts the idle timer.
+    #[deprecated = "record_bytes_read"]
+    pub(crate) fn note_read(&self, bytes: usize, now_us: u64) {
+        self.net_in.fetch_add(bytes as u64, Relaxed);
+        self.last_active_us.store(now_us, Relaxed);
+    }
+
+    /// Counts bytes sent to the client.
+    #[deprecated = "record_bytes_written"]
+    pub(crate) fn note_written(&self, bytes: usize) {
+        self.net_out.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Suspends the idle timer while the client waits for a reply, however long that takes.
+    /// [`Session::record_bytes_read`] restarts the timer.
+    #[deprecated = "suspend_idle_timer"]
+    pub(crate) fn note_waiting(&self) {
+        self.last_active_us.store(u64::MAX, Relaxed);
+    }
+
+    /// Returns how long the client has been idle, in microseconds.
+    pub fn idle_us(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(self.last_active_us.load(Relaxed))
+    }
+
+    /// Starts or restarts the stall timer. Call it before waiting for the client in the middle of a request or a reply.
+    #[deprecated = "start_stall_timer"]
+    pub(crate) fn stall(&self, now_us: u64) {
+        self.stalled_since_us.store(now_us.max(1), Relaxed);
+    }
+
+    /// Clears the stall timer. Call it after a read or write makes progress.
+    pub(crate) fn clear_stall(&self) {
+        self.stalled_since_us.store(0, Relaxed);
+    }
+
+    /// Returns true if the server is waiting for the client in the middle of a request or a reply.
+    pub fn is_stalled(&self) -> bool {
+        self.stalled_since_us.load(Relaxed) > 0
+    }
+
+    /// Returns how long the stall timer has been running, in microseconds, or 0 if the client is not stalled.
+    pub fn stalled_for_us(&self, now_us: u64) -> u64 {
+        match self.stalled_since_us.load(Relaxed) {
+            0 => 0,
+            since_us => now_us.saturating_sub(since_us),
+        }
+    }
+
+    // ---- Blocking commands ----
+
+    /// Marks the client as blocked until the returned receiver is dropped. The receiver gets the reply that is passed to
+    /// [`Session::unblock`].
+    pub(crate) fn block(&self) -> oneshot::Receiver<Reply> {
+        let (sender, receiver) = oneshot::channel();
+        *lock(&self.unblock) = Some(sender);
+        receiver
+    }
+
+    /// Returns true if the client is waiting in a blocking command or for the end of CLIENT PAUSE.
+    pub fn is_blocked(&self) -> bool {
+        lock(&self.unblock).as_ref().is_some_and(|sender| !sender.is_closed())
+    }
+
+    /// Sends `reply` to the client's blocked command (CLIENT UNBLOCK). Returns true if the client was blocked.
+    pub(crate) fn unblock(&self, reply: Reply) -> bool {
+        lock(&self.unblock).take().is_some_and(|sender| sender.send(reply).is_ok())
+    }
+
+    // ---- Closing and signals ----
+    //
+    // A session has one waker, so only the connection's own task may call the functions that register it: `poll_killed`,
+    // `wait_for_stop` and `poll_signal`.
+
+    /// Closes the connection once the replies so far have been written.
+    pub(crate) fn close_after_replies(&self) {
+        self.closing.store(true, Relaxed);
+    }
+
+    /// Returns true if no further command may be executed, because the connection is closing or was killed.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.load(Relaxed) || self.killed.load(Acquire)
+    }
+
+    /// Ends the connection, whatever it is waiting for. Any thread may call this.
+    pub(crate) fn kill(&self) {
+        self.killed.store(true, Release);
+        self.waker.wake();
+    }
+
+    /// Returns true if the connection was killed and must end without waiting for anything.
+    pub(crate) fn is_killed(&self) -> bool {
+        self.killed.load(Acquire)
+    }
+
+    /// Asks the connection to finish its current commands and then close, because the node is shutting down.
+    #[deprecated = "request_stop"]
+    pub(crate) fn stop(&self) {
+        self.stopping.store(true, Release);
+        self.waker.wake();
+    }
+
+    /// Returns true if the node is shutting down.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Acquire)
+    }
+
+    /// Returns true if the connection was killed. Otherwise the calling task is woken when that happens.
+    pub(crate) fn poll_killed(&self, cx: &mut Context<'_>) -> bool {
+        self.waker.register(cx.waker());
+        self.is_killed()
+    }
+
+    /// Resolves when the node begins to shut down.
+    #[deprecated = "wait_for_stop"]
+    pub(crate) async fn stops(&self) {
+        let poll_stopping = |cx: &mut Context<'_>| {
+            self.waker.register(cx.waker());
+            if self.is_stopping() { Poll::Ready(()) } else { Poll::Pending }
+        };
+        poll_fn(poll_stopping).await;
+    }
+
+    /// Returns the most urgent pending signal. This must stay cheap, because it is called whenever a connection waits.
+    pub(crate) fn poll_signal(&self, cx: &mut Context<'_>) -> Poll<Signal> {
+        // Register the waker before reading the flags, so that a signal raised in between is not lost.
+        self.waker.register(cx.waker());
+        if self.is_killed() {
+            Poll::Ready(Signal::Killed)
+        } else if self.is_stopping() {
+            Poll::Ready(Signal::Stop)
+        } else if self.has_new_push.load(Acquire) {
+            self.has_new_push.store(false, Release);
+            Poll::Ready(Signal::Push)
+        } else {
+            Poll::Pending
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_resp::CommandId;
 
     fn session() -> Session {
         Session::new(
@@ -340,14 +764,14 @@ mod tests {
         )
     }
 
-    fn described(session: &Session, now_us: u64) -> String {
+    fn client_info(session: &Session, now_us: u64) -> String {
         let mut out = Vec::new();
         session.describe(now_us, &mut out);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn the_line_tells_what_was_chosen_and_reset_forgets_it() {
+    fn client_info_shows_options_until_reset() {
         let session = session();
         session.labels().name = Bytes::from_static(b"worker");
         session.labels().lib_name = Bytes::from_static(b"lib");
@@ -356,7 +780,7 @@ mod tests {
         session.set_no_evict(true);
         session.note_command(CommandId::ClientInfo);
         session.note_read(10, 3_000_000);
-        let line = described(&session, 5_500_000);
+        let line = client_info(&session, 5_500_000);
         for part in [
             "id=7 addr=127.0.0.1:50000 laddr=127.0.0.1:6379 ",
             " name=worker age=4 idle=2 flags=re ",
@@ -367,8 +791,27 @@ mod tests {
             assert!(line.contains(part), "{part} in {line}");
         }
         session.reset(None, 0).unwrap();
-        let line = described(&session, 5_500_000);
+        let line = client_info(&session, 5_500_000);
         assert!(line.contains(" name= age=4 idle=2 flags=N "), "{line}");
         assert!(line.contains(" resp=2 ") && line.contains(" lib-name=lib "), "{line}");
+    }
+
+    #[tokio::test]
+    async fn signals_are_seen_whether_raised_before_or_during_a_wait() {
+        let session = Arc::new(session());
+        assert!(!session.is_closing());
+        let next_signal = async |session: &Session| poll_fn(|cx| session.poll_signal(cx)).await;
+        session.has_new_push.store(true, Release);
+        assert_eq!(next_signal(&session).await, Signal::Push);
+        let waiting = tokio::spawn({
+            let session = session.clone();
+            async move { next_signal(&session).await }
+        });
+        tokio::task::yield_now().await;
+        session.stop();
+        assert_eq!(waiting.await.unwrap(), Signal::Stop);
+        session.kill();
+        assert_eq!(next_signal(&session).await, Signal::Killed);
+        assert!(session.is_closing() && session.is_killed());
     }
 }

@@ -1,10 +1,10 @@
-//! What a front counts: commands, errors, latency, bytes, connections.
+//! The server's statistics: commands, errors, latency, traffic and connections.
 //!
 //! ```text
-//! connection --once a batch--> its stripe (atomics) --summed when somebody asks--> INFO, the metrics page
+//! connection --once per batch--> its stripe (atomics) --summed on demand--> INFO, the metrics page
 //! ```
-//! Counters are spread over stripes so that connections on different cores rarely meet on one cache line; no
-//! command takes a lock. Knows nothing of keys: hits and misses are counted by the shards.
+//! Counters are spread over stripes, so that connections on different cores rarely contend for a cache line. Counting
+//! takes no lock, except for an error with a custom code. Keyspace hits and misses are counted by the shards, not here.
 
 pub use crate::histogram::{BUCKETS, Latency, bound_us};
 pub use crate::rates::Totals;
@@ -17,11 +17,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::{array, collections::BTreeMap};
 
-/// How many copies of the counters there are: enough for the cores of one machine to spread over.
+/// The number of sets of counters. It is enough to spread the cores of one machine over them.
 const STRIPES: usize = 8;
 
-/// The codes that errors are counted under; whatever begins otherwise is counted under the last.
-const CODES: [&str; 22] = [
+/// The error codes that have a counter of their own. Any other code is counted under the last one, `OTHER`.
+const ERROR_CODES: [&str; 22] = [
     "AMBIGUOUS",
     "BUSY",
     "BUSYGROUP",
@@ -46,32 +46,36 @@ const CODES: [&str; 22] = [
     "OTHER",
 ];
 
-/// So many other codes are told apart in each stripe: scripts make up their own.
-const OTHER_CODES: usize = 32;
+/// The index of `OTHER` in [`ERROR_CODES`].
+const OTHER_INDEX: usize = ERROR_CODES.len() - 1;
 
-/// What was counted of one command.
+/// The number of custom error codes that each stripe counts by name. It is limited because scripts can invent codes.
+const MAX_CUSTOM_CODES: usize = 32;
+
+/// The statistics of one command, as INFO commandstats reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommandTotals {
-    /// How often it was executed.
+    /// The number of times that the command was executed.
     pub calls: u64,
-    /// How long that took together, in microseconds.
+    /// The total execution time, in microseconds.
     pub usec: u64,
-    /// How many of the calls answered an error.
+    /// The number of executions that replied with an error.
     pub failed: u64,
-    /// How often it was refused before it was executed.
+    /// The number of times that the command was rejected without being executed.
     pub rejected: u64,
 }
 
-struct Counters {
+/// The counters of one command in one stripe. The number of calls is the sum of the histogram's buckets.
+struct CommandCounters {
     nanos: AtomicU64,
     failed: AtomicU64,
     rejected: AtomicU64,
     latency: Histogram,
 }
 
-impl Counters {
-    const fn new() -> Counters {
-        Counters {
+impl CommandCounters {
+    const fn new() -> CommandCounters {
+        CommandCounters {
             nanos: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
@@ -80,14 +84,19 @@ impl Counters {
     }
 }
 
-/// The counters that one connection adds to.
+/// One set of counters. Each connection always updates the same stripe, which it shares with other connections.
 pub(crate) struct Stripe {
-    commands: [Counters; CommandId::ALL.len()],
-    errors: [AtomicU64; CODES.len()],
-    other_errors: Mutex<BTreeMap<String, u64>>,
+    commands: [CommandCounters; CommandId::ALL.len()],
+    errors: [AtomicU64; ERROR_CODES.len()],
+    /// The counts of custom error codes. These errors are also counted under `OTHER` in `errors`.
+    custom_errors: Mutex<BTreeMap<String, u64>>,
+    /// The number of bytes received from clients.
     pub(crate) net_in: AtomicU64,
+    /// The number of bytes sent to clients.
     pub(crate) net_out: AtomicU64,
+    /// The number of socket reads that returned data.
     pub(crate) reads: AtomicU64,
+    /// The number of times that buffered replies were written to a socket.
     pub(crate) writes: AtomicU64,
     processed: AtomicU64,
 }
@@ -95,9 +104,9 @@ pub(crate) struct Stripe {
 impl Stripe {
     fn new() -> Stripe {
         Stripe {
-            commands: array::from_fn(|_| Counters::new()),
+            commands: array::from_fn(|_| CommandCounters::new()),
             errors: Default::default(),
-            other_errors: Mutex::default(),
+            custom_errors: Mutex::default(),
             net_in: AtomicU64::new(0),
             net_out: AtomicU64::new(0),
             reads: AtomicU64::new(0),
@@ -106,7 +115,8 @@ impl Stripe {
         }
     }
 
-    /// Counts `calls` executions of a command that took `nanos` each.
+    /// Counts `calls` executions of a command that took `nanos` nanoseconds each.
+    #[deprecated = "record_calls"]
     pub(crate) fn executed(&self, id: CommandId, calls: u64, nanos: u64) {
         let counters = &self.commands[id as usize];
         counters.nanos.fetch_add(nanos * calls, Relaxed);
@@ -114,55 +124,60 @@ impl Stripe {
         self.processed.fetch_add(calls, Relaxed);
     }
 
-    /// Counts an execution that answered an error, and the error, unless that is counted where it ends up.
+    /// Counts an execution that failed, and the error code of `message`. Pass `None` if the error is counted elsewhere, as
+    /// it is for a command that a script called.
+    #[deprecated = "record_failure"]
     pub(crate) fn failed(&self, id: CommandId, message: Option<&str>) {
         self.commands[id as usize].failed.fetch_add(1, Relaxed);
         message.inspect(|message| self.error(message));
     }
 
-    /// Counts a command that was refused before it was executed.
+    /// Counts a command that was rejected without being executed, and the error code of `message` if there is one.
+    #[deprecated = "record_rejection"]
     pub(crate) fn rejected(&self, id: CommandId, message: Option<&str>) {
         self.commands[id as usize].rejected.fetch_add(1, Relaxed);
         message.inspect(|message| self.error(message));
     }
 
-    /// Counts an error that belongs to no command.
+    /// Counts an error under its code, which is its first word, without attributing it to a command.
+    #[deprecated = "record_error"]
     pub(crate) fn error(&self, message: &str) {
         let code = message.split(' ').next().unwrap_or_default();
-        let at = CODES.iter().position(|known| *known == code).unwrap_or(CODES.len() - 1);
-        self.errors[at].fetch_add(1, Relaxed);
-        if code != CODES[at]
+        let index = ERROR_CODES.iter().position(|known| *known == code).unwrap_or(OTHER_INDEX);
+        self.errors[index].fetch_add(1, Relaxed);
+        // A custom code becomes part of an INFO field name, so only short identifiers are counted by name.
+        if code != ERROR_CODES[index]
             && (1..=32).contains(&code.len())
             && code.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
         {
-            let mut others = lock(&self.other_errors);
-            if others.len() < OTHER_CODES || others.contains_key(code) {
-                *others.entry(code.to_owned()).or_default() += 1;
+            let mut custom = lock(&self.custom_errors);
+            if custom.len() < MAX_CUSTOM_CODES || custom.contains_key(code) {
+                *custom.entry(code.to_owned()).or_default() += 1;
             }
         }
     }
 
     fn reset(&self) {
-        lock(&self.other_errors).clear();
+        lock(&self.custom_errors).clear();
         for counters in &self.commands {
             counters.latency.reset();
             for counter in [&counters.nanos, &counters.failed, &counters.rejected] {
                 counter.store(0, Relaxed);
             }
         }
-        let bytes = [&self.net_in, &self.net_out, &self.reads, &self.writes, &self.processed];
-        for counter in self.errors.iter().chain(bytes) {
+        let totals = [&self.net_in, &self.net_out, &self.reads, &self.writes, &self.processed];
+        for counter in self.errors.iter().chain(totals) {
             counter.store(0, Relaxed);
         }
     }
 }
 
-/// Everything a front counts.
+/// All statistics of one server.
 pub struct Stats {
     stripes: Box<[Stripe]>,
     connections: AtomicU64,
-    refused: AtomicU64,
-    cut_off: AtomicU64,
+    rejected_connections: AtomicU64,
+    query_buffer_disconnections: AtomicU64,
     forwarded: AtomicU64,
     rates: Mutex<Rates>,
 }
@@ -172,8 +187,8 @@ impl Default for Stats {
         Stats {
             stripes: (0..STRIPES).map(|_| Stripe::new()).collect(),
             connections: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
-            cut_off: AtomicU64::new(0),
+            rejected_connections: AtomicU64::new(0),
+            query_buffer_disconnections: AtomicU64::new(0),
             forwarded: AtomicU64::new(0),
             rates: Mutex::default(),
         }
@@ -181,123 +196,136 @@ impl Default for Stats {
 }
 
 impl Stats {
-    /// The counters for the connection with this id.
-    pub(crate) fn stripe(&self, connection: u64) -> &Stripe {
-        &self.stripes[(connection % STRIPES as u64) as usize]
+    /// Returns the stripe that a client's connection updates.
+    pub(crate) fn stripe(&self, client_id: u64) -> &Stripe {
+        &self.stripes[(client_id % STRIPES as u64) as usize]
     }
 
+    /// Counts an accepted connection.
     pub(crate) fn count_connection(&self) {
         self.connections.fetch_add(1, Relaxed);
     }
 
+    /// Counts a connection that was rejected because of a connection limit.
+    #[deprecated = "count_rejected_connection"]
     pub(crate) fn count_refusal(&self) {
-        self.refused.fetch_add(1, Relaxed);
+        self.rejected_connections.fetch_add(1, Relaxed);
     }
 
+    /// Counts a client that was disconnected for exceeding the query buffer limit.
+    #[deprecated = "count_query_buffer_disconnection"]
     pub(crate) fn count_cut_off(&self) {
-        self.cut_off.fetch_add(1, Relaxed);
+        self.query_buffer_disconnections.fetch_add(1, Relaxed);
     }
 
+    /// Counts commands that the proxy forwarded.
     pub(crate) fn count_forwarded(&self, commands: u64) {
         self.forwarded.fetch_add(commands, Relaxed);
     }
 
+    /// Returns the sum of one counter over all stripes.
     fn sum(&self, counter: impl Fn(&Stripe) -> &AtomicU64) -> u64 {
         self.stripes.iter().map(|stripe| counter(stripe).load(Relaxed)).sum()
     }
 
-    /// What was counted of a command.
+    /// Returns the statistics of one command.
     pub fn command(&self, id: CommandId) -> CommandTotals {
-        let at = id as usize;
+        let index = id as usize;
         CommandTotals {
             calls: self.latency(id).count,
-            usec: self.sum(|stripe| &stripe.commands[at].nanos) / 1000,
-            failed: self.sum(|stripe| &stripe.commands[at].failed),
-            rejected: self.sum(|stripe| &stripe.commands[at].rejected),
+            usec: self.sum(|stripe| &stripe.commands[index].nanos) / 1000,
+            failed: self.sum(|stripe| &stripe.commands[index].failed),
+            rejected: self.sum(|stripe| &stripe.commands[index].rejected),
         }
     }
 
-    /// How long a command took, as a histogram. A batch's time is split evenly over its commands.
+    /// Returns the latency histogram of one command. The duration of a batch is divided evenly among its commands.
     pub fn latency(&self, id: CommandId) -> Latency {
         let mut latency = Latency::default();
         for stripe in &self.stripes {
             let counters = &stripe.commands[id as usize];
-            latency.join(&counters.latency, counters.nanos.load(Relaxed));
+            latency.merge(&counters.latency, counters.nanos.load(Relaxed));
         }
         latency
     }
 
-    /// The error codes that were answered and how often, in the order of the codes.
+    /// Returns the count of each error code that has occurred, in a fixed order. Custom codes are combined as `OTHER`.
     pub fn errors(&self) -> Vec<(&'static str, u64)> {
-        let counted =
-            CODES.iter().enumerate().map(|(at, code)| (*code, self.sum(|stripe| &stripe.errors[at])));
+        let counted = ERROR_CODES
+            .iter()
+            .enumerate()
+            .map(|(index, code)| (*code, self.sum(|stripe| &stripe.errors[index])));
         counted.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// The same with other codes by their own names, which are no labels for metrics: users choose them.
+    /// Like [`Stats::errors`], but lists custom codes by name. Users choose those names, so they must not become metric
+    /// labels.
     pub(crate) fn errors_by_name(&self) -> BTreeMap<String, u64> {
         let mut all: BTreeMap<String, u64> =
             self.errors().into_iter().map(|(code, count)| (code.to_owned(), count)).collect();
-        for (code, count) in self.stripes.iter().flat_map(|stripe| lock(&stripe.other_errors).clone()) {
+        for (code, count) in self.stripes.iter().flat_map(|stripe| lock(&stripe.custom_errors).clone()) {
             *all.entry(code).or_default() += count;
-            all.entry(CODES[CODES.len() - 1].to_owned())
-                .and_modify(|rest| *rest = rest.saturating_sub(count));
+            // These errors were also counted under `OTHER`.
+            all.entry(ERROR_CODES[OTHER_INDEX].to_owned())
+                .and_modify(|other| *other = other.saturating_sub(count));
         }
         all.retain(|_, count| *count > 0);
         all
     }
 
-    /// How many error replies were given.
+    /// Returns the number of error replies.
     pub fn error_replies(&self) -> u64 {
         self.errors().iter().map(|(_, count)| count).sum()
     }
 
-    /// How many commands were executed.
+    /// Returns the number of commands executed.
     pub fn commands_processed(&self) -> u64 {
         self.sum(|stripe| &stripe.processed)
     }
 
-    /// How many connections were accepted.
+    /// Returns the number of connections accepted.
     pub fn connections_received(&self) -> u64 {
         self.connections.load(Relaxed)
     }
 
-    /// How many connections were refused because there were too many.
+    /// Returns the number of connections that were rejected because of a connection limit.
+    #[deprecated = "connections_rejected"]
     pub fn connections_refused(&self) -> u64 {
-        self.refused.load(Relaxed)
+        self.rejected_connections.load(Relaxed)
     }
 
-    /// How many clients were disconnected that sent on without reading their replies.
+    /// Returns the number of clients that were disconnected for sending too much without reading their replies.
+    #[deprecated = "query_buffer_disconnections"]
     pub fn clients_cut_off(&self) -> u64 {
-        self.cut_off.load(Relaxed)
+        self.query_buffer_disconnections.load(Relaxed)
     }
 
-    /// Commands that the proxy endpoint has sent on.
+    /// Returns the number of commands that the proxy has forwarded.
     pub fn forwarded(&self) -> u64 {
         self.forwarded.load(Relaxed)
     }
 
-    /// Bytes that clients sent.
+    /// Returns the number of bytes received from clients.
     pub fn net_in_bytes(&self) -> u64 {
         self.sum(|stripe| &stripe.net_in)
     }
 
-    /// Bytes that clients were sent.
+    /// Returns the number of bytes sent to clients.
     pub fn net_out_bytes(&self) -> u64 {
         self.sum(|stripe| &stripe.net_out)
     }
 
-    /// Reads from sockets that gave something.
+    /// Returns the number of socket reads that returned data.
     pub fn reads(&self) -> u64 {
         self.sum(|stripe| &stripe.reads)
     }
 
-    /// Writes to sockets.
+    /// Returns the number of times that buffered replies were written to a socket.
     pub fn writes(&self) -> u64 {
         self.sum(|stripe| &stripe.writes)
     }
 
-    /// Events a second over the last samples: commands, bytes in, bytes out.
+    /// Returns the commands, received bytes and sent bytes per second, averaged over the most recent samples.
     pub fn per_second(&self) -> Totals {
         lock(&self.rates).per_second()
     }
@@ -316,12 +344,12 @@ impl Stats {
         }
     }
 
-    /// Sets everything to zero (CONFIG RESETSTAT).
+    /// Resets all statistics to zero (CONFIG RESETSTAT).
     pub(crate) fn reset(&self) {
         self.stripes.iter().for_each(Stripe::reset);
         self.connections.store(0, Relaxed);
-        self.refused.store(0, Relaxed);
-        self.cut_off.store(0, Relaxed);
+        self.rejected_connections.store(0, Relaxed);
+        self.query_buffer_disconnections.store(0, Relaxed);
         self.forwarded.store(0, Relaxed);
         *lock(&self.rates) = Rates::default();
     }
@@ -334,11 +362,11 @@ mod tests {
     #[test]
     fn stripes_are_summed() {
         let stats = Stats::default();
-        for connection in 0..100 {
-            stats.stripe(connection).executed(CommandId::Get, 2, 1_500);
-            stats.stripe(connection).failed(CommandId::Get, Some("WRONGTYPE Operation"));
-            stats.stripe(connection).rejected(CommandId::Set, Some("MOVED 1 a:1"));
-            stats.stripe(connection).error("STRANGE thing");
+        for client_id in 0..100 {
+            stats.stripe(client_id).executed(CommandId::Get, 2, 1_500);
+            stats.stripe(client_id).failed(CommandId::Get, Some("WRONGTYPE Operation"));
+            stats.stripe(client_id).rejected(CommandId::Set, Some("MOVED 1 a:1"));
+            stats.stripe(client_id).error("STRANGE thing");
         }
         let get = stats.command(CommandId::Get);
         assert_eq!(get, CommandTotals { calls: 200, usec: 300, failed: 100, rejected: 0 });

@@ -1,4 +1,4 @@
-//! The clients that hear of what shards do, as the shards know them.
+//! Connects the engine to the clients that observe it: tracking clients and Pub/Sub subscribers.
 
 use crate::cluster_bus::note;
 use crate::{channels::Channels, tracking::Tracking};
@@ -9,12 +9,30 @@ use predis_shard::{Effects, Event};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-/// Those who keep copies of keys, and those who listen to channels.
-pub struct Subscribers(pub Arc<Tracking>, pub Arc<Channels>);
+/// The [`EffectSink`] that turns the engine's events into invalidations, keyspace notifications and Pub/Sub messages.
+pub struct Subscribers {
+    tracking: Arc<Tracking>,
+    channels: Arc<Channels>,
+}
+
+impl Subscribers {
+    /// Creates a sink that reports to `tracking` and `channels`.
+    pub fn new(tracking: Arc<Tracking>, channels: Arc<Channels>) -> Subscribers {
+        Subscribers { tracking, channels }
+    }
+}
+
+/// Equivalent to [`Subscribers::new`], for callers that still use the tuple syntax.
+#[allow(non_snake_case)]
+pub fn Subscribers(tracking: Arc<Tracking>, channels: Arc<Channels>) -> Subscribers {
+    Subscribers::new(tracking, channels)
+}
 
 impl EffectSink for Subscribers {
     fn listens(&self) -> bool {
-        self.0.client_count() > 0 || self.0.abroad.is_wanted() || self.1.is_any_notified.load(Relaxed)
+        self.tracking.client_count() > 0
+            || self.tracking.abroad.has_prefixes()
+            || self.channels.has_notifications.load(Relaxed)
     }
 
     fn effects(
@@ -25,37 +43,39 @@ impl EffectSink for Subscribers {
         effects: &Effects,
         writer: Option<u64>,
     ) {
-        self.0.changed(partition, tenant, effects, writer);
-        self.0.abroad.changed(tenant, effects).inspect(|note| self.1.relay.tell(note));
+        self.tracking.on_effects(partition, tenant, effects, writer);
+        if let Some(invalidation) = self.tracking.abroad.invalidation_for(tenant, effects) {
+            self.channels.relay.tell(&invalidation);
+        }
     }
 
     fn flushed(&self, partition: PartitionId, tenant: TenantId) {
-        self.0.flushed(partition, tenant);
+        self.tracking.on_flush(partition, tenant);
     }
 
-    fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], client: u64) {
-        self.0.read(partition, tenant, key, client);
+    fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], tracking_id: u64) {
+        self.tracking.on_read(partition, tenant, key, tracking_id);
     }
 
     fn gone(&self, partition: PartitionId) {
-        self.0.gone(partition);
-        self.0.abroad.gone().iter().for_each(|note| self.1.relay.tell(note));
+        self.tracking.on_shard_dropped(partition);
+        for invalidation in self.tracking.abroad.full_invalidations() {
+            self.channels.relay.tell(&invalidation);
+        }
     }
 
     fn is_notified(&self, tenant: TenantId) -> bool {
-        self.1.notified.load().contains_key(&tenant)
+        self.channels.notified.load().contains_key(&tenant)
     }
 
     fn events(&self, tenant: TenantId, events: &[Event<'_>]) {
-        self.1.notify(tenant, events);
+        self.channels.publish_keyspace_events(tenant, events);
     }
 
-    fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &[u8], message: &[u8]) -> u64 {
-        let note = Note {
-            is_sharded,
-            ..note(tenant, Topic::Publish, &[channel, message].map(Bytes::copy_from_slice))
-        };
-        self.1.relay.tell(&note);
-        self.1.deliver(&note)
+    fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &[u8], payload: &[u8]) -> u64 {
+        let args = [channel, payload].map(Bytes::copy_from_slice);
+        let message = Note { is_sharded, ..note(tenant, Topic::Publish, &args) };
+        self.channels.relay.tell(&message);
+        self.channels.deliver(&message)
     }
 }

@@ -1,17 +1,22 @@
-//! The tiers and local consumers in numbers, the same for INFO and for metrics.
+//! Statistics on the memory tiers (device and host) and on local consumers. INFO and the metrics page both use them.
 
 use crate::{LOOKUP_SOURCES, Server};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// One metric: its name behind `predis_`, its help, and its samples by the value of its one label, if it has one.
+/// One metric with at most one label, and its current samples.
+#[deprecated = "MetricFamily"]
 pub struct Family {
+    /// The metric's name, without the `predis_` prefix.
     pub name: &'static str,
+    /// The metric's help text.
     pub help: &'static str,
+    /// The name of the label, or an empty string if the metric has none.
     pub label: &'static str,
+    /// The samples, as pairs of label value and metric value.
     pub samples: Vec<(&'static str, f64)>,
 }
 
-fn plain(name: &'static str, help: &'static str, value: u64) -> Family {
+fn unlabeled(name: &'static str, help: &'static str, value: u64) -> Family {
     Family { name, help, label: "", samples: vec![("", value as f64)] }
 }
 
@@ -19,7 +24,7 @@ fn by_tier(name: &'static str, help: &'static str, device: u64, host: u64) -> Fa
     Family { name, help, label: "tier", samples: vec![("device", device as f64), ("host", host as f64)] }
 }
 
-/// All but the histograms.
+/// Returns all tier and consumer metrics except the histograms. Tier metrics are omitted if the node has no device.
 pub fn families(server: &Server) -> Vec<Family> {
     let engine = &server.context.engine;
     let samples = LOOKUP_SOURCES
@@ -27,62 +32,78 @@ pub fn families(server: &Server) -> Vec<Family> {
         .zip(server.looked_up.iter().map(|keys| keys.load(Relaxed) as f64))
         .collect();
     let mut families = vec![
-        plain("ring_bytes", "What the rings of local consumers take.", server.context.rings.used_bytes()),
+        unlabeled(
+            "ring_bytes",
+            "Bytes allocated to the shared-memory rings of local consumers.",
+            server.context.rings.used_bytes(),
+        ),
         Family {
             name: "lookup_keys_total",
-            help: "Keys of look-ups, by who answered.",
+            help: "Keys requested in lookups, by the source that served them.",
             label: "source",
             samples,
         },
     ];
     let Some(device) = engine.partitions.device() else { return families };
-    let (counts, mut counters, mut bytes) = (device.counts(), predis_shard::Counters::default(), 0);
+    let counts = device.counts();
+    // Shards count both tiers together, so the host's share is the total minus the device's share.
+    let mut counters = predis_shard::Counters::default();
+    let mut total_bytes = 0;
     for tenant in engine.memory.tenants() {
         counters += engine.memory.stats(tenant).counters;
-        bytes += engine.memory.budget(tenant).map_or(0, |budget| budget.used_bytes + budget.replica_bytes);
+        total_bytes +=
+            engine.memory.budget(tenant).map_or(0, |budget| budget.used_bytes + budget.replica_bytes);
     }
-    let (promotions, demotions) =
-        (engine.tiers.promotions.load(Relaxed), engine.tiers.demotions.load(Relaxed));
+    let promotions = engine.tiers.promotions.load(Relaxed);
+    let demotions = engine.tiers.demotions.load(Relaxed);
     families.extend([
         by_tier(
             "tier_bytes",
-            "What keys take of the budget, copies included.",
+            "Bytes of the memory budget used by keys in each tier, including replicas.",
             counts.value_bytes,
-            bytes.saturating_sub(counts.value_bytes),
+            total_bytes.saturating_sub(counts.value_bytes),
         ),
         by_tier(
             "tier_hits_total",
-            "Hits, by where the value lay.",
+            "Cache hits, by the tier that stored the value.",
             counters.device_hits,
             counters.hits - counters.device_hits,
         ),
         by_tier(
             "tier_arrivals_total",
-            "Strings that were promoted or demoted to a tier.",
+            "Strings promoted to the device tier or demoted to the host tier.",
             promotions,
             demotions,
         ),
-        plain("device_keys", "Strings on the device.", counts.keys),
-        plain(
+        unlabeled("device_keys", "Strings stored on the device.", counts.keys),
+        unlabeled(
             "device_unlisted_keys",
-            "Those that look-ups get through the host: the table is full.",
+            "Device strings that lookups must reach through the host, because the table is full.",
             counts.unlisted_keys,
         ),
-        plain("device_used_bytes", "What their slots take.", counts.used_bytes),
-        plain("device_capacity_bytes", "What slots may take.", device.about().layout.arena_bytes),
-        plain("device_moves_total", "Strings that were moved within the device to free pages.", counts.moves),
+        unlabeled(
+            "device_used_bytes",
+            "Bytes of device memory used by the slots that hold strings.",
+            counts.used_bytes,
+        ),
+        unlabeled(
+            "device_capacity_bytes",
+            "Total bytes of device memory reserved for slots.",
+            device.about().layout.arena_bytes,
+        ),
+        unlabeled("device_moves_total", "Strings moved within device memory to free pages.", counts.moves),
     ]);
     if let Some(usage) = counts.usage {
         let samples = vec![("", f64::from(usage.utilization_percent) / 100.0)];
         families.extend([
             Family {
                 name: "gpu_utilization_ratio",
-                help: "How busy all processes keep the GPU.",
+                help: "GPU utilization by all processes, from 0 to 1.",
                 label: "",
                 samples,
             },
-            plain("gpu_used_bytes", "The GPU's memory that all processes have allocated.", usage.used_bytes),
-            plain("gpu_capacity_bytes", "The GPU's memory.", usage.total_bytes),
+            unlabeled("gpu_used_bytes", "Bytes of GPU memory allocated by all processes.", usage.used_bytes),
+            unlabeled("gpu_capacity_bytes", "Total bytes of GPU memory.", usage.total_bytes),
         ]);
     }
     families

@@ -1,273 +1,179 @@
-//! Who keeps copies of which keys, and what has to be told when one changes (CLIENT TRACKING).
+//! Client-side caching (CLIENT TRACKING): which clients cache which keys, and the invalidations that they are sent.
 //!
 //! ```text
-//! a read by a tracking client --under the partition's lock--> table: key -> clients
-//! an effect on the key        --under the same lock---------> a push to each of them, and the entry goes
+//! a read by a tracking client --under the partition's lock--> tracking table: key -> clients
+//! an effect on the key        --under the same lock---------> an invalidation for each client; the entry is removed
 //! ```
-//! Both happen under the lock of the key's partition, so no change falls between a read and its entry. A client that
-//! broadcasts has no entries: it hears of every key with one of its prefixes. What a client is told is queued on its
-//! session and written behind the replies of the round under way, so an invalidation never overtakes the reply that
-//! it makes stale. Knows nothing of sockets.
+//! Both happen under the lock of the key's partition, so no change can fall between a read and its table entry. A client
+//! in BCAST mode has no entries: it is notified of every key that has one of its prefixes (see [`broadcast`]).
+//!
+//! Invalidations are queued on the client's session and written after the replies of the current pipeline, so an
+//! invalidation never overtakes the reply that it makes stale. This module does no socket I/O.
 
 mod broadcast;
 
 use crate::session::Session;
 use arc_swap::ArcSwap;
+use broadcast::RemoteTracking;
 use bytes::Bytes;
 use predis_resp::{Protocol, Reply};
 use predis_shard::{Effect, Effects};
 use predis_types::{Database, PartitionCount, PartitionId, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-/// The most keys that are remembered by default, over all partitions, and the most bytes they may have; beyond it,
-/// clients are told that one changed.
-const MOST_KEYS: usize = 1_000_000;
-const MOST_BYTES: usize = 64 * 1024 * 1024;
+/// The default limit on the number of tracked keys, over all partitions. Keys beyond it are evicted and invalidated.
+const DEFAULT_MAX_KEYS: usize = 1_000_000;
 
-/// Beyond how many readers of a key it is looked which of them are still there.
-const CROWD: usize = 16;
+/// The limit on the total length of tracked keys, over all partitions. Keys beyond it are evicted and invalidated.
+const MAX_KEY_BYTES: usize = 64 * 1024 * 1024;
 
-/// Of each key of each tenant, the clients that read it.
-#[derive(Default)]
-struct Readers {
-    keys: BTreeMap<(TenantId, Bytes), Vec<u64>>,
-    /// How long the keys are together.
-    bytes: usize,
-    /// How many readers they have together.
-    items: usize,
-}
+/// A key with at least this many readers is checked for readers that no longer track.
+const PRUNE_THRESHOLD: usize = 16;
 
-/// A client that tracks.
-#[derive(Clone)]
-struct Client {
-    session: Arc<Session>,
-    /// Whose keys it reads; it tracks no more once it is of another tenant.
-    tenant: TenantId,
-    mode: Mode,
-    /// The connection that is told in its place.
-    target: Option<std::sync::Weak<Session>>,
-}
-
-impl Client {
-    fn target(&self) -> Option<Arc<Session>> {
-        self.target.as_ref()?.upgrade().filter(|target| {
-            !target.is_closing() && target.identity().is_some() && target.tenant() == self.tenant
-        })
-    }
-
-    /// Tells it that these stored keys have changed; `None`: whatever it keeps is old.
-    fn tell(&self, id: u64, keys: Option<Vec<Bytes>>) {
-        let named = |key: &Bytes| Reply::Bulk(key.slice_ref(Database::split(key).1));
-        let keys = keys.map_or(Reply::Null, |keys| Reply::Array(keys.iter().map(named).collect()));
-        let push = |words: &[&'static str], last: Reply| {
-            Reply::Push(words.iter().copied().map(Reply::text).chain([last]).collect())
-        };
-        match self.target() {
-            None if self.target.is_none() => self.session.push(id, &push(&["invalidate"], keys)),
-            Some(target) if target.protocol() == Protocol::Resp3 => target.send(&push(&["invalidate"], keys)),
-            Some(target) if target.is_in_subscriber_mode() => {
-                target.send(&push(&["message", "__redis__:invalidate"], keys))
-            }
-            None => {
-                self.session.push(
-                    id,
-                    &push(&["tracking-redir-broken"], Reply::Integer(self.mode.redirect.unwrap_or(0) as i64)),
-                );
-            }
-            _ => {}
-        }
-    }
-}
-
-/// What every tracking client of one life of a node is told.
-pub struct Tracking {
-    partitions: Box<[Mutex<Readers>]>,
-    /// How many clients track; while there are none, nothing costs anything.
-    count: AtomicUsize,
-    /// By the id that a client has from when it begins to track until it ends that. Ids never return, so the entries
-    /// of whoever had one before are nobody's.
-    clients: ArcSwap<BTreeMap<u64, Client>>,
-    last_id: AtomicU64,
-    changing: Mutex<()>,
-    most_keys: AtomicUsize,
-    pub(crate) abroad: broadcast::Abroad,
-}
-
-/// How a client tracks.
+/// The options of CLIENT TRACKING ON.
+#[deprecated = "TrackingMode"]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
-    /// It hears of all keys with one of these prefixes, whether it read them or not.
+    /// BCAST: the client is notified of all keys with one of these prefixes, whether or not it has read them.
     pub(crate) broadcast: Option<Vec<Bytes>>,
-    /// Only reads right behind CLIENT CACHING YES count.
+    /// OPTIN: only a read that directly follows CLIENT CACHING YES is tracked.
     pub(crate) opt_in: bool,
-    /// Reads right behind CLIENT CACHING NO do not count.
+    /// OPTOUT: a read that directly follows CLIENT CACHING NO is not tracked.
     pub(crate) opt_out: bool,
-    /// It is not told of its own writes.
+    /// NOLOOP: the client is not notified of its own writes.
     pub(crate) no_loop: bool,
-    /// The id of the connection that is told in its place.
+    /// REDIRECT: the id of the client that receives the invalidations instead.
     pub(crate) redirect: Option<u64>,
 }
 
+/// The tracking tables and tracking clients of one incarnation of a node.
+pub struct Tracking {
+    /// One table for each partition.
+    tables: Box<[Mutex<TrackingTable>]>,
+    /// The length of `clients`. While it is 0, writes skip the tables.
+    client_count: AtomicUsize,
+    /// The tracking clients, by tracking id. A client has its id from turning tracking on until turning it off. Ids are
+    /// never reused, so table entries that are left over from an earlier id match no client.
+    clients: ArcSwap<BTreeMap<u64, TrackingClient>>,
+    last_id: AtomicU64,
+    /// Serializes the copy-on-write updates of `clients`.
+    update_lock: Mutex<()>,
+    max_keys: AtomicUsize,
+    /// The BCAST state that involves other nodes.
+    #[deprecated = "remote"]
+    pub(crate) abroad: RemoteTracking,
+}
+
 impl Tracking {
-    /// Nobody tracks yet.
+    /// Creates empty tracking tables.
     pub fn new(partitions: PartitionCount) -> Arc<Tracking> {
         Arc::new(Tracking {
-            partitions: partitions.iter().map(|_| Mutex::default()).collect(),
-            count: AtomicUsize::new(0),
+            tables: partitions.iter().map(|_| Mutex::default()).collect(),
+            client_count: AtomicUsize::new(0),
             clients: ArcSwap::default(),
             last_id: AtomicU64::new(0),
-            changing: Mutex::default(),
-            most_keys: MOST_KEYS.into(),
-            abroad: Default::default(),
+            update_lock: Mutex::default(),
+            max_keys: DEFAULT_MAX_KEYS.into(),
+            abroad: RemoteTracking::default(),
         })
     }
 
-    /// Has a client track in this manner from now on.
-    pub(crate) fn enter(&self, session: &Arc<Session>, mode: Mode, target: Option<Arc<Session>>) {
+    // ---- Clients ----
+
+    /// Turns tracking on for a client, or changes its options. `redirect_target` is the session that `mode.redirect` names.
+    #[deprecated = "enable"]
+    pub(crate) fn enter(&self, session: &Arc<Session>, mode: Mode, redirect_target: Option<Arc<Session>>) {
         let id = session.tracking_id().unwrap_or_else(|| self.last_id.fetch_add(1, Relaxed) + 1);
-        let client = Client {
+        let client = TrackingClient {
             session: session.clone(),
             tenant: session.tenant(),
             mode: mode.clone(),
-            target: target.as_ref().map(Arc::downgrade),
+            redirect_target: redirect_target.as_ref().map(Arc::downgrade),
         };
-        self.change(|clients| clients.insert(id, client));
+        self.update_clients(|clients| clients.insert(id, client));
         session.set_tracking(mode, id);
     }
 
-    /// Has a client track no more.
+    /// Turns tracking off for a client, if it is on.
+    #[deprecated = "disable"]
     pub(crate) fn leave(&self, session: &Session) {
         if let Some(id) = session.tracking_id() {
             session.end_tracking();
-            self.change(|clients| clients.remove(&id));
+            self.update_clients(|clients| clients.remove(&id));
         }
     }
 
-    fn change(&self, edit: impl FnOnce(&mut BTreeMap<u64, Client>) -> Option<Client>) {
-        let _changing = lock(&self.changing);
+    /// Applies `edit` to a copy of the client map and publishes the copy, so that readers need no lock.
+    fn update_clients(
+        &self,
+        edit: impl FnOnce(&mut BTreeMap<u64, TrackingClient>) -> Option<TrackingClient>,
+    ) {
+        let _guard = lock(&self.update_lock);
         let mut clients = BTreeMap::clone(&self.clients.load());
         edit(&mut clients);
-        self.count.store(clients.len(), Relaxed);
+        self.client_count.store(clients.len(), Relaxed);
         self.clients.store(Arc::new(clients));
     }
 
-    /// How many clients track.
+    /// Returns the number of clients that have tracking on.
     pub fn client_count(&self) -> usize {
-        self.count.load(Relaxed)
+        self.client_count.load(Relaxed)
     }
 
-    fn readers(&self, partition: PartitionId) -> Option<MutexGuard<'_, Readers>> {
-        let readers = self.partitions.get(usize::from(partition.0))?;
-        Some(lock(readers))
-    }
-
-    /// Tells each client of the keys that concern it.
-    pub(crate) fn tell(&self, told: BTreeMap<u64, Vec<Bytes>>) {
-        let clients = self.clients.load();
-        for (id, keys) in told {
-            if let Some(client) = clients.get(&id) {
-                client.tell(id, Some(keys));
-            }
-        }
-    }
-
-    /// How many keys are remembered at most; 0: as many as the bytes allow.
-    pub(crate) fn most_keys(&self) -> usize {
-        self.most_keys.load(Relaxed)
-    }
-
-    /// Changes that; the readers of keys that go are told.
-    pub(crate) fn set_most_keys(&self, most: usize) {
-        self.most_keys.store(most, Relaxed);
-        self.partitions.iter().for_each(|readers| self.shrink(&mut lock(readers), None));
-    }
-
-    /// How many keys are remembered, how many readers of them, and how many prefixes.
-    pub(crate) fn totals(&self) -> [usize; 3] {
-        let clients = self.clients.load();
-        let prefixes: BTreeSet<&Bytes> =
-            clients.values().flat_map(|client| client.mode.broadcast.iter().flatten()).collect();
-        let add = |[keys, items, prefixes]: [usize; 3], readers: MutexGuard<'_, Readers>| {
-            [keys + readers.keys.len(), items + readers.items, prefixes]
-        };
-        self.partitions.iter().map(lock).fold([0, 0, prefixes.len()], add)
-    }
-
-    /// Whether the connection is gone that is told in place of this one.
+    /// Returns true if the client redirects its invalidations to a connection that can no longer receive them.
+    #[deprecated = "has_broken_redirect"]
     pub(crate) fn is_broken(&self, session: &Session) -> bool {
         let clients = self.clients.load();
         session
             .tracking_id()
             .and_then(|id| clients.get(&id))
-            .is_some_and(|client| client.target.is_some() && client.target().is_none())
+            .is_some_and(|client| client.redirect_target.is_some() && client.live_redirect_target().is_none())
     }
 
-    /// Notes a reader; where there is no more room, one of the tenant's keys goes, and those who read it are told.
-    fn note(&self, readers: &mut Readers, tenant: TenantId, key: &[u8], id: u64) {
-        let entry = (tenant, Bytes::copy_from_slice(key));
-        match readers.keys.get_mut(&entry) {
-            Some(known) if known.contains(&id) => {}
-            Some(known) => {
-                readers.items -= known.len();
-                if known.len() >= CROWD && known.len().is_power_of_two() {
+    /// Sends each client an invalidation of its keys. The map is keyed by tracking id.
+    #[deprecated = "invalidate"]
+    pub(crate) fn tell(&self, keys_by_client: BTreeMap<u64, Vec<Bytes>>) {
+        let clients = self.clients.load();
+        for (id, keys) in keys_by_client {
+            if let Some(client) = clients.get(&id) {
+                client.invalidate(id, Some(keys));
+            }
+        }
+    }
+
+    // ---- Events from the engine, each reported under the partition's lock ----
+
+    /// Records that the client with `tracking_id` has read `key`. If the table is then too large, evicts keys of this tenant.
+    pub(crate) fn on_read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], tracking_id: u64) {
+        let Some(mut guard) = self.lock_table(partition) else { return };
+        let table = &mut *guard;
+        let tenant_key = (tenant, Bytes::copy_from_slice(key));
+        match table.readers.get_mut(&tenant_key) {
+            Some(readers) if readers.contains(&tracking_id) => {}
+            Some(readers) => {
+                table.reader_count -= readers.len();
+                // A key that never changes would collect the ids of departed clients without bound. Pruning only at
+                // powers of two keeps that cheap for a key with many live readers.
+                if readers.len() >= PRUNE_THRESHOLD && readers.len().is_power_of_two() {
                     let clients = self.clients.load();
-                    known.retain(|id| clients.contains_key(id));
+                    readers.retain(|id| clients.contains_key(id));
                 }
-                known.push(id);
-                readers.items += known.len();
+                readers.push(tracking_id);
+                table.reader_count += readers.len();
             }
             None => {
-                readers.keys.insert(entry, vec![id]);
-                readers.bytes += key.len();
-                readers.items += 1;
+                table.readers.insert(tenant_key, vec![tracking_id]);
+                table.key_bytes += key.len();
+                table.reader_count += 1;
             }
         }
-        self.shrink(readers, Some(tenant));
+        self.evict_over_limit(table, Some(tenant));
     }
 
-    /// Forgets keys, of a tenant or of any, until a partition has no more than its share.
-    fn shrink(&self, readers: &mut Readers, tenant: Option<TenantId>) {
-        let share = |most: usize| if most == 0 { usize::MAX } else { (most / self.partitions.len()).max(1) };
-        while readers.keys.len() > share(self.most_keys()) || readers.bytes > share(MOST_BYTES) {
-            let own = readers
-                .keys
-                .range((tenant.unwrap_or_default(), Bytes::new())..)
-                .next()
-                .map(|(key, _)| key.clone());
-            let Some(own) = own.filter(|(of, _)| tenant.is_none_or(|tenant| *of == tenant)) else { return };
-            let told = readers.take(&own).into_iter().map(|id| (id, vec![own.1.clone()]));
-            self.tell(told.collect());
-        }
-    }
-}
-
-impl Readers {
-    /// Takes a key out; those who read it.
-    fn take(&mut self, key: &(TenantId, Bytes)) -> Vec<u64> {
-        let ids = self.keys.remove(key);
-        if let Some(ids) = &ids {
-            self.items -= ids.len();
-            self.bytes -= key.1.len();
-        }
-        ids.unwrap_or_default()
-    }
-
-    /// Takes all keys of a tenant out.
-    fn take_all(&mut self, tenant: TenantId) -> BTreeMap<(TenantId, Bytes), Vec<u64>> {
-        // A tenant's entries are next to each other.
-        let mut own = self.keys.split_off(&(tenant, Bytes::new()));
-        self.keys.append(&mut own.split_off(&(TenantId(tenant.0.saturating_add(1)), Bytes::new())));
-        self.bytes -= own.keys().map(|(_, key)| key.len()).sum::<usize>();
-        self.items -= own.values().map(Vec::len).sum::<usize>();
-        own
-    }
-}
-
-/// What shards say, under a partition's lock.
-impl Tracking {
-    pub(crate) fn changed(
+    /// Invalidates the keys that `effects` changed. `writer` is the tracking id of the client that caused them, if it has one.
+    pub(crate) fn on_effects(
         &self,
         partition: PartitionId,
         tenant: TenantId,
@@ -277,46 +183,170 @@ impl Tracking {
         if self.client_count() == 0 {
             return;
         }
-        let Some(mut readers) = self.readers(partition) else { return };
-        let mut told: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
+        let Some(mut table) = self.lock_table(partition) else { return };
+        let mut keys_by_client: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
         for key in effects.as_slice().iter().filter_map(Effect::key) {
-            readers
-                .take(&(tenant, key.clone()))
-                .into_iter()
-                .for_each(|id| told.entry(id).or_default().push(key.clone()));
+            for id in table.remove(&(tenant, key.clone())) {
+                keys_by_client.entry(id).or_default().push(key.clone());
+            }
         }
-        let untold =
+        let no_loop_writer =
             writer.filter(|id| self.clients.load().get(id).is_some_and(|client| client.mode.no_loop));
-        told.retain(|id, _| Some(*id) != untold);
-        self.tell(told);
-        self.broadcast(tenant, &broadcast::keys_of(effects), |id, _| Some(id) != untold);
+        keys_by_client.retain(|id, _| Some(*id) != no_loop_writer);
+        self.tell(keys_by_client);
+        self.broadcast(tenant, &broadcast::changed_keys(effects), |id, _| Some(id) != no_loop_writer);
     }
 
-    pub(crate) fn flushed(&self, partition: PartitionId, tenant: TenantId) {
-        let Some(mut readers) = self.readers(partition) else { return };
-        let ids: BTreeSet<u64> = readers.take_all(tenant).into_values().flatten().collect();
-        self.clients
-            .load()
-            .iter()
-            .filter(|(id, _)| ids.contains(id))
-            .for_each(|(id, client)| client.tell(*id, None));
-    }
-
-    pub(crate) fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], client: u64) {
-        if let Some(mut readers) = self.readers(partition) {
-            self.note(&mut readers, tenant, key, client);
+    /// Invalidates the whole cache of every client that has read one of the tenant's keys in a flushed partition.
+    pub(crate) fn on_flush(&self, partition: PartitionId, tenant: TenantId) {
+        let Some(mut table) = self.lock_table(partition) else { return };
+        let readers: BTreeSet<u64> = table.remove_tenant(tenant).into_values().flatten().collect();
+        for (id, client) in self.clients.load().iter().filter(|(id, _)| readers.contains(id)) {
+            client.invalidate(*id, None);
         }
     }
 
-    pub(crate) fn gone(&self, partition: PartitionId) {
-        let Some(mut readers) = self.readers(partition) else { return };
-        let mut told: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
-        for ((_, key), ids) in std::mem::take(&mut *readers).keys {
-            ids.into_iter().for_each(|id| told.entry(id).or_default().push(key.clone()));
+    /// Invalidates all tracked keys of a partition whose shard is gone, because this node will not see their changes.
+    pub(crate) fn on_shard_dropped(&self, partition: PartitionId) {
+        let Some(mut table) = self.lock_table(partition) else { return };
+        let mut keys_by_client: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
+        for ((_, key), readers) in std::mem::take(&mut *table).readers {
+            for id in readers {
+                keys_by_client.entry(id).or_default().push(key.clone());
+            }
         }
-        self.tell(told);
+        self.tell(keys_by_client);
+        // The keys that BCAST clients cache are unknown, so their whole caches are invalidated.
         for (id, client) in self.clients.load().iter().filter(|(_, client)| client.mode.broadcast.is_some()) {
-            client.tell(*id, None);
+            client.invalidate(*id, None);
+        }
+    }
+
+    // ---- Limits and statistics ----
+
+    /// Returns the limit on the number of tracked keys. 0 means that only their total length is limited.
+    #[deprecated = "max_keys"]
+    pub(crate) fn most_keys(&self) -> usize {
+        self.max_keys.load(Relaxed)
+    }
+
+    /// Sets the limit on the number of tracked keys, and evicts and invalidates the keys beyond it.
+    #[deprecated = "set_max_keys"]
+    pub(crate) fn set_most_keys(&self, max_keys: usize) {
+        self.max_keys.store(max_keys, Relaxed);
+        for table in &self.tables {
+            self.evict_over_limit(&mut lock(table), None);
+        }
+    }
+
+    /// Returns the numbers of tracked keys, of (key, reader) pairs and of distinct BCAST prefixes, for INFO.
+    pub(crate) fn totals(&self) -> [usize; 3] {
+        let clients = self.clients.load();
+        let prefixes: BTreeSet<&Bytes> =
+            clients.values().flat_map(|client| client.mode.broadcast.iter().flatten()).collect();
+        let mut keys = 0;
+        let mut readers = 0;
+        for table in self.tables.iter().map(lock) {
+            keys += table.readers.len();
+            readers += table.reader_count;
+        }
+        [keys, readers, prefixes.len()]
+    }
+
+    /// Evicts and invalidates keys until `table` is within its equal share of the limits. If `tenant` is given, only that
+    /// tenant's keys are evicted, so that one tenant's reads cannot invalidate the caches of another.
+    fn evict_over_limit(&self, table: &mut TrackingTable, tenant: Option<TenantId>) {
+        let share = |limit: usize| if limit == 0 { usize::MAX } else { (limit / self.tables.len()).max(1) };
+        while table.readers.len() > share(self.most_keys()) || table.key_bytes > share(MAX_KEY_BYTES) {
+            let start = (tenant.unwrap_or_default(), Bytes::new());
+            let first = table.readers.range(start..).next().map(|(tenant_key, _)| tenant_key.clone());
+            let Some(victim) = first.filter(|(owner, _)| tenant.is_none_or(|tenant| *owner == tenant)) else {
+                return;
+            };
+            let (_, key) = &victim;
+            self.tell(table.remove(&victim).into_iter().map(|id| (id, vec![key.clone()])).collect());
+        }
+    }
+
+    fn lock_table(&self, partition: PartitionId) -> Option<MutexGuard<'_, TrackingTable>> {
+        self.tables.get(usize::from(partition.0)).map(lock)
+    }
+}
+
+/// The tracked keys of one partition.
+#[derive(Default)]
+struct TrackingTable {
+    /// For each tenant and key, the tracking ids of the clients that have read the key.
+    readers: BTreeMap<(TenantId, Bytes), Vec<u64>>,
+    /// The total length of the keys.
+    key_bytes: usize,
+    /// The total length of the lists of readers.
+    reader_count: usize,
+}
+
+impl TrackingTable {
+    /// Removes a key and returns its readers.
+    fn remove(&mut self, tenant_key: &(TenantId, Bytes)) -> Vec<u64> {
+        let Some(readers) = self.readers.remove(tenant_key) else { return Vec::new() };
+        let (_, key) = tenant_key;
+        self.reader_count -= readers.len();
+        self.key_bytes -= key.len();
+        readers
+    }
+
+    /// Removes and returns all entries of a tenant.
+    fn remove_tenant(&mut self, tenant: TenantId) -> BTreeMap<(TenantId, Bytes), Vec<u64>> {
+        // A tenant's entries are contiguous: split off everything from its first entry, then put back the later tenants.
+        let mut removed = self.readers.split_off(&(tenant, Bytes::new()));
+        let next_tenant = TenantId(tenant.0.saturating_add(1));
+        self.readers.append(&mut removed.split_off(&(next_tenant, Bytes::new())));
+        self.key_bytes -= removed.keys().map(|(_, key)| key.len()).sum::<usize>();
+        self.reader_count -= removed.values().map(Vec::len).sum::<usize>();
+        removed
+    }
+}
+
+/// A client that has tracking on.
+#[derive(Clone)]
+struct TrackingClient {
+    session: Arc<Session>,
+    /// The tenant whose keys the client reads. Tracking ends when the client authenticates as another tenant.
+    tenant: TenantId,
+    mode: Mode,
+    /// The connection that receives the invalidations instead (REDIRECT).
+    redirect_target: Option<Weak<Session>>,
+}
+
+impl TrackingClient {
+    /// Returns the redirect target if it is still open and authenticated as this client's tenant.
+    fn live_redirect_target(&self) -> Option<Arc<Session>> {
+        self.redirect_target.as_ref()?.upgrade().filter(|target| {
+            !target.is_closing() && target.identity().is_some() && target.tenant() == self.tenant
+        })
+    }
+
+    /// Sends an invalidation of `keys`, which are in their stored form. `None` invalidates the client's whole cache.
+    fn invalidate(&self, tracking_id: u64, keys: Option<Vec<Bytes>>) {
+        // A stored key encodes its database, which the client must not see.
+        let client_key = |key: &Bytes| Reply::Bulk(key.slice_ref(Database::split(key).1));
+        let keys = keys.map_or(Reply::Null, |keys| Reply::Array(keys.iter().map(client_key).collect()));
+        let push = |words: &[&'static str], last: Reply| {
+            Reply::Push(words.iter().copied().map(Reply::text).chain([last]).collect())
+        };
+        match self.live_redirect_target() {
+            None if self.redirect_target.is_none() => {
+                self.session.push_tracking_message(tracking_id, &push(&["invalidate"], keys));
+            }
+            None => {
+                let target_id = Reply::Integer(self.mode.redirect.unwrap_or(0) as i64);
+                self.session.push_tracking_message(tracking_id, &push(&["tracking-redir-broken"], target_id));
+            }
+            Some(target) if target.protocol() == Protocol::Resp3 => target.send(&push(&["invalidate"], keys)),
+            Some(target) if target.is_in_subscriber_mode() => {
+                target.send(&push(&["message", "__redis__:invalidate"], keys));
+            }
+            // A RESP2 target that is not subscribed would mistake the message for a reply.
+            Some(_) => {}
         }
     }
 }

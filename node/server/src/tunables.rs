@@ -1,39 +1,48 @@
-//! What may change while a node runs and concerns this node alone: one set of values for all of its lives.
+//! The node-local settings that can change at run time. All incarnations of a node in one process share the same values.
 //!
-//! Whoever runs the node sets them through [`crate::Node::tunables`], clients by CONFIG SET; knows neither of them,
-//! nor the ranges that they keep to.
+//! The program that runs the node changes them through `Node::tunables`, and clients change them with CONFIG SET. Those
+//! callers validate the values; this module only stores them.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::watch;
 
-/// How much a client may send ahead of the replies that it reads, in bytes, when nothing is said: as much as with Redis.
+/// The default of [`Tunables::query_buffer_bytes`], which is the same as in Redis.
+#[deprecated = "DEFAULT_QUERY_BUFFER_BYTES"]
 pub const QUERY_BUFFER_BYTES: usize = 1 << 30;
 
-/// The least that it can be set to.
+/// The smallest allowed value of [`Tunables::query_buffer_bytes`].
+#[deprecated = "MIN_QUERY_BUFFER_BYTES"]
 pub const LEAST_QUERY_BUFFER_BYTES: usize = 1 << 20;
 
-/// The values in force.
+/// The current values of the node's run-time settings.
 pub struct Tunables {
     memory_bytes: watch::Sender<Option<u64>>,
-    pub(crate) slow: SlowLimits,
+    /// The settings of SLOWLOG and LATENCY.
+    pub(crate) slow: SlowLogSettings,
     max_clients: AtomicUsize,
     timeout_s: AtomicU64,
     query_buffer_bytes: AtomicUsize,
 }
 
-/// What is slow, as Redis's settings have it.
-pub(crate) struct SlowLimits {
-    /// For the slow log; below 0: nothing is.
+/// Redis's settings for the slow log and the latency monitor.
+pub(crate) struct SlowLogSettings {
+    /// `slowlog-log-slower-than`, in microseconds. A negative value disables the slow log.
+    #[deprecated = "slowlog_threshold_us"]
     pub(crate) log_us: AtomicI64,
+    /// `slowlog-max-len`: the number of entries that the slow log keeps.
+    #[deprecated = "slowlog_max_len"]
     pub(crate) log_len: AtomicI64,
-    /// For LATENCY; 0: nothing is.
+    /// `latency-monitor-threshold`, in milliseconds. 0 disables the latency monitor.
+    #[deprecated = "latency_threshold_ms"]
     pub(crate) spike_ms: AtomicI64,
 }
 
-impl SlowLimits {
-    /// Nothing shorter is slow for either.
+impl SlowLogSettings {
+    /// Returns a duration in microseconds below which a command reaches neither threshold.
+    #[deprecated = "min_threshold_us"]
     #[inline]
     pub(crate) fn least_us(&self) -> u64 {
+        // A disabled threshold is negative here, so the cast turns it into a duration that is never reached.
         (self.log_us.load(Relaxed) as u64).min((self.spike_ms.load(Relaxed) * 1000 - 1) as u64)
     }
 }
@@ -43,54 +52,54 @@ impl Tunables {
     pub fn new(memory_bytes: Option<u64>, max_clients: usize, timeout_s: u64) -> Tunables {
         Tunables {
             memory_bytes: watch::Sender::new(memory_bytes),
-            slow: SlowLimits { log_us: 10_000.into(), log_len: 128.into(), spike_ms: 0.into() },
+            slow: SlowLogSettings { log_us: 10_000.into(), log_len: 128.into(), spike_ms: 0.into() },
             max_clients: AtomicUsize::new(max_clients),
             timeout_s: AtomicU64::new(timeout_s),
             query_buffer_bytes: AtomicUsize::new(QUERY_BUFFER_BYTES),
         }
     }
 
-    /// How many bytes the node's keys may take; `None`: no bound.
+    /// Returns the memory limit for the node's keys in bytes, or `None` if there is no limit.
     pub fn memory_bytes(&self) -> Option<u64> {
         *self.memory_bytes.borrow()
     }
 
-    /// Changes what the keys may take; the life that serves, if there is one, evicts what is beyond it.
+    /// Sets the memory limit. The running incarnation, if there is one, evicts keys until it is within the limit.
     pub fn set_memory_bytes(&self, bytes: Option<u64>) {
         self.memory_bytes.send_replace(bytes);
     }
 
-    /// Tells of every change of [`Tunables::memory_bytes`].
+    /// Returns a receiver that is notified of every change to [`Tunables::memory_bytes`].
     pub fn watch_memory_bytes(&self) -> watch::Receiver<Option<u64>> {
         self.memory_bytes.subscribe()
     }
 
-    /// The most client connections at a time.
+    /// Returns the maximum number of simultaneous client connections.
     pub fn max_clients(&self) -> usize {
         self.max_clients.load(Relaxed)
     }
 
-    /// Changes how many clients may connect; those beyond it stay.
+    /// Sets the maximum number of client connections. Existing connections beyond the limit stay open.
     pub fn set_max_clients(&self, count: usize) {
         self.max_clients.store(count, Relaxed);
     }
 
-    /// After how many seconds without a request a connection is closed; 0 for never.
+    /// Returns the number of seconds after which an idle connection is closed. 0 means never.
     pub fn timeout_s(&self) -> u64 {
         self.timeout_s.load(Relaxed)
     }
 
-    /// Changes after how many seconds an idle connection is closed; 0 for never.
+    /// Sets the number of seconds after which an idle connection is closed. 0 means never.
     pub fn set_timeout_s(&self, seconds: u64) {
         self.timeout_s.store(seconds, Relaxed);
     }
 
-    /// How much a client may send ahead of the replies that it reads, in bytes.
+    /// Returns the query buffer limit: the number of bytes that a client may send while it is not reading its replies.
     pub fn query_buffer_bytes(&self) -> usize {
         self.query_buffer_bytes.load(Relaxed)
     }
 
-    /// Changes how much a client may send ahead; who has sent more is disconnected as soon as there is more from it.
+    /// Sets the query buffer limit. A client that is already over the new limit is disconnected when it sends more.
     pub fn set_query_buffer_bytes(&self, bytes: usize) {
         self.query_buffer_bytes.store(bytes, Relaxed);
     }

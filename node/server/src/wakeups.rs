@@ -1,50 +1,64 @@
-//! Whether a thread that has run out of requests should wait for several to come, and not be woken by the next one.
+//! Wake-up coalescing: decides whether a thread that has run out of requests should sleep briefly to let several
+//! accumulate, instead of being woken by the next one.
 //!
-//! Falling asleep and being woken cost more than a request does. Whoever owns the threads does the waiting.
+//! Parking and waking a thread costs more than executing a request. This module only measures each thread's load; the
+//! code that owns the runtime's threads does the sleeping.
 
 use std::cell::Cell;
 
-/// Requests are counted for so long at a time, in microseconds.
+/// The length of the window in which reads are counted, in microseconds.
 const WINDOW_US: u64 = 4_000;
 
-/// So many reads in a window bring five within a wait of 50 microseconds.
-const READS: u32 = 400;
+/// The minimum number of reads in a window. At this rate, five reads arrive during a sleep of 50 microseconds.
+const MIN_READS: u32 = 400;
 
-/// Fewer connections than this would all be waiting for the thread; so many reads since it slept are company enough.
-const COMPANY: u32 = 16;
+/// The minimum number of connections in a window. Fewer connections would all be waiting for the sleeping thread.
+const MIN_CONNECTIONS: u32 = 16;
 
+/// A thread that has handled this many reads since it last parked already gets enough work for each wake-up.
+const ENOUGH_READS_PER_WAKEUP: u32 = 16;
+
+/// The recent load of one thread.
 #[derive(Clone, Copy, Default)]
 struct Load {
-    since_us: u64,
+    window_start_us: u64,
+    /// The number of reads in the current window.
     reads: u32,
-    /// A bit for each connection that was read, by its id.
+    /// One bit, chosen by client id, for each connection that was read in the current window.
     connections: u64,
-    was_crowded: bool,
-    reads_awake: u32,
+    /// Whether the previous window had enough reads from enough connections.
+    was_busy: bool,
+    reads_since_park: u32,
 }
 
 thread_local! {
     static LOAD: Cell<Load> = Cell::default();
 }
 
-pub(crate) fn note_read(connection: u64, now_us: u64) {
+/// Records that the current thread has read from a client's socket.
+#[deprecated = "record_read"]
+pub(crate) fn note_read(client_id: u64, now_us: u64) {
     let mut load = LOAD.get();
-    let past_us = now_us.wrapping_sub(load.since_us);
-    if past_us >= WINDOW_US {
-        let was_crowded =
-            past_us < 2 * WINDOW_US && load.reads >= READS && load.connections.count_ones() >= COMPANY;
-        load = Load { since_us: now_us, reads: 0, connections: 0, was_crowded, ..load };
+    let elapsed_us = now_us.wrapping_sub(load.window_start_us);
+    if elapsed_us >= WINDOW_US {
+        // A window that ended long ago says nothing about the current load.
+        let is_recent = elapsed_us < 2 * WINDOW_US;
+        let was_busy =
+            is_recent && load.reads >= MIN_READS && load.connections.count_ones() >= MIN_CONNECTIONS;
+        load = Load { window_start_us: now_us, reads: 0, connections: 0, was_busy, ..load };
     }
     load.reads = load.reads.saturating_add(1);
-    load.reads_awake = load.reads_awake.saturating_add(1);
-    load.connections |= 1 << (connection % 64);
+    load.reads_since_park = load.reads_since_park.saturating_add(1);
+    load.connections |= 1 << (client_id % 64);
     LOAD.set(load);
 }
 
-/// Whether waiting pays on this thread, which is about to sleep.
+/// Returns true if the current thread should sleep briefly to let requests accumulate. Call it once each time the thread
+/// is about to park, because it resets the count of reads since the last park.
+#[deprecated = "should_coalesce_wakeups"]
 pub fn expects_company() -> bool {
-    let load = LOAD.replace(Load { reads_awake: 0, ..LOAD.get() });
-    load.was_crowded && (1..COMPANY).contains(&load.reads_awake)
+    let load = LOAD.replace(Load { reads_since_park: 0, ..LOAD.get() });
+    load.was_busy && (1..ENOUGH_READS_PER_WAKEUP).contains(&load.reads_since_park)
 }
 
 #[cfg(test)]
@@ -52,12 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_many_requests_of_many_connections_are_waited_for() {
-        for (connections, every_us, expected) in [(50, 5, true), (2, 5, false), (50, 20, false)] {
-            (0..2_000).for_each(|read| note_read(read % connections, read * every_us));
-            assert!(!expects_company(), "it has had company");
-            note_read(0, 2_000 * every_us);
-            assert_eq!([expects_company(), expects_company()], [expected, false]);
+    fn wakeups_are_coalesced_only_for_frequent_reads_from_many_connections() {
+        for (connections, interval_us, expected) in [(50, 5, true), (2, 5, false), (50, 20, false)] {
+            (0..2_000).for_each(|read| note_read(read % connections, read * interval_us));
+            assert!(!expects_company(), "the thread has handled enough reads since it last parked");
+            note_read(0, 2_000 * interval_us);
+            let first = expects_company();
+            let second = expects_company();
+            assert_eq!([first, second], [expected, false]);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Hot and big keys, of one command in 128 over the last ten to twenty seconds.
+//! Finds hot keys and big keys by sampling one command in 128. Counts cover about the last 10 to 20 seconds.
 
 use crate::context::NodeContext;
 use crate::session::Session;
@@ -11,51 +11,77 @@ use std::{
     sync::{Mutex, atomic::Ordering::Relaxed},
 };
 
-const ONE_IN: u64 = 128;
+/// On average, one command in this many is sampled.
+const SAMPLE_ONE_IN: u64 = 128;
+
+/// The time that counts cover after they have decayed. They decay when they cover twice this time.
 const WINDOW_US: u64 = 10_000_000;
 
-/// So many keys are counted, by so many of their bytes; then all but the hottest and the biggest are forgotten.
-const COUNTED: usize = 1024;
-const KEY_BYTES: usize = 256;
-const KEPT: usize = 64;
+/// When this many keys are counted, all but the hottest and the biggest are discarded.
+const MAX_KEYS: usize = 1024;
 
-/// How often each was seen, and the most bytes that it took or gave.
-type Counts = BTreeMap<(TenantId, Vec<u8>), (f64, u64)>;
+/// Keys are truncated to this length.
+const MAX_KEY_BYTES: usize = 256;
 
+/// The number of hottest keys, and also the number of biggest keys, that are kept and reported.
+const TOP_KEYS: usize = 64;
+
+/// What the samples show about one key.
+#[derive(Clone, Copy, Default)]
+struct KeyStats {
+    /// The number of sampled commands, after decay.
+    samples: f64,
+    /// The size of the largest value that a sampled command wrote or read.
+    max_bytes: u64,
+}
+
+type StatsByKey = BTreeMap<(TenantId, Vec<u8>), KeyStats>;
+
+/// Returns the [`TOP_KEYS`] hottest keys and the [`TOP_KEYS`] biggest of the others.
+fn top_keys(keys: StatsByKey) -> StatsByKey {
+    let mut entries: Vec<_> = keys.into_iter().collect();
+    if entries.len() > 2 * TOP_KEYS {
+        entries.select_nth_unstable_by(TOP_KEYS, |(_, a), (_, b)| b.samples.total_cmp(&a.samples));
+        entries[TOP_KEYS..].select_nth_unstable_by_key(TOP_KEYS, |(_, stats)| Reverse(stats.max_bytes));
+    }
+    entries.into_iter().take(2 * TOP_KEYS).collect()
+}
+
+/// The recently sampled keys.
 #[derive(Default)]
 struct Window {
-    counts: Counts,
+    keys: StatsByKey,
     /// The start of the time that the counts cover.
     since_us: u64,
 }
 
-#[derive(Default)]
-pub struct Sampled(Mutex<Window>);
-
-fn notable(counts: Counts) -> Counts {
-    let mut all: Vec<_> = counts.into_iter().collect();
-    if all.len() > 2 * KEPT {
-        all.select_nth_unstable_by(KEPT, |(_, a), (_, b)| b.0.total_cmp(&a.0));
-        all[KEPT..].select_nth_unstable_by_key(KEPT, |(_, (_, bytes))| Reverse(*bytes));
-    }
-    all.into_iter().take(2 * KEPT).collect()
-}
-
 impl Window {
-    fn fade(&mut self, now_us: u64) {
+    /// If the counts cover more than two windows, halves them for each window beyond the first and drops the keys whose
+    /// counts become negligible.
+    fn decay(&mut self, now_us: u64) {
         let age_us = now_us.saturating_sub(self.since_us);
         if age_us > 2 * WINDOW_US {
-            let left = 0.5f64.powf((age_us - WINDOW_US) as f64 / WINDOW_US as f64);
-            self.counts.retain(|_, (count, _)| {
-                *count *= left;
-                *count > 0.1
+            let factor = 0.5f64.powf((age_us - WINDOW_US) as f64 / WINDOW_US as f64);
+            self.keys.retain(|_, stats| {
+                stats.samples *= factor;
+                stats.samples > 0.1
             });
-            self.since_us = now_us - if self.counts.is_empty() { 0 } else { WINDOW_US };
+            self.since_us = now_us - if self.keys.is_empty() { 0 } else { WINDOW_US };
         }
     }
 }
 
+/// Samples the keys of this node's commands.
+#[deprecated = "KeySampler"]
+#[derive(Default)]
+pub struct Sampled {
+    window: Mutex<Window>,
+}
+
 impl Sampled {
+    /// Advances the session's sampling countdown by `count` commands and records those that are sampled. `command` returns
+    /// the spec, arguments and encoded reply of the command at an index, or `None` if it was not executed.
+    #[deprecated = "sample_commands"]
     #[inline]
     pub(super) fn pass<'c, A: AsRef<[u8]> + 'c>(
         &self,
@@ -64,52 +90,60 @@ impl Sampled {
         context: &NodeContext,
         command: impl Fn(usize) -> Option<(&'static CommandSpec, &'c [A], &'c [u8])>,
     ) {
-        let mut gap = session.unsampled.load(Relaxed);
-        while gap < count as u64 {
+        let mut next = session.commands_until_sample.load(Relaxed);
+        while next < count as u64 {
             let now_us = context.clock.mono_us();
-            if let Some((spec, args, reply)) = command(gap as usize).filter(|(spec, ..)| spec.keys.first > 0)
+            if let Some((spec, args, reply)) = command(next as usize).filter(|(spec, ..)| spec.keys.first > 0)
             {
-                self.note(session.tenant(), args.get(spec.keys.first..).unwrap_or_default(), reply, now_us);
+                self.record(session.tenant(), args.get(spec.keys.first..).unwrap_or_default(), reply, now_us);
             }
-            gap += 1 + mix64(now_us ^ gap << 48) % (2 * ONE_IN - 1);
+            // The gap is pseudo-random with a mean of `SAMPLE_ONE_IN`, so that a periodic workload does not bias the sample.
+            next += 1 + mix64(now_us ^ next << 48) % (2 * SAMPLE_ONE_IN - 1);
         }
-        session.unsampled.store(gap - count as u64, Relaxed);
+        session.commands_until_sample.store(next - count as u64, Relaxed);
     }
 
+    /// Records one sampled command. `args` begins with the command's first key.
     #[cold]
-    fn note<A: AsRef<[u8]>>(&self, tenant: TenantId, args: &[A], reply: &[u8], now_us: u64) {
-        let Some((key, rest)) = args.split_first().map(|(key, rest)| (key.as_ref(), rest)) else { return };
-        let read = reply
+    fn record<A: AsRef<[u8]>>(&self, tenant: TenantId, args: &[A], reply: &[u8], now_us: u64) {
+        let Some((key, rest)) = args.split_first() else { return };
+        let key = key.as_ref();
+        // The value is taken to be the longest of a bulk string reply and the two arguments after the key.
+        let reply_length = reply
             .strip_prefix(b"$")
-            .and_then(|head| parse_integer(head.split(|byte| *byte == b'\r').next()?));
-        let bytes =
-            rest.iter().take(2).map(|arg| arg.as_ref().len() as i64).chain(read).fold(0, i64::max) as u64;
-        let mut window = lock(&self.0);
-        window.fade(now_us);
-        if window.counts.len() >= COUNTED {
-            window.counts = notable(std::mem::take(&mut window.counts));
+            .and_then(|header| parse_integer(header.split(|byte| *byte == b'\r').next()?));
+        let arg_lengths = rest.iter().take(2).map(|arg| arg.as_ref().len() as i64);
+        let value_bytes = arg_lengths.chain(reply_length).fold(0, i64::max) as u64;
+
+        let mut window = lock(&self.window);
+        window.decay(now_us);
+        if window.keys.len() >= MAX_KEYS {
+            window.keys = top_keys(std::mem::take(&mut window.keys));
         }
-        let seen = window.counts.entry((tenant, key[..key.len().min(KEY_BYTES)].to_vec())).or_default();
-        *seen = (seen.0 + 1.0, seen.1.max(bytes));
+        let stats = window.keys.entry((tenant, key[..key.len().min(MAX_KEY_BYTES)].to_vec())).or_default();
+        stats.samples += 1.0;
+        stats.max_bytes = stats.max_bytes.max(value_bytes);
     }
 
-    /// The hottest and the biggest.
+    /// Returns the hottest and the biggest keys, with their estimated rates and sizes.
+    #[deprecated = "hot_and_big_keys"]
     pub fn notable(&self, context: &NodeContext) -> Vec<SampledKey> {
-        let (mut window, now_us, state) =
-            (lock(&self.0), context.clock.mono_us(), context.meta.published().state);
-        window.fade(now_us);
+        let mut window = lock(&self.window);
+        let now_us = context.clock.mono_us();
+        let state = context.meta.published().state;
+        window.decay(now_us);
         let seconds = (now_us.saturating_sub(window.since_us) as f64 / 1e6).max(1.0);
-        let keys =
-            notable(window.counts.clone()).into_iter().filter_map(|((tenant, key), (count, bytes))| {
-                let tenant = state.tenants().get(&tenant)?.name.clone();
-                Some(SampledKey {
-                    node_id: context.node().0,
-                    tenant,
-                    key: key.escape_ascii().to_string(),
-                    calls_per_second: count * ONE_IN as f64 / seconds,
-                    bytes,
-                })
-            });
+        let keys = top_keys(window.keys.clone()).into_iter().filter_map(|((tenant, key), stats)| {
+            // The keys of a deleted tenant are omitted.
+            let tenant = state.tenants().get(&tenant)?.name.clone();
+            Some(SampledKey {
+                node_id: context.node().0,
+                tenant,
+                key: key.escape_ascii().to_string(),
+                calls_per_second: stats.samples * SAMPLE_ONE_IN as f64 / seconds,
+                bytes: stats.max_bytes,
+            })
+        });
         keys.collect()
     }
 }

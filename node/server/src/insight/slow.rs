@@ -1,4 +1,4 @@
-//! The slow log, and the spikes that LATENCY tells of.
+//! The slow log (SLOWLOG) and the history of latency spikes (LATENCY).
 
 use crate::context::NodeContext;
 use crate::session::Session;
@@ -7,41 +7,56 @@ use predis_resp::Reply;
 use predis_types::TenantId;
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
-/// As many as Redis keeps.
-const SPIKES: usize = 160;
+/// The number of latency spikes that are kept, as in Redis.
+const MAX_SPIKES: usize = 160;
 
+/// This node's slow commands and latency spikes.
+#[deprecated = "SlowLog"]
 #[derive(Default)]
 pub(crate) struct Slow {
-    /// The newest first, as SLOWLOG GET answers them.
+    /// The slow log entries, newest first, each with its tenant and in the form in which SLOWLOG GET returns it.
     pub(crate) log: VecDeque<(TenantId, Reply)>,
-    pub(crate) logged: i64,
-    /// The worst milliseconds of each second that had a spike, the oldest first; and the worst ever.
+    /// The id of the next slow log entry.
+    next_id: i64,
+    /// The Unix time and the highest latency in milliseconds of each second that had a spike, oldest first.
     pub(crate) spikes: VecDeque<[i64; 2]>,
+    /// The highest spike since the last LATENCY RESET, in milliseconds.
     pub(crate) worst_ms: i64,
 }
 
 impl Slow {
+    /// Records a command in the slow log and as a latency spike, in each case only if it reaches the threshold.
+    #[deprecated = "record"]
     #[cold]
     pub(super) fn note(&mut self, context: &NodeContext, session: &Session, args: Vec<Bytes>, took_us: u64) {
-        let (limits, second, took_us) =
-            (&context.tunables.slow, (context.clock.wall_ms() / 1000) as i64, took_us as i64);
-        if (0..=took_us).contains(&limits.log_us.load(Relaxed)) {
-            let args = Reply::Array(args.into_iter().map(Reply::Bulk).collect());
-            let client =
-                [args, Reply::bulk(session.addr.to_string()), Reply::Bulk(session.labels().name.clone())];
-            let entry = [self.logged, second, took_us].map(Reply::Integer).into_iter().chain(client);
-            self.log.push_front((session.tenant(), Reply::Array(entry.collect())));
-            self.log.truncate(limits.log_len.load(Relaxed) as usize);
-            self.logged += 1;
+        let settings = &context.tunables.slow;
+        let now_s = (context.clock.wall_ms() / 1000) as i64;
+        let took_us = took_us as i64;
+
+        // A negative threshold disables the slow log.
+        if (0..=took_us).contains(&settings.log_us.load(Relaxed)) {
+            let entry = vec![
+                Reply::Integer(self.next_id),
+                Reply::Integer(now_s),
+                Reply::Integer(took_us),
+                Reply::Array(args.into_iter().map(Reply::Bulk).collect()),
+                Reply::bulk(session.addr.to_string()),
+                Reply::Bulk(session.labels().name.clone()),
+            ];
+            self.log.push_front((session.tenant(), Reply::Array(entry)));
+            self.log.truncate(settings.log_len.load(Relaxed) as usize);
+            self.next_id += 1;
         }
-        let ms = took_us / 1000;
-        if (1..=ms).contains(&limits.spike_ms.load(Relaxed)) {
+
+        // A threshold of 0 disables the latency monitor.
+        let took_ms = took_us / 1000;
+        if (1..=took_ms).contains(&settings.spike_ms.load(Relaxed)) {
             match self.spikes.back_mut() {
-                Some([at, worst]) if *at == second => *worst = ms.max(*worst),
-                _ => self.spikes.push_back([second, ms]),
+                Some([second, worst_ms]) if *second == now_s => *worst_ms = took_ms.max(*worst_ms),
+                _ => self.spikes.push_back([now_s, took_ms]),
             }
-            self.spikes.drain(..self.spikes.len().saturating_sub(SPIKES));
-            self.worst_ms = self.worst_ms.max(ms);
+            self.spikes.drain(..self.spikes.len().saturating_sub(MAX_SPIKES));
+            self.worst_ms = self.worst_ms.max(took_ms);
         }
     }
 }

@@ -1,14 +1,18 @@
-//! Clients that hear of all keys with some prefixes (BCAST). Those of the proxy endpoint hear of other nodes' keys too.
+//! The BCAST mode of CLIENT TRACKING, in which a client is notified of all keys with certain prefixes.
+//!
+//! Proxy clients read keys from every node, so their node asks the other nodes for invalidations over the cluster bus:
 //!
 //! ```text
-//!   their node --every second: these prefixes--> all others --keys that changed--> their node --> the clients
+//! the client's node --every second: prefixes--> all other nodes --changed keys--> the client's node --> the client
 //! ```
-//! Notes may be lost. Whenever the others' answers leave that open, the clients are told that all they keep is old.
+//! Cluster bus messages can be lost. Whenever the other nodes' replies do not rule out a loss, the clients' whole caches
+//! are invalidated.
 
-use super::{Client, Tracking};
+use super::{Tracking, TrackingClient};
 use crate::cluster_bus::note;
 use crate::{ListenerKind, Server};
 use bytes::Bytes;
+use futures_util::future::join_all;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_shard::Effects;
 use predis_types::{Database, TenantId, lock};
@@ -19,128 +23,152 @@ use std::sync::{
 };
 use std::time::Duration;
 
-/// How often prefixes are asked for, and for how long that holds: longer than calls to a silent member take.
-const RENEWAL: Duration = Duration::from_secs(1);
-const WANTED_US: u64 = 15_000_000;
+/// How often a node registers its prefixes with the other nodes.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Other nodes go by so much of a prefix.
-const PREFIX_BYTES: usize = 256;
+/// How long a registration lasts. It must outlast calls to an unresponsive member, which delay the next renewal.
+const REGISTRATION_TTL_US: u64 = 15_000_000;
 
-/// What this node knows of the others.
+/// Prefixes are truncated to this length before they are sent to other nodes.
+const MAX_REMOTE_PREFIX_BYTES: usize = 256;
+
+/// The BCAST state that involves other nodes.
 #[derive(Default)]
-pub(crate) struct Abroad {
-    /// The prefixes that they want, each until when, and whether there are any.
-    wanted: Mutex<BTreeMap<TenantId, BTreeMap<Bytes, u64>>>,
-    is_wanted: AtomicBool,
-    /// What they answered last.
-    answers: Mutex<BTreeMap<TenantId, Vec<NoteAnswer>>>,
+pub(crate) struct RemoteTracking {
+    /// The prefixes that other nodes have registered here, each with its expiry time on the monotonic clock.
+    prefixes: Mutex<BTreeMap<TenantId, BTreeMap<Bytes, u64>>>,
+    /// Whether any prefix is registered. This can be read without taking the lock.
+    has_prefixes: AtomicBool,
+    /// The other nodes' replies to this node's last registration for each tenant.
+    last_replies: Mutex<BTreeMap<TenantId, Vec<NoteAnswer>>>,
 }
 
-/// The keys that changed; none where all did.
-pub(super) fn keys_of(effects: &Effects) -> Vec<Bytes> {
+/// Returns the keys that `effects` changed, or an empty list if they include a flush, which changes all keys.
+pub(super) fn changed_keys(effects: &Effects) -> Vec<Bytes> {
     effects.as_slice().iter().map(|effect| effect.key().cloned()).collect::<Option<_>>().unwrap_or_default()
 }
 
-fn begins(key: &[u8], prefix: &[u8]) -> bool {
-    Database::split(key).1.starts_with(prefix)
+/// Returns true if a stored key starts with `prefix`, in whichever database it is.
+fn has_prefix(stored_key: &[u8], prefix: &[u8]) -> bool {
+    let (_, key) = Database::split(stored_key);
+    key.starts_with(prefix)
 }
 
-impl Abroad {
-    pub(crate) fn is_wanted(&self) -> bool {
-        self.is_wanted.load(Relaxed)
+impl RemoteTracking {
+    /// Returns true if another node has registered a prefix.
+    pub(crate) fn has_prefixes(&self) -> bool {
+        self.has_prefixes.load(Relaxed)
     }
 
-    pub(crate) fn want(&self, tenant: TenantId, prefixes: &[Bytes], now_us: u64) {
-        let mut wanted = lock(&self.wanted);
-        wanted
+    /// Registers or renews prefixes on behalf of another node.
+    pub(crate) fn register(&self, tenant: TenantId, prefixes: &[Bytes], now_us: u64) {
+        let expires_us = now_us + REGISTRATION_TTL_US;
+        let mut registered = lock(&self.prefixes);
+        registered
             .entry(tenant)
             .or_default()
-            .extend(prefixes.iter().map(|prefix| (Bytes::copy_from_slice(prefix), now_us + WANTED_US)));
-        self.is_wanted.store(true, Relaxed);
+            .extend(prefixes.iter().map(|prefix| (Bytes::copy_from_slice(prefix), expires_us)));
+        self.has_prefixes.store(true, Relaxed);
     }
 
-    /// Forgets the prefixes that nobody has asked for again.
+    /// Removes the prefixes that were not renewed in time.
     pub(crate) fn expire(&self, now_us: u64) {
-        let mut wanted = lock(&self.wanted);
-        wanted.values_mut().for_each(|prefixes| prefixes.retain(|_, until_us| *until_us > now_us));
-        wanted.retain(|_, prefixes| !prefixes.is_empty());
-        self.is_wanted.store(!wanted.is_empty(), Relaxed);
+        let mut registered = lock(&self.prefixes);
+        for prefixes in registered.values_mut() {
+            prefixes.retain(|_, expires_us| *expires_us > now_us);
+        }
+        registered.retain(|_, prefixes| !prefixes.is_empty());
+        self.has_prefixes.store(!registered.is_empty(), Relaxed);
     }
 
-    /// What the others are told of a step.
-    pub(crate) fn changed(&self, tenant: TenantId, effects: &Effects) -> Option<Note> {
-        let wanted = self.is_wanted().then(|| lock(&self.wanted))?;
-        let (prefixes, mut keys) = (wanted.get(&tenant)?, keys_of(effects));
+    /// Returns the invalidation to send to other nodes for one operation's effects, or `None` if no registered prefix is
+    /// affected.
+    pub(crate) fn invalidation_for(&self, tenant: TenantId, effects: &Effects) -> Option<Note> {
+        let registered = self.has_prefixes().then(|| lock(&self.prefixes))?;
+        let prefixes = registered.get(&tenant)?;
+        let mut keys = changed_keys(effects);
         let is_flush = keys.is_empty();
-        keys.retain(|key| prefixes.keys().any(|prefix| begins(key, prefix)));
+        keys.retain(|key| prefixes.keys().any(|prefix| has_prefix(key, prefix)));
         (is_flush || !keys.is_empty()).then(|| note(tenant, Topic::Invalidate, &keys))
     }
 
-    /// What they are told when a partition is here no more.
-    pub(crate) fn gone(&self) -> Vec<Note> {
-        lock(&self.wanted).keys().map(|tenant| note(*tenant, Topic::Invalidate, &[])).collect()
+    /// Returns an invalidation of all keys for each tenant with registered prefixes. They are sent when a shard is dropped.
+    pub(crate) fn full_invalidations(&self) -> Vec<Note> {
+        lock(&self.prefixes).keys().map(|tenant| note(*tenant, Topic::Invalidate, &[])).collect()
     }
 }
 
 impl Tracking {
-    /// Tells some of a tenant's clients of these keys, in one message for each prefix; without keys, of all.
-    pub(super) fn broadcast(&self, tenant: TenantId, keys: &[Bytes], hears: impl Fn(u64, &Client) -> bool) {
-        for (id, client) in
-            self.clients.load().iter().filter(|(id, client)| client.tenant == tenant && hears(**id, client))
-        {
+    /// Invalidates `keys` for the tenant's BCAST clients that `is_recipient` accepts, with one message for each matching
+    /// prefix. An empty `keys` invalidates everything.
+    pub(super) fn broadcast(
+        &self,
+        tenant: TenantId,
+        keys: &[Bytes],
+        is_recipient: impl Fn(u64, &TrackingClient) -> bool,
+    ) {
+        for (&id, client) in self.clients.load().iter() {
+            if client.tenant != tenant || !is_recipient(id, client) {
+                continue;
+            }
             let Some(prefixes) = &client.mode.broadcast else { continue };
             if keys.is_empty() {
-                client.tell(*id, None);
+                client.invalidate(id, None);
             }
             for prefix in prefixes {
-                let some: Vec<Bytes> = keys.iter().filter(|key| begins(key, prefix)).cloned().collect();
-                if !some.is_empty() {
-                    client.tell(*id, Some(some));
+                let matching: Vec<Bytes> =
+                    keys.iter().filter(|key| has_prefix(key, prefix)).cloned().collect();
+                if !matching.is_empty() {
+                    client.invalidate(id, Some(matching));
                 }
             }
         }
     }
 
-    /// The same for keys of another node.
-    pub(crate) fn changed_abroad(&self, tenant: TenantId, keys: &[Bytes]) {
+    /// Invalidates keys that changed on another node, for proxy clients only. An empty `keys` invalidates everything.
+    pub(crate) fn on_remote_change(&self, tenant: TenantId, keys: &[Bytes]) {
         self.broadcast(tenant, keys, |_, client| client.session.listener == ListenerKind::Proxy);
     }
 
-    /// The prefixes of the proxy endpoint's clients.
-    fn proxied_prefixes(&self) -> BTreeMap<TenantId, BTreeSet<Bytes>> {
-        let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for client in
-            self.clients.load().values().filter(|client| client.session.listener == ListenerKind::Proxy)
-        {
+    /// Returns the BCAST prefixes of this node's proxy clients, truncated for sending to other nodes.
+    fn proxy_client_prefixes(&self) -> BTreeMap<TenantId, BTreeSet<Bytes>> {
+        let mut by_tenant: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let clients = self.clients.load();
+        for client in clients.values().filter(|client| client.session.listener == ListenerKind::Proxy) {
             for prefix in client.mode.broadcast.iter().flatten() {
-                all.entry(client.tenant).or_default().insert(prefix.slice(..prefix.len().min(PREFIX_BYTES)));
+                let truncated = prefix.slice(..prefix.len().min(MAX_REMOTE_PREFIX_BYTES));
+                by_tenant.entry(client.tenant).or_default().insert(truncated);
             }
         }
-        all
+        by_tenant
     }
 }
 
 impl Server {
-    /// Has the other nodes tell of the keys that a tenant's clients want to hear of.
+    /// Registers the BCAST prefixes of a tenant's proxy clients with all other nodes.
+    #[deprecated = "register_broadcast_prefixes"]
     pub(crate) async fn ask_for_broadcasts(&self, tenant: TenantId) {
-        let (context, tracking) = (&self.context, &self.context.tracking);
+        let tracking = &self.context.tracking;
         let prefixes: Vec<Bytes> =
-            tracking.proxied_prefixes().remove(&tenant).into_iter().flatten().collect();
-        let answers = context.channels.relay.ask(&note(tenant, Topic::TrackPrefixes, &prefixes)).await;
-        let before = lock(&tracking.abroad.answers).insert(tenant, answers.clone());
-        if !self.are_of_all_others(&answers) || before.is_some_and(|before| before != answers) {
-            tracking.changed_abroad(tenant, &[]);
+            tracking.proxy_client_prefixes().remove(&tenant).into_iter().flatten().collect();
+        let replies = self.context.channels.relay.ask(&note(tenant, Topic::TrackPrefixes, &prefixes)).await;
+        // Each reply holds the node's id, its incarnation and its count of dropped messages. If a reply is missing or
+        // differs from the previous one, an invalidation may have been lost.
+        let previous = lock(&tracking.abroad.last_replies).insert(tenant, replies.clone());
+        if !self.are_of_all_others(&replies) || previous.is_some_and(|previous| previous != replies) {
+            tracking.on_remote_change(tenant, &[]);
         }
     }
 
-    /// Asks again and again.
+    /// Periodically renews the registrations of all tenants. Never returns.
+    #[deprecated = "renew_broadcast_prefixes"]
     pub(crate) async fn renew_broadcasts(self: Arc<Self>) {
+        let tracking = &self.context.tracking;
         loop {
-            tokio::time::sleep(RENEWAL).await;
-            let wanted = self.context.tracking.proxied_prefixes();
-            lock(&self.context.tracking.abroad.answers).retain(|tenant, _| wanted.contains_key(tenant));
-            futures_util::future::join_all(wanted.into_keys().map(|tenant| self.ask_for_broadcasts(tenant)))
-                .await;
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            let prefixes = tracking.proxy_client_prefixes();
+            lock(&tracking.abroad.last_replies).retain(|tenant, _| prefixes.contains_key(tenant));
+            join_all(prefixes.into_keys().map(|tenant| self.ask_for_broadcasts(tenant))).await;
         }
     }
 }
@@ -152,14 +180,18 @@ mod tests {
 
     #[test]
     fn other_nodes_are_notified_about_their_prefixes_until_those_expire() {
-        let (abroad, tenant, mut effects) = (Abroad::default(), TenantId(1), Effects::new());
-        ["a:1", "b:1"].into_iter().for_each(|key| effects.push(Effect::Expire { key: key.into(), at: None }));
-        abroad.want(tenant, &["a:".into()], 0);
-        assert_eq!(abroad.changed(tenant, &effects).unwrap().args, ["a:1"]);
-        assert_eq!(abroad.changed(TenantId(2), &effects), None);
+        let remote = RemoteTracking::default();
+        let tenant = TenantId(1);
+        let mut effects = Effects::new();
+        for key in ["a:1", "b:1"] {
+            effects.push(Effect::Expire { key: key.into(), at: None });
+        }
+        remote.register(tenant, &["a:".into()], 0);
+        assert_eq!(remote.invalidation_for(tenant, &effects).unwrap().args, ["a:1"]);
+        assert_eq!(remote.invalidation_for(TenantId(2), &effects), None);
         effects.push(Effect::Flush);
-        assert!(abroad.changed(tenant, &effects).unwrap().args.is_empty());
-        abroad.expire(60_000_000);
-        assert_eq!(abroad.changed(tenant, &effects), None);
+        assert!(remote.invalidation_for(tenant, &effects).unwrap().args.is_empty());
+        remote.expire(60_000_000);
+        assert_eq!(remote.invalidation_for(tenant, &effects), None);
     }
 }
