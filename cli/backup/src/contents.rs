@@ -114,7 +114,7 @@ impl<R: Read> Contents<R> {
         let first = frames.next()?.ok_or(Damage::Truncated(crate::frame::PREFIX_BYTES))?;
         let header = Some(&first).filter(|frame| frame.kind == Kind::Header);
         let header = header.and_then(|frame| Header::decode(&frame.payload));
-        let header = header.ok_or(Damage::Frame { at: first.at, rule: "is no header" })?;
+        let header = header.ok_or(Damage::Frame { at: first.at, rule: "is not a valid header" })?;
         Ok(Contents { frames, header, seen: Trailer::default(), changes_at: None, trailer: None })
     }
 
@@ -147,25 +147,25 @@ impl<R: Read> Contents<R> {
         }
         let damaged = |rule| Damage::Frame { at, rule };
         match kind {
-            Kind::Header => Err(damaged("is another header")),
-            Kind::Page if self.seen.changes > 0 => Err(damaged("is a page behind changes")),
+            Kind::Header => Err(damaged("is a second header")),
+            Kind::Page if self.seen.changes > 0 => Err(damaged("is a page of keys after the first change")),
             Kind::Page => {
-                let page = page_of(payload).ok_or_else(|| damaged("is no page of keys"))?;
+                let page = page_of(payload).ok_or_else(|| damaged("is not a valid page of keys"))?;
                 self.seen.pages += 1;
                 self.seen.keys += page.effects.len() as u64;
                 Ok(Some(Item::Page(page)))
             }
             Kind::Change => {
-                let change = changes_of(payload).ok_or_else(|| damaged("is no change"))?;
+                let change = changes_of(payload).ok_or_else(|| damaged("is not a valid change"))?;
                 self.seen.changes += 1;
                 self.changes_at.get_or_insert(at);
                 Ok(Some(Item::Change(change)))
             }
             Kind::Trailer => {
-                let trailer = Trailer::decode(&payload).ok_or_else(|| damaged("is no trailer"))?;
+                let trailer = Trailer::decode(&payload).ok_or_else(|| damaged("is not a valid trailer"))?;
                 let Trailer { epoch, sequence, .. } = trailer;
                 if trailer != (Trailer { epoch, sequence, ..self.seen }) {
-                    return Err(damaged("counts other frames than there are"));
+                    return Err(damaged("is a trailer whose counts do not match the file"));
                 }
                 self.trailer = Some(trailer);
                 self.next()

@@ -27,7 +27,7 @@ use std::{
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// There is something in the directory.
-    #[error("{} is not empty{}: name a directory that is empty, or does not exist", path.display(), what)]
+    #[error("{} is not empty{}: choose an empty or new directory", path.display(), what)]
     NotEmpty {
         /// The directory.
         path: PathBuf,
@@ -35,7 +35,7 @@ pub enum CreateError {
         what: &'static str,
     },
     /// Others could read what is written there.
-    #[error("{} is open to others (mode {mode:o}): it must be for its owner alone (chmod 700)", path.display())]
+    #[error("{} is accessible to other users (mode {mode:o}): restrict it with chmod 700", path.display())]
     Open {
         /// The directory.
         path: PathBuf,
@@ -51,7 +51,7 @@ pub enum CreateError {
         error: io::Error,
     },
     /// What the cluster sent is nothing that can be kept.
-    #[error("partition {partition}: the node sent what is no {what}: is it of a newer version?")]
+    #[error("partition {partition}: the node sent an unsupported {what}; it may run a newer version")]
     Unknown {
         /// Of which partition.
         partition: u16,
@@ -60,7 +60,7 @@ pub enum CreateError {
     },
     /// Keys of a tenant that the index would not name.
     #[error(
-        "there are keys of tenant {0}, which was made and removed while the backup was made: make it again"
+        "the backup contains keys of tenant {0}, which was created and removed while it ran: run the backup again"
     )]
     Tenant(u32),
 }
@@ -101,7 +101,7 @@ impl Create {
         };
         if fs::read_dir(directory).map_err(failed)?.next().is_some() {
             let is_backup = directory.join(INDEX).exists();
-            let what = if is_backup { ", it holds a backup" } else { "" };
+            let what = if is_backup { " (it contains a backup)" } else { "" };
             return Err(CreateError::NotEmpty { path: directory.to_owned(), what });
         }
         let mode = fs::metadata(directory).map_err(failed)?.permissions().mode() & 0o777;
@@ -245,7 +245,7 @@ impl PartitionFile {
     }
 
     fn frame(&mut self, kind: Kind, payload: &[u8]) -> Result<(), CreateError> {
-        let head = head(kind, payload).ok_or_else(|| self.unknown("frame that can be kept"))?;
+        let head = head(kind, payload).ok_or_else(|| self.unknown("frame"))?;
         self.put(&head)?;
         self.put(payload)
     }

@@ -9,16 +9,16 @@ pub enum Damage {
     #[error("cannot be read: {0}")]
     Read(#[from] std::io::Error),
     /// It begins otherwise.
-    #[error("is not a file of a Predis backup")]
+    #[error("is not a Predis backup file")]
     NotABackup,
     /// A newer program wrote it.
-    #[error("is of format {0}, and this program reads up to {FORMAT}: upgrade it")]
+    #[error("has format version {0}, but this release reads only up to {FORMAT}: upgrade predis")]
     Newer(u32),
     /// It ends too early.
-    #[error("ends in the middle, at byte {0}")]
+    #[error("is truncated at byte {0}")]
     Truncated(u64),
     /// Something goes on behind its end.
-    #[error("goes on behind its end, at byte {0}")]
+    #[error("has unexpected data after its end, at byte {0}")]
     GoesOn(u64),
     /// A frame is not what was written.
     #[error("is damaged: the frame at byte {0} fails its checksum")]
@@ -48,7 +48,7 @@ pub enum Damage {
         expected: String,
     },
     /// What it says of itself is not what the index says.
-    #[error("is of {found}, the index says {expected}")]
+    #[error("contains {found}, but the index says {expected}")]
     Foreign {
         /// By the file.
         found: String,

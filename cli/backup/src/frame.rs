@@ -125,7 +125,7 @@ impl<R: Read> Frames<R> {
         };
         let length = number(&named[1..]);
         if length > MAX_PAYLOAD_BYTES {
-            return Err(damaged("is longer than one can be"));
+            return Err(damaged("exceeds the maximum frame size"));
         }
         let payload = self.read(u64::from(length))?;
         if payload.len() < length as usize {
@@ -134,7 +134,7 @@ impl<R: Read> Frames<R> {
         if checksum(named, &payload) != number(sum) {
             return Err(Damage::Checksum(at));
         }
-        let kind = Kind::of(named[0]).ok_or_else(|| damaged("is of no kind that there is"))?;
+        let kind = Kind::of(named[0]).ok_or_else(|| damaged("has an unknown type"))?;
         Ok(Some(Frame { kind, at, payload: payload.into() }))
     }
 

@@ -109,7 +109,9 @@ impl Index {
         let damaged = |error: serde_json::Error| format!("is damaged: {error}");
         let Format { format } = serde_json::from_slice(bytes).map_err(damaged)?;
         if format > FORMAT {
-            return Err(format!("is of format {format}, and this program reads up to {FORMAT}: upgrade it"));
+            return Err(format!(
+                "has format version {format}, but this release reads only up to {FORMAT}: upgrade predis"
+            ));
         }
         let index: Index = serde_json::from_slice(bytes).map_err(damaged)?;
         if index.sum().map_err(damaged)? != index.checksum {
@@ -122,15 +124,15 @@ impl Index {
     fn check(&self) -> Result<(), String> {
         let count = self.partition_count;
         if self.files.len() != usize::from(count.get()) {
-            return Err(format!("names {} files for {} partitions", self.files.len(), count.get()));
+            return Err(format!("lists {} files for {} partitions", self.files.len(), count.get()));
         }
         for (file, partition) in self.files.iter().zip(count.iter()) {
             if (file.partition, file.name.as_str()) != (partition.0, &file_name(partition.0)) {
-                return Err(format!("names {:?} where the file of partition {partition} must be", file.name));
+                return Err(format!("lists {:?} in place of the file of partition {partition}", file.name));
             }
         }
         if !self.tenants.is_sorted_by(|one, next| one.id < next.id) {
-            return Err("names tenants that are not in the order of their ids".to_owned());
+            return Err("lists tenants that are not sorted by ID".to_owned());
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use crate::{
     fate::Fates,
     frame::{Frame, Frames, Kind},
 };
+use predis_proto::admin::Placement;
 use predis_types::{PartitionId, hex, key_slot};
 use sha2::{Digest, Sha256};
 use std::{
@@ -24,7 +25,7 @@ const MAX_INDEX_BYTES: u64 = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// There is no index.
-    #[error("{} is not a backup: it has no {INDEX}; one that was not finished has none", .0.display())]
+    #[error("{} is not a backup, or is an unfinished one: it has no {INDEX}", .0.display())]
     NotABackup(PathBuf),
     /// The index cannot be used.
     #[error("{} {reason}", path.display())]
@@ -146,15 +147,15 @@ impl Backup {
     fn check_item(&self, file: &FileEntry, item: &Item) -> Result<(), Damage> {
         let (Item::Page(change) | Item::Change(change)) = item;
         let Some(tenant) = self.index.tenant(change.tenant) else {
-            let found = format!("tenant {} among others", change.tenant);
-            return Err(Damage::Foreign { found, expected: "none of that number".to_owned() });
+            let found = format!("keys of tenant {}", change.tenant);
+            return Err(Damage::Foreign { found, expected: "there is no such tenant".to_owned() });
         };
         let Item::Page(page) = item else { return Ok(()) };
         let count = self.index.partition_count;
         let stray = |key: &[u8]| count.partition_of(key_slot(key)) != PartitionId(file.partition);
         let mut sets = page.effects.iter().filter_map(|effect| set_of(effect.clone()));
-        if tenant.placement == "spread" && sets.any(|set| stray(&set.key)) {
-            let found = format!("another partition than {}, by one of its keys", file.partition);
+        if Placement::from_wire(&tenant.placement) == Placement::Spread && sets.any(|set| stray(&set.key)) {
+            let found = format!("a key that does not belong to partition {}", file.partition);
             return Err(Damage::Foreign { found, expected: format!("partition {}", file.partition) });
         }
         Ok(())
@@ -223,7 +224,7 @@ impl Keys {
                 match frames.next()? {
                     Some(Frame { kind: Kind::Change, at, payload }) => {
                         let change = changes_of(payload);
-                        fates.add(change.ok_or(Damage::Frame { at, rule: "is no change" })?);
+                        fates.add(change.ok_or(Damage::Frame { at, rule: "is not a valid change" })?);
                     }
                     Some(Frame { kind: Kind::Trailer, .. }) => break,
                     // It was whole when it was checked.

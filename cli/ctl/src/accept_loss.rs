@@ -1,4 +1,4 @@
-//! `predis ctl cluster accept-loss`: partitions stop waiting for their last holders. Without `--yes` it is a dry run.
+//! `predis ctl cluster accept-loss`: ends the wait of partitions that have no in-sync replica. Dry run without `--yes`.
 
 use super::{answer::Answer, session::Session};
 use clap::Args;
@@ -7,13 +7,13 @@ use predis_proto::admin::{AcceptLossReply, AcceptLossRequest, cluster_client::Cl
 use serde_json::json;
 
 #[derive(Debug, Args)]
-pub(super) struct AcceptLossArgs {
-    /// Do it. Without this, only show what would happen.
+pub(crate) struct AcceptLossArgs {
+    /// Accept the loss. Without this flag, only show what would happen.
     #[arg(long)]
     yes: bool,
 }
 
-pub(super) async fn run(session: &Session, args: &AcceptLossArgs) -> Result<Answer, Failure> {
+pub(crate) async fn run(session: &Session, args: &AcceptLossArgs) -> Result<Answer, Failure> {
     let request = AcceptLossRequest { dry_run: !args.yes, confirm: args.yes };
     let accepted = ClusterClient::new(session.channel.clone()).accept_loss(request).await;
     let AcceptLossReply { complete, outdated, empty } =
@@ -33,7 +33,10 @@ pub(super) async fn run(session: &Session, args: &AcceptLossArgs) -> Result<Answ
     if lines.is_empty() {
         lines.push("no partition is waiting".to_owned());
     } else if !args.yes {
-        lines.push("add --yes to do it; what only the absent nodes have is then lost for good".to_owned());
+        lines.push(
+            "add --yes to proceed; writes that only the absent nodes have are then lost permanently"
+                .to_owned(),
+        );
     }
     Ok(Answer::new(lines.join("\n"), json))
 }

@@ -1,17 +1,17 @@
-//! What a command answers: the same for people and for programs.
+//! The output of a command, as text and as JSON.
 
 use serde_json::Value;
 
-/// An answer in both forms.
+/// The output of a command in both forms. `--json` selects which one is printed.
 pub struct Answer {
-    /// For people.
+    /// The human-readable form.
     pub text: String,
-    /// For programs: names of fields stay as they are.
+    /// The machine-readable form. Its field names are stable.
     pub json: Value,
 }
 
 impl Answer {
-    /// An answer.
+    /// Creates the output from its two forms.
     pub fn new(text: impl Into<String>, json: Value) -> Answer {
         Answer { text: text.into(), json }
     }

@@ -1,4 +1,4 @@
-//! `predis ctl audit`: what was agreed on, and what the asked node refused.
+//! `predis ctl audit`: changes to the cluster metadata, and requests that the contacted node denied.
 
 use super::{answer::Answer, events, session::Session, table, time::utc};
 use clap::Args;
@@ -6,23 +6,23 @@ use predis_cli_common::failure::Failure;
 use predis_proto::admin::{ListAuditRequest, Refusal, audit_client::AuditClient};
 use serde_json::{Value, json};
 
-/// The newest agreed changes, and what the asked node refused.
+/// Show recent changes to the cluster metadata, and requests that the contacted node denied.
 #[derive(Debug, Args)]
-pub(super) struct AuditArgs {
-    /// The most entries of each kind.
+pub(crate) struct AuditArgs {
+    /// Maximum number of changes to show, and of denied requests.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &AuditArgs) -> Result<Answer, Failure> {
+/// Fetches and formats the audit log.
+pub(crate) async fn run(session: &Session, args: &AuditArgs) -> Result<Answer, Failure> {
     let asked = AuditClient::new(session.channel.clone()).list(ListAuditRequest { limit: args.limit }).await;
     let reply = asked.map_err(|status| session.failure(&status))?.into_inner();
     let head = ["INDEX", "TIME", "ACTOR", "ACTION", "SUBJECT"];
     let changes = table::render(&head, &reply.changes.iter().map(events::row).collect::<Vec<_>>());
-    let head = ["ID", "LAST", "REASON", "WHERE", "WHAT", "USER", "CLIENT", "COUNT"];
+    let head = ["ID", "LAST SEEN", "REASON", "LISTENER", "COMMAND", "USER", "CLIENT", "COUNT"];
     let refusals = table::render(&head, &reply.refusals.iter().map(row).collect::<Vec<_>>());
-    let text = format!("{changes}\n\nrefused by node {}:\n{refusals}", reply.node_id);
+    let text = format!("{changes}\n\ndenied by node {}:\n{refusals}", reply.node_id);
     let json = json!({
         "node_id": reply.node_id,
         "changes": reply.changes.iter().map(events::json).collect::<Vec<_>>(),

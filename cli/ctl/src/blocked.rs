@@ -1,11 +1,11 @@
-//! What keeps a cluster from settling, in words that say how to end it: partitions that wait, and moves that do not fit.
+//! Describes what keeps a cluster from settling, with the remedy: waiting partitions, and moves that lack memory.
 
-use predis_proto::admin::{StatusReply, Wait};
+use predis_proto::admin::{StatusReply, Wait, WaitReason};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// As `1 partition` or `3 partitions`.
-pub(super) fn partitions(count: usize) -> String {
+/// Formats a count as `1 partition` or `3 partitions`.
+pub(crate) fn partitions(count: usize) -> String {
     format!("{count} partition{}", if count == 1 { "" } else { "s" })
 }
 
@@ -17,35 +17,49 @@ fn names(status: &StatusReply, ids: impl IntoIterator<Item = u64>) -> String {
     ids.into_iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-/// What some partitions wait for, and how the wait ends.
-pub(super) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
+/// Returns two lines: what the partitions wait for, and how to end the wait.
+pub(crate) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
     let (count, nodes) = (partitions(wait.partitions.len()), names(status, wait.nodes.iter().copied()));
     let accept = "`predis ctl cluster accept-loss`";
-    match (wait.reason.as_str(), wait.remaining_ms) {
-        ("loading", _) => {
-            [format!("{count} for {nodes} to load saved keys"), "this ends by itself".to_owned()]
+    match (wait.reason(), wait.remaining_ms) {
+        (WaitReason::Loading, _) => {
+            [format!("{count} for {nodes} to load saved keys"), "no action is needed".to_owned()]
         }
-        ("operator", _) => [
+        (WaitReason::Operator, _) => [
             format!("{count} for a decision: only out-of-date replicas are left, on {nodes}"),
             format!("{accept} resumes from them"),
         ],
         (_, Some(ms)) => [
             format!("{count} for {nodes}, which may still have the data; {} s left", ms.div_ceil(1000)),
-            format!("bring back what is down, or end the wait now with {accept}"),
+            format!("restart the nodes that are down, or end the wait now with {accept}"),
         ],
         (_, None) => [
             format!("{count} for {nodes}, which may still have the data; no time limit"),
-            format!("bring back what is down, or end the wait with {accept}"),
+            format!("restart the nodes that are down, or end the wait with {accept}"),
         ],
     }
 }
 
-pub(super) fn wait_json(wait: &Wait) -> Value {
+/// Returns advice for an operator who cannot forget `node` because partitions wait for its data. `None` if none do.
+pub(crate) fn forget_hint(status: &StatusReply, node: u64) -> Option<String> {
+    let waits =
+        status.waits.iter().filter(|wait| wait.reason() == WaitReason::Holder && wait.nodes.contains(&node));
+    let count: usize = waits.map(|wait| wait.partitions.len()).sum();
+    (count > 0).then(|| {
+        format!(
+            "node {node} may still have the data of {}: restart the node, or give up its data with \
+             `predis ctl cluster accept-loss` and then forget it",
+            partitions(count)
+        )
+    })
+}
+
+pub(crate) fn wait_json(wait: &Wait) -> Value {
     json!({ "partitions": wait.partitions, "reason": wait.reason, "nodes": wait.nodes, "remaining_ms": wait.remaining_ms })
 }
 
-/// Which moves do not fit, and what helps; `None` if all do.
-pub(super) fn moves(status: &StatusReply) -> Option<[String; 2]> {
+/// Returns two lines: which moves lack memory on their destination, and the remedy. `None` if no move does.
+pub(crate) fn moves(status: &StatusReply) -> Option<[String; 2]> {
     let without_room = |partition: &predis_proto::admin::Partition| -> Vec<u64> {
         partition.copying.iter().filter(|copying| copying.no_room).map(|copying| copying.node_id).collect()
     };
@@ -63,4 +77,24 @@ pub(super) fn moves(status: &StatusReply) -> Option<[String; 2]> {
                 .to_owned(),
         ]
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forgetting_a_node_that_partitions_wait_for_points_to_accept_loss() {
+        let wait = |reason: WaitReason, node| Wait {
+            partitions: vec![1, 2],
+            reason: reason.to_string(),
+            nodes: vec![node],
+            remaining_ms: None,
+        };
+        let waits = vec![wait(WaitReason::Holder, 3), wait(WaitReason::Loading, 4)];
+        let status = StatusReply { waits, ..StatusReply::default() };
+        let hint = forget_hint(&status, 3).unwrap();
+        assert!(hint.contains("2 partitions") && hint.contains("cluster accept-loss"), "{hint}");
+        assert_eq!([forget_hint(&status, 4), forget_hint(&status, 5)], [None, None]);
+    }
 }

@@ -1,10 +1,12 @@
-//! `predis ctl cluster`: the cluster as a whole, and who its members are to be.
+//! `predis ctl cluster`: cluster status, membership changes and disaster recovery.
 
 use super::{
     accept_loss::{self, AcceptLossArgs},
     answer::Answer,
+    blocked,
     drain::{self, DrainArgs},
     events::WatchArgs,
+    examples,
     majority::{self, MajorityArgs},
     recover::{self, RecoverArgs},
     session::Session,
@@ -13,49 +15,69 @@ use super::{
 };
 use clap::Subcommand;
 use predis_cli_common::failure::Failure;
-use predis_proto::admin::{ForgetRequest, SetModeRequest, SetWeightRequest, cluster_client::ClusterClient};
+use predis_proto::admin::{
+    ForgetRequest, Mode, SetModeRequest, SetWeightRequest, cluster_client::ClusterClient,
+};
 use serde_json::json;
+use tonic::Code;
 
-/// The cluster as a whole. NODE is a member's name or id.
+/// Show the cluster's status, drain or remove nodes, and recover from failures.
 #[derive(Debug, Subcommand)]
-pub(super) enum ClusterCommand {
-    /// Nodes, partitions and who leads.
+pub(crate) enum ClusterCommand {
+    /// Show the nodes, the partitions and the Raft leader.
+    #[command(after_help = examples::CLUSTER_STATUS)]
     Status(StatusArgs),
-    /// What the cluster agrees on from now on, until Ctrl-C.
+    /// Stream changes to the cluster metadata until Ctrl-C.
     Watch(WatchArgs),
-    /// Wait until every partition is where it should be, with all its copies in sync.
+    /// Wait until rebalancing is complete and every replica is in sync.
+    #[command(after_help = examples::CLUSTER_WAIT)]
     Wait(WaitArgs),
-    /// Move a member's partitions away, once others have copies of them; it stays a member.
+    /// Move all partitions off a node. The node stays in the cluster.
+    ///
+    /// Each replica is removed only after another node has a replica to replace it. Undo with `activate`.
+    #[command(after_help = examples::CLUSTER_DRAIN)]
     Drain(DrainArgs),
-    /// Move a member's partitions away, then end its membership and its process.
+    /// Move all partitions off a node, then remove it from the cluster and stop its process.
+    #[command(after_help = examples::CLUSTER_LEAVE)]
     Leave(DrainArgs),
-    /// Call draining or leaving off, or have a member be given partitions again that ended again and again.
+    /// Let a node hold partitions again: cancel a drain or leave, or end a quarantine after repeated crashes.
     Activate {
-        /// A member's name or id.
+        /// The node's name or ID.
         node: String,
     },
-    /// Change a member's share of the partitions.
+    /// Set a node's weight, which determines its share of the partitions.
+    #[command(after_help = examples::CLUSTER_WEIGHT)]
     Weight {
-        /// A member's name or id.
+        /// The node's name or ID.
         node: String,
-        /// 1 to 10000; 100 is usual.
+        /// The new weight, from 1 to 10000. Nodes start with 100 by default.
         weight: u32,
     },
-    /// End the membership of a node that is down for good.
+    /// Remove a node that is permanently down from the cluster.
+    ///
+    /// The node must have no assigned replicas left. If partitions still wait for its data, see `accept-loss`.
+    #[command(after_help = examples::CLUSTER_FORGET)]
     Forget {
-        /// A member's name or id.
+        /// The node's name or ID.
         node: String,
     },
-    /// Stop waiting for the nodes that last held partitions, and resume from the best replicas that running nodes have.
+    /// Stop waiting for down nodes that hold the latest data of a partition. Can lose writes.
+    ///
+    /// Each waiting partition resumes from the most advanced replica on a running node, or restarts empty.
+    #[command(after_help = examples::CLUSTER_ACCEPT_LOSS)]
     AcceptLoss(AcceptLossArgs),
-    /// Go on from the asynchronous copies in a region, where nobody in sync is left. What they lack is lost.
+    /// Fail over to the asynchronous replicas in another region. Can lose writes.
+    ///
+    /// Applies to partitions that have no in-sync replica left. Writes that had not reached the region are lost.
+    #[command(after_help = examples::CLUSTER_RECOVER)]
     Recover(RecoverArgs),
-    /// Go on without a majority of the voters that is lost for good.
+    /// Restore the Raft quorum from the surviving nodes after a majority of the voters is permanently lost.
+    #[command(after_help = examples::CLUSTER_RECOVER_MAJORITY)]
     RecoverMajority(MajorityArgs),
 }
 
-/// Asks; what is shown as it comes is for others.
-pub(super) async fn run(session: &Session, command: &ClusterCommand) -> Result<Option<Answer>, Failure> {
+/// Runs a `cluster` subcommand. Returns `None` if the subcommand has printed its own output.
+pub(crate) async fn run(session: &Session, command: &ClusterCommand) -> Result<Option<Answer>, Failure> {
     Ok(Some(match command {
         ClusterCommand::Status(args) => super::status::run(session, args).await?,
         ClusterCommand::Watch(args) => {
@@ -63,12 +85,12 @@ pub(super) async fn run(session: &Session, command: &ClusterCommand) -> Result<O
             return Ok(None);
         }
         ClusterCommand::Wait(args) => wait::run(session, args).await?,
-        ClusterCommand::Drain(args) => drain::run(session, args, "draining").await?,
-        ClusterCommand::Leave(args) => drain::run(session, args, "leaving").await?,
+        ClusterCommand::Drain(args) => drain::run(session, args, Mode::Draining).await?,
+        ClusterCommand::Leave(args) => drain::run(session, args, Mode::Leaving).await?,
         ClusterCommand::Activate { node } => {
             let (node, _) = session.node(node).await?;
-            set_mode(session, node.id, "active", false).await?;
-            let json = json!({ "node": node.id, "name": node.name, "mode": "active" });
+            set_mode(session, node.id, Mode::Active, false).await?;
+            let json = json!({ "node": node.id, "name": node.name, "mode": Mode::Active.as_str() });
             Answer::new(format!("node {} {} is active", node.id, node.name), json)
         }
         ClusterCommand::Weight { node, weight } => {
@@ -83,19 +105,27 @@ pub(super) async fn run(session: &Session, command: &ClusterCommand) -> Result<O
         ClusterCommand::Recover(args) => recover::run(session, args).await?,
         ClusterCommand::RecoverMajority(args) => majority::run(session, args).await?,
         ClusterCommand::Forget { node } => {
-            let (node, _) = session.node(node).await?;
+            let (node, cluster) = session.node(node).await?;
             let request = ForgetRequest { node_id: node.id };
             let forgotten = ClusterClient::new(session.channel.clone()).forget(request).await;
-            forgotten.map_err(|status| session.failure(&status))?;
+            forgotten.map_err(|status| {
+                let failure = session.failure(&status);
+                match blocked::forget_hint(&cluster, node.id) {
+                    Some(hint) if status.code() == Code::FailedPrecondition => {
+                        failure.say(|message| format!("{message}; {hint}"))
+                    }
+                    _ => failure,
+                }
+            })?;
             let json = json!({ "node": node.id, "name": node.name });
-            Answer::new(format!("node {} {} is forgotten", node.id, node.name), json)
+            Answer::new(format!("node {} {} was removed from the cluster", node.id, node.name), json)
         }
     }))
 }
 
-/// Says what is wanted of a member.
-pub(super) async fn set_mode(session: &Session, node: u64, mode: &str, force: bool) -> Result<(), Failure> {
-    let request = SetModeRequest { node_id: node, mode: mode.to_owned(), force };
+/// Sets a node's mode. `force` allows fewer active nodes than the replication factor.
+pub(crate) async fn set_mode(session: &Session, node: u64, mode: Mode, force: bool) -> Result<(), Failure> {
+    let request = SetModeRequest { node_id: node, mode: mode.to_string(), force };
     let changed = ClusterClient::new(session.channel.clone()).set_mode(request).await;
     changed.map(|_| ()).map_err(|status| session.failure(&status))
 }

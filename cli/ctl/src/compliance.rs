@@ -1,4 +1,4 @@
-//! `predis compliance`: gathers what a cluster says of itself. Does not know the controls.
+//! `predis compliance`: collects a cluster's configuration and prints the findings. `predis_deploy` defines the controls.
 
 use super::{
     AskArgs,
@@ -20,24 +20,27 @@ use predis_proto::admin::{
 use serde_json::json;
 use std::path::PathBuf;
 
-/// Controls of standards.
+/// Check a cluster's configuration against a compliance standard.
 #[derive(Debug, Subcommand)]
+#[command(after_help = crate::examples::COMPLIANCE)]
 pub enum ComplianceCommand {
-    /// Each technical control with its evidence and remedy; status 1 if one fails. Takes an admin's token.
+    /// Report each technical control with its evidence and remedy. Needs an admin token; exits with 1 if a control fails.
+    #[command(after_help = crate::examples::COMPLIANCE)]
     Check {
-        /// gdpr, hipaa, soc2 or pci-dss.
+        /// The standard: gdpr, hipaa, soc2 or pci-dss.
         #[arg(long, value_parser = variant::<Standard>)]
         standard: Standard,
-        /// Also write a page to print.
+        /// Also write the report to this file as printable HTML.
         #[arg(long, value_name = "FILE")]
         html: Option<PathBuf>,
+        /// The cluster to check, and the output format.
         #[command(flatten)]
         cluster: AskArgs,
     },
 }
 
-/// Asks for all that controls look at.
-pub async fn facts(session: &Session) -> Result<Facts, Failure> {
+/// Fetches everything that the controls examine.
+pub(crate) async fn facts(session: &Session) -> Result<Facts, Failure> {
     let (channel, refused) = (|| session.channel.clone(), |status| session.failure(&status));
     Ok(Facts {
         status: session.status(false).await?,
@@ -64,13 +67,14 @@ pub async fn facts(session: &Session) -> Result<Facts, Failure> {
     })
 }
 
-/// The findings, and how many of them fail.
-pub fn report(standard: Standard, facts: &Facts) -> (Answer, usize) {
+/// Returns the report and the number of controls that fail.
+pub(crate) fn report(standard: Standard, facts: &Facts) -> (Answer, usize) {
     let findings = compliance::check(standard, facts);
     let [pass, fail, manual] =
         ["pass", "fail", "manual"].map(|result| findings.iter().filter(|one| one.result == result).count());
-    let summary =
-        format!("{pass} pass, {fail} fail, {manual} need a person. This is evidence, not a certificate.");
+    let summary = format!(
+        "{pass} pass, {fail} fail, {manual} need manual review. This report is evidence, not a certification."
+    );
     let mut rows = Vec::new();
     for one in &findings {
         rows.push(
@@ -90,7 +94,10 @@ pub fn report(standard: Standard, facts: &Facts) -> (Answer, usize) {
     )
 }
 
-/// Checks.
+/// Runs `predis compliance`.
+///
+/// # Errors
+/// Fails if the cluster cannot be queried, the HTML report cannot be written, or a control fails.
 pub fn run(ComplianceCommand::Check { standard, html, cluster }: &ComplianceCommand) -> Result<(), Failure> {
     let mut failed = 0;
     cluster.ask(async |session| {

@@ -1,4 +1,4 @@
-//! `predis ctl config`: the settings that the whole cluster agrees on.
+//! `predis ctl config`: cluster-wide settings, which are stored in the cluster metadata.
 
 use super::{answer::Answer, session::Session, words::setting};
 use anyhow::anyhow;
@@ -7,33 +7,33 @@ use predis_cli_common::failure::Failure;
 use predis_proto::admin::{GetConfigRequest, SetConfigRequest, Setting, config_client::ConfigClient};
 use serde_json::{Value, json};
 
-/// Settings that the whole cluster agrees on; a node's own are in its configuration file.
+/// Show and change cluster-wide settings. Per-node settings are in each node's configuration file.
 #[derive(Debug, Subcommand)]
-pub(super) enum ConfigCommand {
-    /// All of them, or one.
+pub(crate) enum ConfigCommand {
+    /// Show all settings with their defaults and allowed values, or the value of one setting.
     Get {
-        /// The setting.
+        /// The setting's name [default: all settings].
         #[arg(value_parser = setting)]
         name: Option<String>,
     },
-    /// Change one.
+    /// Change a setting on the whole cluster.
     Set {
-        /// The setting.
+        /// The setting's name, as listed by `config get`.
         #[arg(value_parser = setting)]
         name: String,
-        /// Its value.
+        /// The new value.
         value: String,
     },
-    /// Back to the default.
+    /// Reset a setting to its default.
     Unset {
-        /// The setting.
+        /// The setting's name, as listed by `config get`.
         #[arg(value_parser = setting)]
         name: String,
     },
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, command: &ConfigCommand) -> Result<Answer, Failure> {
+/// Runs a `config` subcommand.
+pub(crate) async fn run(session: &Session, command: &ConfigCommand) -> Result<Answer, Failure> {
     let mut client = ConfigClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
     let (name, value) = match command {
@@ -47,7 +47,7 @@ pub(super) async fn run(session: &Session, command: &ConfigCommand) -> Result<An
     client.set(SetConfigRequest { name: name.clone(), value: value.clone() }).await.map_err(refused)?;
     let text = match &value {
         Some(value) => format!("{name} is {value}"),
-        None => format!("{name} has its default"),
+        None => format!("{name} was reset to its default"),
     };
     Ok(Answer::new(text, json!({ "name": name, "value": value })))
 }
@@ -58,7 +58,7 @@ fn show(settings: &[Setting], name: Option<&str>) -> Result<Answer, Failure> {
             format!("{name} = {value}\n    {summary}\n    rule: {rule}\n    default: {default}")
         };
         let entries: Vec<String> = settings.iter().map(entry).collect();
-        let text = format!("Settings of the cluster:\n\n{}", entries.join("\n"));
+        let text = format!("Cluster settings:\n\n{}", entries.join("\n"));
         return Ok(Answer::new(text, json!({ "settings": settings.iter().map(json).collect::<Vec<_>>() })));
     };
     let setting = settings.iter().find(|setting| setting.name == name);

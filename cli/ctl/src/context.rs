@@ -1,4 +1,4 @@
-//! `predis ctl context`: named ways to reach a cluster.
+//! `predis ctl context`: manages saved connection settings.
 
 use super::{
     answer::Answer,
@@ -12,33 +12,38 @@ use predis_cli_common::failure::Failure;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// Named ways to reach a cluster, kept in contexts.toml under ~/.config/predis or $XDG_CONFIG_HOME/predis.
+/// Manage contexts: saved connection settings for a cluster.
+///
+/// Contexts are stored in contexts.toml under $XDG_CONFIG_HOME/predis or ~/.config/predis.
 #[derive(Debug, Subcommand)]
-pub(super) enum ContextCommand {
-    /// Keep --addr, --token-file and the TLS files under a name, in place of what had it. The first is put in use.
+pub(crate) enum ContextCommand {
+    /// Save --addr, --token-file and the TLS flags under a name, replacing any context of that name.
+    ///
+    /// If there is no current context, the new one becomes current.
+    #[command(after_help = crate::examples::CONTEXT_ADD)]
     Add(NamedArgs),
-    /// Put one in use: it is what commands mean without --addr and --context.
+    /// Make a context current. Commands use it when neither --addr nor --context is given.
     Use(NamedArgs),
-    /// All of them.
+    /// List the contexts. The current one is marked with *.
     #[command(visible_alias = "list")]
     Ls,
-    /// Remove one.
+    /// Remove a context.
     Rm(NamedArgs),
-    /// One of them, or the one in use.
+    /// Show a context's settings.
     Show {
-        /// The context.
+        /// The context's name [default: the current context].
         name: Option<String>,
     },
 }
 
 #[derive(Debug, Args)]
-pub(super) struct NamedArgs {
-    /// The context.
+pub(crate) struct NamedArgs {
+    /// The context's name.
     name: String,
 }
 
-/// Does it, without any node.
-pub(super) fn run(
+/// Runs a `context` subcommand. It contacts no node.
+pub(crate) fn run(
     file: &ContextsFile,
     target: &TargetArgs,
     command: &ContextCommand,
@@ -55,13 +60,13 @@ pub(super) fn run(
             let shown = json(name, &context, contexts.current.get_or_insert_with(|| name.clone()) == name);
             contexts.contexts.insert(name.clone(), context);
             file.write(&contexts)?;
-            Ok(Answer::new(format!("context {name} kept in {}", file.path().display()), shown))
+            Ok(Answer::new(format!("context {name} saved in {}", file.path().display()), shown))
         }
         ContextCommand::Use(NamedArgs { name }) => {
             let shown = json(name, contexts.named(name)?, true);
             contexts.current = Some(name.clone());
             file.write(&contexts)?;
-            Ok(Answer::new(format!("context {name} is in use"), shown))
+            Ok(Answer::new(format!("switched to context {name}"), shown))
         }
         ContextCommand::Rm(NamedArgs { name }) => {
             contexts.named(name)?;
@@ -85,10 +90,14 @@ pub(super) fn run(
         }
         ContextCommand::Show { name } => {
             let name = name.as_ref().or(contexts.current.as_ref());
-            let name = name.ok_or_else(|| Failure::failed(anyhow!("no context is in use")))?;
+            let name = name.ok_or_else(|| {
+                Failure::failed(anyhow!(
+                    "there is no current context: select one with `predis ctl context use`"
+                ))
+            })?;
             let context = contexts.named(name)?;
             let text = format!(
-                "name             {name}\naddr             {}\ntoken file       {}\ntls authority    {}\n\
+                "name             {name}\naddr             {}\ntoken file       {}\ntls ca           {}\n\
                  tls certificate  {}\ntls key          {}",
                 context.addr,
                 shown(context.token_file.as_ref()),
@@ -101,18 +110,18 @@ pub(super) fn run(
     }
 }
 
-/// What the flags say, its paths as they are from anywhere.
+/// Builds a context from the flags. Paths are made absolute, so that the context works from any directory.
 fn given(target: &TargetArgs) -> Result<Context, Failure> {
     let addr = target.addr.clone();
-    let addr = addr.ok_or_else(|| Failure::usage(anyhow!("--addr HOST:PORT must be given for a context")))?;
+    let addr = addr.ok_or_else(|| Failure::usage(anyhow!("a context needs --addr HOST:PORT")))?;
     let absolute = |path: &Option<PathBuf>| {
         let made = path.as_ref().map(std::path::absolute).transpose();
-        made.context("the current directory cannot be found").map_err(Failure::failed)
+        made.context("cannot determine the current directory").map_err(Failure::failed)
     };
     Ok(Context {
         addr,
         token_file: absolute(&target.token_file)?,
-        tls_authority: absolute(&target.tls_authority)?,
+        tls_authority: absolute(&target.tls_ca())?,
         tls_certificate: absolute(&target.tls_certificate)?,
         tls_key: absolute(&target.tls_key)?,
     })

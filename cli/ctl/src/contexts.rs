@@ -1,7 +1,7 @@
-//! The file of contexts: named ways to reach a cluster, and which of them is in use.
+//! The contexts file: saved connection settings, and which of them is current.
 //!
-//! `$XDG_CONFIG_HOME/predis/contexts.toml`, or `~/.config/predis/contexts.toml`; for its owner alone, replaced as a
-//! whole. Holds where tokens are, never a token.
+//! The file is `$XDG_CONFIG_HOME/predis/contexts.toml` or `~/.config/predis/contexts.toml`. Only its owner can read it,
+//! and it is replaced atomically. It stores the paths of token files, never a token.
 
 use anyhow::{Context as _, anyhow};
 use predis_cli_common::failure::Failure;
@@ -14,53 +14,53 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// One way to reach a cluster.
+/// The connection settings for one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Context {
+pub(crate) struct Context {
     /// A node's gRPC address.
-    pub(super) addr: String,
-    /// The file that the token is in.
+    pub(crate) addr: String,
+    /// The file that contains the token.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) token_file: Option<PathBuf>,
-    /// The certificates that vouch for nodes; with them, TLS is spoken.
+    pub(crate) token_file: Option<PathBuf>,
+    /// The CA certificates that verify nodes. Setting this enables TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) tls_authority: Option<PathBuf>,
-    /// The certificate to show.
+    pub(crate) tls_authority: Option<PathBuf>,
+    /// The client certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) tls_certificate: Option<PathBuf>,
-    /// Its key.
+    pub(crate) tls_certificate: Option<PathBuf>,
+    /// The private key of the client certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) tls_key: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
 }
 
-/// All of them.
+/// The contents of the contexts file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct Contexts {
-    /// The one in use.
+pub(crate) struct Contexts {
+    /// The name of the current context.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) current: Option<String>,
-    /// By name.
-    pub(super) contexts: BTreeMap<String, Context>,
+    pub(crate) current: Option<String>,
+    /// The contexts by name.
+    pub(crate) contexts: BTreeMap<String, Context>,
 }
 
-/// Where the file is.
-pub(super) struct ContextsFile(PathBuf);
+/// The path of a contexts file.
+pub(crate) struct ContextsFile(PathBuf);
 
 impl ContextsFile {
-    /// The file of whoever runs this.
-    pub(super) fn of_user() -> Result<ContextsFile, Failure> {
+    /// Returns the current user's contexts file.
+    pub(crate) fn of_user() -> Result<ContextsFile, Failure> {
         home::file("contexts.toml").map(ContextsFile)
     }
 
-    /// Where it is.
-    pub(super) fn path(&self) -> &Path {
+    /// Returns the file's path.
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 
-    /// What it holds; nothing when there is none.
-    pub(super) fn read(&self) -> Result<Contexts, Failure> {
+    /// Reads the file. A missing file counts as empty.
+    pub(crate) fn read(&self) -> Result<Contexts, Failure> {
         match fs::read_to_string(&self.0) {
             Ok(text) => {
                 toml::from_str(&text).with_context(|| self.0.display().to_string()).map_err(Failure::usage)
@@ -72,13 +72,13 @@ impl ContextsFile {
         }
     }
 
-    /// Replaces what it holds.
-    pub(super) fn write(&self, contexts: &Contexts) -> Result<(), Failure> {
+    /// Replaces the file's contents atomically.
+    pub(crate) fn write(&self, contexts: &Contexts) -> Result<(), Failure> {
         let written = (|| -> anyhow::Result<()> {
             let text = toml::to_string_pretty(contexts)?;
             let directory = self.0.parent().context("no directory")?;
             fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-            // Such a file is its owner's alone from its first moment on.
+            // A temporary file is created with mode 0600, so others can never read it.
             let mut file = tempfile::NamedTempFile::new_in(directory)?;
             io::Write::write_all(&mut file, text.as_bytes())?;
             file.as_file().sync_all()?;
@@ -90,8 +90,8 @@ impl ContextsFile {
 }
 
 impl Contexts {
-    /// The context of this name.
-    pub(super) fn named(&self, name: &str) -> Result<&Context, Failure> {
+    /// Returns the context with this name, or an error that lists the known names.
+    pub(crate) fn named(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
             let known: Vec<&str> = self.contexts.keys().map(String::as_str).collect();
             let known = if known.is_empty() { "there are none".to_owned() } else { known.join(", ") };

@@ -1,4 +1,4 @@
-//! `predis doctor`: what is wrong with a Redis, Valkey or Predis, by INFO and a sample of its keys. Changes nothing.
+//! `predis doctor`: diagnoses a Redis, Valkey or Predis server from INFO and a sample of its keys. It writes no data.
 
 use crate::{answer::Answer, show};
 use anyhow::Context;
@@ -14,21 +14,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The sample ends after so long, and all of it after three times that.
+/// The time limit for sampling keys. The whole command times out after three times this long.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Which server.
+/// Diagnose a Redis, Valkey or Predis server, and estimate what would change on Predis.
 #[derive(Debug, Args)]
+#[command(after_help = crate::examples::DOCTOR)]
 pub struct DoctorArgs {
-    /// One server, or one node of a cluster.
+    /// The RESP address of a server, or of one node of a cluster.
     #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
     addr: String,
-    /// How many keys are looked at.
+    /// Number of random keys to sample.
     #[arg(long, value_name = "N", default_value = "500")]
     sample: usize,
     #[command(flatten)]
     dial: DialArgs,
-    /// Print JSON.
+    /// Print JSON instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -37,7 +38,7 @@ pub struct DoctorArgs {
 struct Seen {
     info: BTreeMap<String, String>,
     keys: u64,
-    /// What the sample's strings take there, and would of a budget here.
+    /// The bytes that the sampled strings use on the server, and the bytes that Predis would count for them.
     strings: (u64, u64),
     largest: (u64, String),
     unknown_commands: Vec<String>,
@@ -60,7 +61,7 @@ async fn look(wire: &mut Wire, sample: usize) -> Result<Seen, WireError> {
     seen.unknown_commands =
         called.filter(|name| predis_resp::find(name.as_bytes()).is_none()).map(str::to_uppercase).collect();
     seen.unknown_commands.dedup();
-    // Keeps the sample from looking used, where the server can.
+    // Keep sampling from updating the keys' LRU and LFU data, if the server supports that.
     wire.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]).await?;
     for _ in (0..sample).take_while(|_| begun.elapsed() < LIMIT) {
         let Reply::Bulk(key) = wire.call(&[b"RANDOMKEY"]).await? else { break };
@@ -82,7 +83,7 @@ async fn look(wire: &mut Wire, sample: usize) -> Result<Seen, WireError> {
 }
 
 impl Seen {
-    /// NaN for what the server does not say, which no comparison holds for.
+    /// Returns a numeric INFO field. A missing field is NaN, so every comparison with it is false.
     fn field(&self, name: &str) -> f64 {
         self.info.get(name).and_then(|value| value.parse().ok()).unwrap_or(f64::NAN)
     }
@@ -94,34 +95,34 @@ impl Seen {
         );
         let (used, most, (largest, key)) = (of("used_memory"), of("maxmemory"), &self.largest);
         let all = [
-            (most == 0.0, "there is no maxmemory: it grows until the system ends it".to_owned()),
+            (most == 0.0, "maxmemory is not set: the server can grow until the operating system kills it".to_owned()),
             (
                 most > 0.0 && used > 0.9 * most && is("maxmemory_policy", "noeviction"),
-                "it is nearly full under noeviction: writes will fail".to_owned(),
+                "memory is over 90% of maxmemory and the policy is noeviction: writes will fail when it is full".to_owned(),
             ),
             (
                 used > 1e8 && of("used_memory_rss") > 1.5 * used,
-                format!("the process takes {:.1} times what its data does", of("used_memory_rss") / used),
+                format!("memory is fragmented: RSS is {:.1} times used_memory", of("used_memory_rss") / used),
             ),
-            (of("keyspace_misses") > of("keyspace_hits").max(1000.0), "most reads miss".to_owned()),
+            (of("keyspace_misses") > of("keyspace_hits").max(1000.0), "most reads miss: the hit ratio is below 50%".to_owned()),
             (
                 of("rejected_connections") > 0.0,
-                format!("{} connections were refused: raise maxclients", of("rejected_connections")),
+                format!("{} connections were rejected: raise maxclients", of("rejected_connections")),
             ),
             (
                 of("total_connections_received") > (of("total_commands_processed") / 5.0).max(1000.0),
-                "clients connect for a few commands each: use a pool".to_owned(),
+                "clients send fewer than 5 commands per connection: use a connection pool".to_owned(),
             ),
-            (is("master_link_status", "down"), "this replica has lost its primary".to_owned()),
+            (is("master_link_status", "down"), "this replica's link to its primary is down".to_owned()),
             (
                 is("rdb_last_bgsave_status", "err") || is("aof_last_write_status", "err"),
-                "its last write to disk failed".to_owned(),
+                "the last RDB save or AOF write failed".to_owned(),
             ),
             (
                 self.info.contains_key("cmdstat_keys"),
-                "somebody calls KEYS, which holds up others: use SCAN".to_owned(),
+                "clients call KEYS, which blocks other clients: use SCAN".to_owned(),
             ),
-            (*largest >= 1 << 20, format!("the key \"{key}\" takes {}", HumanBytes(*largest))),
+            (*largest >= 1 << 20, format!("big key: \"{key}\" uses {}", HumanBytes(*largest))),
         ];
         all.into_iter().filter_map(|(holds, words)| holds.then_some(words)).collect()
     }
@@ -130,37 +131,44 @@ impl Seen {
         let ((there, here), misses, evicted) =
             (self.strings, self.field("keyspace_misses"), self.field("evicted_keys"));
         let memory = match there {
-            0 => "memory: not known, the sample has no string".to_owned(),
+            0 => "memory: no estimate, because the sample contains no string keys".to_owned(),
             _ => format!(
-                "memory: the strings among {} keys take {} by MEMORY USAGE, and would take {} of a budget for each copy",
+                "memory: the strings among {} sampled keys use {} according to MEMORY USAGE, and would use {} per replica",
                 self.keys,
                 HumanBytes(there),
                 HumanBytes(here)
             ),
         };
         let misses = format!(
-            "misses: eviction can have caused about {} of its {misses}; predis replay says of a trace how many would go",
+            "misses: eviction may have caused up to about {} of {misses} misses; run `predis replay` on a trace to see how many Predis would avoid",
             evicted.min(misses)
         );
-        let lacking = (!self.unknown_commands.is_empty())
-            .then(|| format!("Predis lacks commands that are called: {}", self.unknown_commands.join(" ")));
+        let lacking = (!self.unknown_commands.is_empty()).then(|| {
+            format!(
+                "Predis does not support these commands, which clients call: {}",
+                self.unknown_commands.join(" ")
+            )
+        });
         [memory].into_iter().chain((!evicted.is_nan()).then_some(misses)).chain(lacking).collect()
     }
 }
 
-/// Looks, and says what it found.
+/// Runs `predis doctor`.
+///
+/// # Errors
+/// Fails if the arguments are invalid or the server cannot be queried. Findings are not errors.
 pub fn run(args: &DoctorArgs) -> Result<(), Failure> {
     let (dialer, addr) =
         (args.dial.dialer()?, args.addr.trim_start_matches("redis://").trim_end_matches('/'));
     if addr.contains('@') {
         return Err(Failure::usage(anyhow::anyhow!(
-            "the address must have no password in it: give --user and --token-file"
+            "the address must not contain a password: use --user and --token-file"
         )));
     }
     let looked = async { look(&mut dialer.connect(addr).await?, args.sample).await };
     let seen = predis_cli_common::runtime::block_on(async { tokio::time::timeout(3 * LIMIT, looked).await })?;
     let seen = seen
-        .with_context(|| format!("{addr} does not answer"))
+        .with_context(|| format!("timed out waiting for {addr}"))
         .map_err(Failure::failed)?
         .map_err(Failure::failed)?;
     let server = ["predis", "valkey", "redis"]

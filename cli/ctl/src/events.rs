@@ -1,4 +1,4 @@
-//! `predis ctl watch`: agreed changes as they happen, one a line.
+//! `predis ctl watch`: streams changes to the cluster metadata, one per line.
 
 use super::{session::Session, time::utc};
 use anyhow::anyhow;
@@ -9,16 +9,16 @@ use predis_cli_common::stop::Signals;
 use predis_proto::admin::{Event, WatchRequest, cluster_client::ClusterClient};
 use serde_json::{Value, json};
 
-/// What the cluster agrees on from now on, until Ctrl-C.
+/// Stream changes to the cluster metadata until Ctrl-C.
 #[derive(Debug, Args)]
-pub(super) struct WatchArgs {
-    /// End after so many events.
+pub(crate) struct WatchArgs {
+    /// Exit after this many events.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
 
-/// Shows events until there are enough or a signal comes.
-pub(super) async fn run(session: &Session, args: &WatchArgs) -> Result<(), Failure> {
+/// Prints events until `--count` is reached or a signal arrives.
+pub(crate) async fn run(session: &Session, args: &WatchArgs) -> Result<(), Failure> {
     let mut signals = Signals::install().map_err(Failure::failed)?;
     let refused = |status| session.failure(&status);
     let watched = ClusterClient::new(session.channel.clone()).watch(WatchRequest {}).await;
@@ -29,7 +29,7 @@ pub(super) async fn run(session: &Session, args: &WatchArgs) -> Result<(), Failu
             event = events.message() => event.map_err(refused)?,
             _ = signals.next() => return Ok(()),
         };
-        let event = event.ok_or_else(|| Failure::failed(anyhow!("the node stops")))?;
+        let event = event.ok_or_else(|| Failure::failed(anyhow!("the node is shutting down")))?;
         if session.json {
             output::print(json(&event))?
         } else {
@@ -44,14 +44,14 @@ fn line(event: &Event) -> String {
     row(event).join("  ")
 }
 
-/// An event's cells in a table.
-pub(super) fn row(event: &Event) -> Vec<String> {
+/// Returns an event as a table row.
+pub(crate) fn row(event: &Event) -> Vec<String> {
     let Event { index, at_ms, actor, action, subject } = event;
     vec![index.to_string(), utc(*at_ms), actor.clone(), action.clone(), subject.clone()]
 }
 
-/// An event for programs.
-pub(super) fn json(event: &Event) -> Value {
+/// Returns an event as JSON.
+pub(crate) fn json(event: &Event) -> Value {
     json!({
         "index": event.index, "at_ms": event.at_ms, "actor": event.actor, "action": event.action,
         "subject": event.subject,

@@ -1,4 +1,4 @@
-//! `predis evidence`: what a review asks for, in one folder. What cannot be had is named as missing.
+//! `predis evidence`: collects the documents for a security or compliance review in one directory, and lists any gaps.
 
 use super::{AskArgs, answer::Answer, compliance, show};
 use anyhow::Context;
@@ -14,7 +14,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// As this program was built.
+/// Documents that are embedded at build time.
 const PAGES: [(&str, &str); 6] = [
     ("LICENSE", include_str!("../../../LICENSE")),
     ("NOTICE", include_str!("../../../NOTICE")),
@@ -24,26 +24,30 @@ const PAGES: [(&str, &str); 6] = [
     ("security.md", include_str!("../../../docs/guides/security.md")),
 ];
 
-/// What cargo makes of a checkout.
+/// Reports that are generated from a source checkout: the file name and cargo's arguments.
 const RUNS: [(&str, &str); 2] = [
     ("licences.json", "xtask licences --json"),
     ("chaos-report.txt", "run --profile sim -p predis-chaos -- --seeds 200 --all"),
 ];
 
-/// Of what, and where to.
+/// Collect versions, licences, benchmark results and compliance reports in one directory.
 #[derive(Debug, Args)]
+#[command(after_help = crate::examples::EVIDENCE)]
 pub struct EvidenceArgs {
-    /// The folder; it must not be there yet.
+    /// The directory to create. It must not exist yet.
     #[arg(long, value_name = "DIR", default_value = "predis-evidence")]
     out: PathBuf,
-    /// A checkout, in which the licences are checked and the simulator is run. That takes minutes.
+    /// A Predis source checkout in which to run the licence check and the fault simulator. This takes minutes.
     #[arg(long, value_name = "DIR")]
     source: Option<PathBuf>,
     #[command(flatten)]
     cluster: AskArgs,
 }
 
-/// Gathers.
+/// Runs `predis evidence`.
+///
+/// # Errors
+/// Fails if the directory cannot be created or written. Evidence that is unavailable is only listed as missing.
 pub fn run(EvidenceArgs { out, source, cluster }: &EvidenceArgs) -> Result<(), Failure> {
     out.parent()
         .map_or(Ok(()), fs::create_dir_all)
@@ -72,18 +76,20 @@ pub fn run(EvidenceArgs { out, source, cluster }: &EvidenceArgs) -> Result<(), F
         }
         Ok(None)
     });
-    missing.extend(asked.err().map(|why| format!("the cluster's versions and findings: {why}")));
+    missing.extend(asked.err().map(|why| format!("the cluster's versions and compliance reports: {why}")));
     for (name, line) in RUNS {
         let run = |source| {
             Command::new("cargo").args(line.split(' ')).current_dir(source).stderr(Stdio::inherit()).output()
         };
         match source.as_ref().inspect(|_| output::say(format_args!("cargo {line}"))).map(run) {
             Some(Ok(ran)) => {
-                missing.extend((!ran.status.success()).then(|| format!("{name} is of a run that failed")));
+                missing.extend(
+                    (!ran.status.success()).then(|| format!("{name}: the run that produced it failed")),
+                );
                 files.push((name.to_owned(), String::from_utf8_lossy(&ran.stdout).into_owned()));
             }
             Some(Err(error)) => missing.push(format!("{name}: {error}")),
-            None => missing.push(format!("{name}: it takes --source")),
+            None => missing.push(format!("{name}: needs --source")),
         }
     }
     let digest = |text: &str| predis_types::hex(&Sha256::digest(text));

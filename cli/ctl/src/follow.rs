@@ -1,9 +1,9 @@
-//! The cluster again and again, after each agreed change or a moment, from whichever member answers.
+//! Polls the cluster's status after each metadata change, and switches to another node if the contacted one fails.
 //!
 //! ```text
-//! look: Status -> change: Watch, or a moment -> look ...
+//! poll: Status -> change: Watch, or one second -> poll ...
 //! ```
-//! Does not know what is waited for.
+//! The caller decides what it is waiting for.
 
 use super::{port::Unanswered, session::Session};
 use predis_cli_common::failure::Failure;
@@ -12,31 +12,31 @@ use predis_proto::admin::{Event, StatusReply, StatusRequest, WatchRequest, clust
 use std::time::Duration;
 use tonic::Streaming;
 
-/// How long at most before it is looked again: some of what matters is not in the audit.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// The longest interval between polls. Some state, such as sync progress, changes without a metadata event.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long members are looked for that answer, while an election may be under way.
+/// How long to keep trying to reach a node. It allows for a Raft election.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 
-/// Who follows.
-pub(super) struct Follow<'a> {
+/// A poller of the cluster's status.
+pub(crate) struct Follow<'a> {
     session: &'a Session,
-    /// Who else may answer, when the one that is asked stops.
+    /// The nodes to try if the contacted one stops responding.
     addrs: Vec<String>,
     channel: AdminChannel,
     events: Option<Streaming<Event>>,
-    /// Whether to ask how far copies are.
+    /// Whether to request the progress of full syncs.
     copying: bool,
 }
 
 impl<'a> Follow<'a> {
-    /// Asks the session's node first, then members at these addresses.
-    pub(super) fn new(session: &'a Session, addrs: Vec<String>, copying: bool) -> Follow<'a> {
+    /// Creates a poller that uses the session's node first, and then the nodes at `addrs`.
+    pub(crate) fn new(session: &'a Session, addrs: Vec<String>, copying: bool) -> Follow<'a> {
         Follow { session, addrs, channel: session.channel.clone(), events: None, copying }
     }
 
-    /// The cluster as of now.
-    pub(super) async fn look(&mut self) -> Result<StatusReply, Failure> {
+    /// Returns the cluster's current status.
+    pub(crate) async fn poll(&mut self) -> Result<StatusReply, Failure> {
         let request = StatusRequest { stale: false, copying: self.copying };
         let looking = async {
             loop {
@@ -46,8 +46,8 @@ impl<'a> Follow<'a> {
                     Err(_) => {}
                 }
                 self.events = None;
-                // Nobody tells when somebody answers again.
-                tokio::time::sleep(LOOK_AGAIN / 4).await;
+                // There is no notification when a node becomes reachable again, so retry after a pause.
+                tokio::time::sleep(POLL_INTERVAL / 4).await;
                 if let Some(addr) = self.addrs.first() {
                     if let Ok(channel) = self.session.target.connect_to(addr).await {
                         self.channel = channel;
@@ -58,13 +58,13 @@ impl<'a> Follow<'a> {
         };
         let looked = tokio::time::timeout(SILENCE_LIMIT, looking).await;
         looked.map_err(|_| {
-            let words = format!("no member answered for {SILENCE_LIMIT:?}");
+            let words = format!("no node responded for {SILENCE_LIMIT:?}");
             Failure::failed(Unanswered { addr: self.session.target.addr.clone(), words })
         })?
     }
 
-    /// Waits for something to be agreed on, or a moment.
-    pub(super) async fn change(&mut self) {
+    /// Waits for the next metadata change, but at most for the poll interval.
+    pub(crate) async fn change(&mut self) {
         if self.events.is_none() {
             let watched = ClusterClient::new(self.channel.clone()).watch(WatchRequest {}).await;
             self.events = watched.ok().map(tonic::Response::into_inner);
@@ -75,13 +75,13 @@ impl<'a> Follow<'a> {
                 None => std::future::pending().await,
             }
         };
-        if let Ok(false) = tokio::time::timeout(LOOK_AGAIN, event).await {
+        if let Ok(false) = tokio::time::timeout(POLL_INTERVAL, event).await {
             self.events = None;
         }
     }
 }
 
-/// Whether asking somebody else would not help.
+/// Returns true if another node would fail the request in the same way.
 fn is_final(status: &tonic::Status) -> bool {
     use tonic::Code::{InvalidArgument, PermissionDenied, Unauthenticated, Unimplemented};
     matches!(status.code(), InvalidArgument | PermissionDenied | Unauthenticated | Unimplemented)

@@ -1,4 +1,4 @@
-//! `predis ctl hotkeys`: the keys that are called most, or carry most, by a sample of the last seconds' commands.
+//! `predis ctl hotkeys`: the most accessed or largest keys, from a sample of the last few seconds' commands.
 
 use super::{answer::Answer, session::Session, table};
 use clap::Args;
@@ -6,19 +6,19 @@ use predis_cli_common::failure::Failure;
 use predis_proto::admin::{InsightsRequest, cluster_client::ClusterClient};
 use serde_json::json;
 
-/// Which keys.
+/// The arguments of `hotkeys`.
 #[derive(Debug, Args)]
-pub(super) struct HotkeysArgs {
-    /// The biggest of those in use instead.
+pub(crate) struct HotkeysArgs {
+    /// Sort by value size instead of by calls per second.
     #[arg(long)]
     big: bool,
-    /// How many.
+    /// Number of keys to show.
     #[arg(long, value_name = "N", default_value = "20")]
     count: usize,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &HotkeysArgs) -> Result<Answer, Failure> {
+/// Fetches and formats the sampled keys.
+pub(crate) async fn run(session: &Session, args: &HotkeysArgs) -> Result<Answer, Failure> {
     let asked = ClusterClient::new(session.channel.clone()).insights(InsightsRequest::default()).await;
     let mut keys = asked.map_err(|status| session.failure(&status))?.into_inner().keys;
     if args.big {

@@ -1,7 +1,7 @@
-//! `predis ctl`: the admin API on the command line, and the contexts that say which cluster is meant.
+//! The operator commands: `predis ctl`, `doctor`, `federate`, `compliance` and `evidence`.
 //!
-//! One file a group of commands. A command asks through a [`session::Session`] and gives an [`answer::Answer`], which
-//! is printed here; only what goes on for long prints for itself.
+//! Each group of commands has its own file. A command calls the admin API through a [`Session`] and returns an
+//! [`answer::Answer`], which is printed here as text or JSON. Only streaming commands print their own output.
 
 mod accept_loss;
 pub mod answer;
@@ -18,6 +18,7 @@ pub mod doctor;
 mod drain;
 mod events;
 pub mod evidence;
+mod examples;
 pub mod experiments;
 pub mod federate;
 mod follow;
@@ -54,12 +55,13 @@ use contexts::ContextsFile;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 use predis_cli_common::output;
-use session::Session;
+pub use session::Session;
 use std::sync::Arc;
 use target::{Target, TargetArgs};
 
-/// See and change a cluster, through any of its nodes.
+/// Inspect and manage a cluster through any of its nodes.
 #[derive(Debug, Args)]
+#[command(after_help = examples::CTL)]
 pub struct CtlArgs {
     #[command(flatten)]
     cluster: AskArgs,
@@ -69,38 +71,48 @@ pub struct CtlArgs {
 
 #[derive(Debug, Subcommand)]
 enum CtlCommand {
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::CLUSTER)]
     Cluster(cluster::ClusterCommand),
+    #[command(after_help = examples::NODES)]
     Nodes(nodes::NodesArgs),
+    #[command(after_help = examples::PARTITIONS)]
     Partitions(partitions::PartitionsArgs),
+    #[command(after_help = examples::TOPOLOGY)]
     Topology(topology::TopologyArgs),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::TENANTS)]
     Tenants(tenants::TenantsCommand),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::USERS)]
     Users(users::UsersCommand),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::CONFIG)]
     Config(config::ConfigCommand),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::MODELS)]
     Models(models::ModelsCommand),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::EXPERIMENTS)]
     Experiments(experiments::ExperimentsCommand),
-    /// Move the partitions to another group of nodes, share by share.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::ROLLOUTS)]
     Rollouts(rollouts::RolloutsCommand),
-    /// The metrics of all nodes.
+    /// Show the metrics of all nodes.
+    #[command(after_help = examples::METRICS)]
     Metrics(metrics::MetricsArgs),
-    /// The hottest or biggest keys in use.
+    /// Show the most accessed or largest keys, from a sample of recent commands.
+    #[command(after_help = examples::HOTKEYS)]
     Hotkeys(hotkeys::HotkeysArgs),
+    #[command(after_help = examples::AUDIT)]
     Audit(audit::AuditArgs),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::BACKUP)]
     Backup(backup::BackupCommand),
+    #[command(after_help = examples::IMPORT)]
     Import(import::ImportArgs),
+    #[command(after_help = examples::WATCH)]
     Watch(events::WatchArgs),
-    #[command(subcommand)]
+    #[command(subcommand, after_help = examples::CONTEXT)]
     Context(context::ContextCommand),
 }
 
-/// Runs one command.
+/// Runs `predis ctl`.
+///
+/// # Errors
+/// Fails if the arguments are invalid, the cluster cannot be reached, or it rejects the request.
 pub fn run(args: &CtlArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
     if let CtlCommand::Context(command) = &args.command {
@@ -115,7 +127,7 @@ pub fn run(args: &CtlArgs) -> Result<(), Failure> {
     args.cluster.ask(async |session| ask(session, &args.command).await)
 }
 
-/// What a command that needs a node answers; `None` when it has shown it all.
+/// Runs a command that needs a node. Returns `None` if the command has printed its own output.
 async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, Failure> {
     Ok(Some(match command {
         CtlCommand::Cluster(command) => return cluster::run(session, command).await,
@@ -144,25 +156,32 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
     }))
 }
 
+/// Prints a command's output to standard output, as JSON or as text.
+///
+/// # Errors
+/// Fails if standard output cannot be written.
 pub fn show(answer: &Answer, as_json: bool) -> Result<(), Failure> {
     if as_json { output::print(format_args!("{:#}", answer.json)) } else { output::print(&answer.text) }
 }
 
-/// Which cluster is asked, and how its answer is printed.
+/// The flags that select a cluster and the output format.
 #[derive(Debug, Args)]
 pub struct AskArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The context to use instead of the one in use.
+    /// Use this saved context instead of the current one.
     #[arg(long, value_name = "NAME", env = "PREDIS_CONTEXT", global = true)]
     context: Option<String>,
-    /// Answer in JSON.
+    /// Print JSON instead of text.
     #[arg(long, global = true)]
     json: bool,
 }
 
 impl AskArgs {
-    /// Connects, asks, and prints the answer.
+    /// Connects to the cluster, runs `ask`, and prints the output that it returns, if any.
+    ///
+    /// # Errors
+    /// Fails if the connection or `ask` fails. If the address is a node's RESP or HTTP port, the error says so.
     pub fn ask(
         &self,
         ask: impl AsyncFnOnce(&Session) -> Result<Option<Answer>, Failure>,

@@ -1,6 +1,6 @@
-//! `predis ctl cluster recover-majority`: those who are left go on as the cluster, without a majority that is lost.
+//! `predis ctl cluster recover-majority`: restores the Raft quorum from the surviving nodes.
 //!
-//! Says first who would go on, and from what; does it only when told so again.
+//! Without `--yes` it only shows which nodes would remain and whose log would be used.
 
 use super::{
     answer::Answer,
@@ -11,23 +11,23 @@ use predis_cli_common::failure::Failure;
 use predis_proto::admin::{Left, Node, RecoverMajorityRequest, cluster_client::ClusterClient};
 use serde_json::json;
 
-/// What nobody but the operator can know.
-const WARNING: &str = "The lost must be off for good: cut off but running, they go on as another cluster, and what they \
-                       take in is lost. They come back as new nodes only, with empty directories.";
+/// The precondition that only the operator can check.
+const WARNING: &str = "The lost nodes must be permanently off. If they are only cut off, they continue as a separate cluster, and \
+                       the writes that they accept are lost. They may rejoin only as new nodes, with empty data directories.";
 
 #[derive(Debug, Args)]
-pub(super) struct MajorityArgs {
-    /// The members that are given up, by name or id: those that do not answer, all of them. They must be off for good.
+pub(crate) struct MajorityArgs {
+    /// The lost nodes, by name or ID. List exactly the nodes that do not respond; they must be permanently off.
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     lost: Vec<String>,
-    /// Do it. Without this it is only said what would be done.
+    /// Perform the recovery. Without this flag, only show what would happen.
     #[arg(long)]
     yes: bool,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &MajorityArgs) -> Result<Answer, Failure> {
-    // There is no majority to ask: the node's own copy has the names.
+/// Runs the recovery, or its dry run.
+pub(crate) async fn run(session: &Session, args: &MajorityArgs) -> Result<Answer, Failure> {
+    // Without a majority, only the node's local copy of the metadata can resolve the names.
     let nodes = session.status(true).await?.nodes;
     let lost: Result<Vec<u64>, Failure> =
         args.lost.iter().map(|node| find(&nodes, node).map(|node| node.id)).collect();
@@ -38,17 +38,18 @@ pub(super) async fn run(session: &Session, args: &MajorityArgs) -> Result<Answer
         |id: u64| nodes.iter().find(|node| node.id == id).map_or("?", |node: &Node| node.name.as_str());
     let line = |left: &Left| {
         let Left { node_id, last_index, agreed_index } = *left;
-        let most = if node_id == reply.most_advanced { ", which counts" } else { "" };
-        format!(
-            "{node_id} {}: log up to {last_index}, known to be agreed on up to {agreed_index}{most}",
-            name(node_id)
-        )
+        let most = if node_id == reply.most_advanced { " (most advanced log)" } else { "" };
+        format!("{node_id} {}: last log index {last_index}, commit index {agreed_index}{most}", name(node_id))
     };
     let mut lines: Vec<String> = reply.left.iter().map(line).collect();
     lines.push(if args.yes {
-        format!("the cluster goes on with these; node {} {} leads", reply.leader, name(reply.leader))
+        format!(
+            "the cluster continues with these nodes; node {} {} is the leader",
+            reply.leader,
+            name(reply.leader)
+        )
     } else {
-        format!("the cluster would go on with these. {WARNING}\nadd --yes to do it")
+        format!("the cluster would continue with these nodes. {WARNING}\nadd --yes to proceed")
     });
     let left = reply.left.iter().map(|left| {
         json!({ "node": left.node_id, "last_index": left.last_index, "agreed_index": left.agreed_index })

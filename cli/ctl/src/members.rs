@@ -10,24 +10,31 @@ use predis_client::AdminChannel;
 use predis_learn::{Members, Reach};
 use std::{pin::Pin, sync::Arc};
 
-/// Which cluster a process works on.
+/// The flags that select the cluster of a long-running command.
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The context to use instead of the one in use.
+    /// Use this saved context instead of the current one.
     #[arg(long, value_name = "NAME", env = "PREDIS_CONTEXT")]
     context: Option<String>,
 }
 
 impl ClusterArgs {
-    /// The cluster as `predis ops` reaches it.
+    /// Returns the connection settings in the form that `predis ops` uses.
+    ///
+    /// # Errors
+    /// Fails if the context, the token file or the TLS files cannot be read.
     pub fn watched(&self) -> Result<predis_ops::Cluster, Failure> {
         let context = self.target.settle(self.context.as_deref())?;
         let (token_file, Target { addr, token, tls }) = (context.token_file.clone(), Target::read(context)?);
         Ok(predis_ops::Cluster { addr, tls, token, token_file })
     }
 
+    /// Returns a handle that discovers the cluster's nodes and connects to them.
+    ///
+    /// # Errors
+    /// Fails if the context, the token file or the TLS files cannot be read.
     pub fn members(&self) -> Result<Members, Failure> {
         Ok(members(Arc::new(Target::read(self.target.settle(self.context.as_deref())?)?)))
     }
@@ -42,13 +49,16 @@ impl Reach for Target {
     }
 }
 
-/// The members that the node of a target knows.
+/// Returns a handle that discovers the cluster's nodes through `target`.
 pub(crate) fn members(target: Arc<Target>) -> Members {
     let addr = target.addr.clone();
     Members::new(target, addr)
 }
 
-/// Those of a cluster that lets everybody in.
+/// Returns a handle to the cluster at `addr`, without TLS or a token file. `PREDIS_TOKEN` is used if it is set.
+///
+/// # Errors
+/// None at present, because there is no file to read.
 pub fn open_members(addr: String) -> Result<Members, Failure> {
     Ok(members(Arc::new(Target::read(Context { addr, ..Context::default() })?)))
 }

@@ -1,4 +1,4 @@
-//! `predis ctl metrics`: the metrics of all nodes, through one.
+//! `predis ctl metrics`: the metrics of all nodes, fetched through one of them.
 
 use super::{answer::Answer, session::Session, table};
 use clap::Args;
@@ -6,16 +6,16 @@ use predis_cli_common::failure::Failure;
 use predis_client::Metrics;
 use serde_json::json;
 
-/// Which metrics.
+/// The arguments of `metrics`.
 #[derive(Debug, Args)]
-pub(super) struct MetricsArgs {
-    /// Only those whose names have this in them.
-    #[arg(default_value = "", hide_default_value = true)]
+pub(crate) struct MetricsArgs {
+    /// Show only metrics whose name contains this text.
+    #[arg(value_name = "FILTER", default_value = "", hide_default_value = true)]
     word: String,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &MetricsArgs) -> Result<Answer, Failure> {
+/// Fetches and formats the metrics.
+pub(crate) async fn run(session: &Session, args: &MetricsArgs) -> Result<Answer, Failure> {
     let nodes =
         Metrics::of_cluster(session.channel.clone()).await.map_err(|status| session.failure(&status))?;
     let samples = nodes.iter().flat_map(|(node, metrics)| metrics.0.iter().map(move |sample| (node, sample)));

@@ -1,4 +1,4 @@
-//! `predis ctl models`: models of the eviction policy `learned`, and what other policies would have scored.
+//! `predis ctl models`: manages the models of the `learned` eviction policy.
 
 use super::{
     answer::Answer,
@@ -15,49 +15,55 @@ use predis_cli_common::model_file;
 use predis_client::AdminChannel;
 use predis_model::document::{Document, Draft, short, sign};
 use predis_proto::admin::{
-    AddModelRequest, ListModelsRequest, Model, RollBackModelRequest, models_client::ModelsClient,
+    AddModelRequest, ListModelsRequest, Model, ModelStatus, RollBackModelRequest, models_client::ModelsClient,
 };
 use serde_json::json;
 use std::path::PathBuf;
 
-/// The usual reason for what somebody wants.
+/// The default for `--reason`.
 const WANTED: &str = "an operator decided so";
 
-/// Models of the eviction policy `learned`. ID is a model's, or its first digits.
+/// Manage the models of the `learned` eviction policy.
 #[derive(Debug, Subcommand)]
-pub(super) enum ModelsCommand {
-    /// All that the cluster knows, and what became of them.
+pub(crate) enum ModelsCommand {
+    /// List all models and their status.
     List,
-    /// Which models each node has verified and goes by.
+    /// Show which models each node has verified and is using.
     Status,
-    /// What other policies would have scored on the node that is asked, for each tenant with a budget.
+    /// Show the hit ratio that other eviction policies would have had on the contacted node.
+    ///
+    /// The figures come from shadow caches, which simulate each policy for every tenant that has a memory budget.
     Shadows,
-    /// Write what all nodes have learned from a tenant's traffic into a file, as `predis train` does of a trace.
+    /// Build a model from a tenant's live traffic on all nodes, and write it to a file.
+    ///
+    /// `predis train` does the same from a trace.
+    #[command(after_help = crate::examples::MODELS_LEARN)]
     Learn {
-        /// Where the model is written.
+        /// The file to write the model to.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
         #[command(flatten)]
         from: LearnArgs,
     },
-    /// Make a model known: nodes try it in their shadow caches.
+    /// Upload a model as a candidate. Nodes evaluate it in their shadow caches.
+    #[command(after_help = crate::examples::MODELS_ADD)]
     Add {
-        /// The model, as `predis train` writes it.
+        /// The model file, as written by `predis train` or `predis ctl models learn`.
         file: PathBuf,
-        /// Whose keys it is for; the default tenant's serves all who have none.
+        /// The tenant that the model is for. The default tenant's model also serves tenants that have none.
         #[arg(long, value_name = "NAME", default_value = "default")]
         tenant: String,
     },
-    /// Make a candidate now of what all nodes have learned.
+    /// Build a model from a tenant's live traffic on all nodes, and upload it as a candidate.
     Train(LearnArgs),
-    /// Take the model in production back; the one before it comes back.
+    /// Roll back the production model to the previous one.
     #[command(alias = "rollback")]
     RollBack(WhyArgs),
 }
 
 #[derive(Debug, Args)]
-pub(super) struct LearnArgs {
-    /// Whose traffic has taught it.
+pub(crate) struct LearnArgs {
+    /// The tenant whose traffic the model is built from.
     #[arg(long, value_name = "NAME", default_value = "default")]
     tenant: String,
     #[command(flatten)]
@@ -65,16 +71,16 @@ pub(super) struct LearnArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct WhyArgs {
-    /// The model.
-    pub(super) id: String,
-    /// Why; it is kept with the model.
+pub(crate) struct WhyArgs {
+    /// The model's ID, or a unique prefix of it.
+    pub(crate) id: String,
+    /// The reason, which is recorded with the model.
     #[arg(long, value_name = "TEXT", default_value = WANTED)]
-    pub(super) reason: String,
+    pub(crate) reason: String,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, command: &ModelsCommand) -> Result<Answer, Failure> {
+/// Runs a `models` subcommand.
+pub(crate) async fn run(session: &Session, command: &ModelsCommand) -> Result<Answer, Failure> {
     let mut client = ModelsClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
     match command {
@@ -87,10 +93,8 @@ pub(super) async fn run(session: &Session, command: &ModelsCommand) -> Result<An
         ModelsCommand::Learn { out, from } => {
             let Document { id, signer, draft, .. } = model_file::write(out, &learn(session, from).await?)?;
             let (out, intervals) = (out.display().to_string(), draft.intervals);
-            let text = format!(
-                "{out} has model {}, learned from {intervals} intervals between uses of a key",
-                short(&id)
-            );
+            let text =
+                format!("wrote model {} to {out}, trained on {intervals} key reuse intervals", short(&id));
             Ok(Answer::new(
                 text,
                 json!({ "out": out, "intervals": intervals, "model": id, "signer": signer }),
@@ -104,13 +108,13 @@ pub(super) async fn run(session: &Session, command: &ModelsCommand) -> Result<An
                 .roll_back(RollBackModelRequest { id: id.clone(), reason, token: 0 })
                 .await
                 .map_err(refused)?;
-            Ok(Answer::new(format!("model {} is taken back", short(&id)), json!({ "model": id })))
+            Ok(Answer::new(format!("model {} was rolled back", short(&id)), json!({ "model": id })))
         }
     }
 }
 
-/// The whole id of a model, by its first digits.
-pub(super) async fn find(
+/// Resolves a prefix of a model's ID to the full ID.
+pub(crate) async fn find(
     session: &Session,
     client: &mut ModelsClient<AdminChannel>,
     id: &str,
@@ -125,7 +129,7 @@ pub(super) async fn find(
     match (found.next(), found.next()) {
         (Some(model), None) => Ok(model.id.clone()),
         (Some(_), Some(_)) => {
-            Err(Failure::usage(anyhow!("several models begin with {id:?}: give more digits")))
+            Err(Failure::usage(anyhow!("several model IDs start with {id:?}: use a longer prefix")))
         }
         (None, _) => Err(Failure::failed(anyhow!("there is no model {id:?}"))),
     }
@@ -138,7 +142,7 @@ async fn add(session: &Session, tenant: &str, document: String) -> Result<Answer
     Ok(Answer::new(format!("model {} is a candidate", short(&id)), json!({ "model": id })))
 }
 
-/// What all nodes have learned, as a signed document.
+/// Merges the training statistics of all nodes into a signed model document.
 async fn learn(session: &Session, args: &LearnArgs) -> Result<String, Failure> {
     let key = args.key.read()?;
     let nodes = members::members(session.target.clone()).find().await.map_err(Failure::failed)?;
@@ -146,13 +150,13 @@ async fn learn(session: &Session, args: &LearnArgs) -> Result<String, Failure> {
     sign(&Draft { made_at_ms: now_ms(), ..draft }, &model, &key).map_err(Failure::usage)
 }
 
-/// Models as a table.
-pub(super) fn listed(models: &[Model]) -> Answer {
+/// Formats models as a table and as JSON.
+pub(crate) fn listed(models: &[Model]) -> Answer {
     let head = ["ID", "TENANT", "STATUS", "KEYS", "SINCE", "REASON"];
     let row = |model: &Model| {
-        let share = match (&model.trial, model.status.as_str()) {
+        let share = match (&model.trial, model.status()) {
             (Some(trial), _) => format!("{}%", f64::from(trial.share) / 100.0),
-            (None, "production") => "100%".to_owned(),
+            (None, ModelStatus::Production) => "100%".to_owned(),
             _ => "-".to_owned(),
         };
         let reason = if model.reason.is_empty() { "-" } else { &model.reason };

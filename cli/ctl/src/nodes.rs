@@ -1,4 +1,4 @@
-//! `predis ctl nodes`: the members.
+//! `predis ctl nodes`: lists the cluster's nodes, or shows one in detail.
 
 use super::{answer::Answer, partitions::known, session::Session, table, time::now_ms};
 use clap::Args;
@@ -6,15 +6,17 @@ use predis_cli_common::failure::Failure;
 use predis_proto::admin::Node;
 use serde_json::{Value, json};
 
-/// The members, or one of them.
+/// List the nodes, or show one in detail.
+///
+/// REPLICAS counts the replicas assigned to a node, including its primaries. INCARNATION rises with each restart.
 #[derive(Debug, Args)]
-pub(super) struct NodesArgs {
-    /// A member's id or name.
+pub(crate) struct NodesArgs {
+    /// The node's name or ID [default: list all nodes].
     node: Option<String>,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &NodesArgs) -> Result<Answer, Failure> {
+/// Fetches and formats the nodes.
+pub(crate) async fn run(session: &Session, args: &NodesArgs) -> Result<Answer, Failure> {
     match &args.node {
         None => {
             let nodes = session.status(false).await?.nodes;
@@ -27,8 +29,8 @@ pub(super) async fn run(session: &Session, args: &NodesArgs) -> Result<Answer, F
     }
 }
 
-/// A line a member.
-pub(super) fn table(nodes: &[Node]) -> String {
+/// Formats nodes as a table.
+pub(crate) fn table(nodes: &[Node]) -> String {
     let head = [
         "ID",
         "NAME",
@@ -38,9 +40,9 @@ pub(super) fn table(nodes: &[Node]) -> String {
         "RESP",
         "GRPC",
         "ZONE",
-        "BOOT",
+        "INCARNATION",
         "PRIMARIES",
-        "SEATS",
+        "REPLICAS",
         "GROUP",
     ];
     let row = |node: &Node| {
@@ -64,9 +66,9 @@ pub(super) fn table(nodes: &[Node]) -> String {
 
 fn details(node: &Node) -> String {
     format!(
-        "node       {} {}\nstatus     {}, {}, {}\nresp       {}\ngrpc       {}\nmetrics    {}\n\
-         zone       {}\nregion     {}\nweight     {}\nboot       {}\nmetadata   reads up to version {}\n\
-         clock      {}\npartitions {} as primary, {} seats",
+        "node        {} {}\nstatus      {}, {}, {}\nresp        {}\ngrpc        {}\nmetrics     {}\n\
+         zone        {}\nregion      {}\nweight      {}\nincarnation {}\nmetadata    supports up to version {}\n\
+         clock       {}\npartitions  {} as primary, {} assigned replicas",
         node.id,
         node.name,
         node.status,
@@ -80,25 +82,25 @@ fn details(node: &Node) -> String {
         node.weight,
         node.incarnation,
         node.metadata_version,
-        node.clock_offset_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ahead of the others'")),
+        node.clock_offset_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ahead of the cluster median")),
         node.primaries,
         node.seats,
     )
 }
 
-/// What is wanted of a member, or that it is given nothing for now.
+/// Returns the node's mode, or the remaining time of its quarantine.
 fn mode(node: &Node) -> String {
     let left_s = |until_ms: u64| until_ms.saturating_sub(now_ms()).div_ceil(1000);
     node.left_out_until_ms
-        .map_or_else(|| node.mode.clone(), |until_ms| format!("left out for {}s", left_s(until_ms)))
+        .map_or_else(|| node.mode.clone(), |until_ms| format!("quarantined for {}s", left_s(until_ms)))
 }
 
 fn or_dash(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { text.to_owned() }
 }
 
-/// A member for programs.
-pub(super) fn json(node: &Node) -> Value {
+/// Returns a node as JSON.
+pub(crate) fn json(node: &Node) -> Value {
     json!({
         "id": node.id, "name": node.name, "status": node.status, "mode": node.mode, "role": node.role,
         "resp_addr": node.resp_addr, "grpc_addr": node.grpc_addr, "metrics_addr": node.metrics_addr,

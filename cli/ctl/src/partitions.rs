@@ -1,4 +1,4 @@
-//! `predis ctl partitions`: who has which.
+//! `predis ctl partitions`: lists the partitions and the nodes that hold them.
 
 use super::{
     answer::Answer,
@@ -10,16 +10,18 @@ use predis_cli_common::failure::Failure;
 use predis_proto::admin::{Copying, Partition, StatusRequest};
 use serde_json::{Value, json};
 
-/// The partitions, with their seats.
+/// List the partitions with their hash slots, primary and replicas.
+///
+/// REPLICAS and IN SYNC are node IDs and include the primary. LOST counts how often a partition lost its data.
 #[derive(Debug, Args)]
-pub(super) struct PartitionsArgs {
-    /// Only those in which this member, an id or a name, has a seat.
+pub(crate) struct PartitionsArgs {
+    /// Show only partitions with a replica assigned to this node, given by name or ID.
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &PartitionsArgs) -> Result<Answer, Failure> {
+/// Fetches and formats the partitions.
+pub(crate) async fn run(session: &Session, args: &PartitionsArgs) -> Result<Answer, Failure> {
     let status = session.ask_status(StatusRequest { stale: false, copying: true }).await?;
     let only =
         args.node.as_deref().map(|wanted| find(&status.nodes, wanted)).transpose()?.map(|node| node.id);
@@ -29,9 +31,9 @@ pub(super) async fn run(session: &Session, args: &PartitionsArgs) -> Result<Answ
     Ok(Answer::new(table(&partitions), json))
 }
 
-/// A line a partition.
-pub(super) fn table(partitions: &[Partition]) -> String {
-    let head = ["PARTITION", "SLOTS", "EPOCH", "PRIMARY", "SEATS", "IN SYNC", "COPYING", "LOST"];
+/// Formats partitions as a table.
+pub(crate) fn table(partitions: &[Partition]) -> String {
+    let head = ["PARTITION", "SLOTS", "EPOCH", "PRIMARY", "REPLICAS", "IN SYNC", "SYNCING", "LOST"];
     let row = |partition: &Partition| {
         vec![
             partition.id.to_string(),
@@ -47,8 +49,8 @@ pub(super) fn table(partitions: &[Partition]) -> String {
     table::render(&head, &partitions.iter().map(row).collect::<Vec<_>>())
 }
 
-/// A member's id, or a dash for none.
-pub(super) fn id(node: u64) -> String {
+/// Formats a node ID, with a dash for 0, which means none.
+pub(crate) fn id(node: u64) -> String {
     if node == 0 { "-".to_owned() } else { node.to_string() }
 }
 
@@ -56,22 +58,22 @@ fn ids(nodes: &[u64]) -> String {
     nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Whose copies are being made, and how much of each is there.
+/// Formats the destination and progress of each full sync.
 fn copying(copies: &[Copying]) -> String {
     let copy = |copy: &Copying| match copy.no_room {
-        true => format!("{}: no room", copy.node_id),
+        true => format!("{}: not enough memory", copy.node_id),
         false => format!("{}: {:.0}%", copy.node_id, 100.0 * copy.share),
     };
     if copies.is_empty() { "-".to_owned() } else { copies.iter().map(copy).collect::<Vec<_>>().join(", ") }
 }
 
-/// A member's id for programs; none is null.
-pub(super) fn known(node: u64) -> Option<u64> {
+/// Converts the API's 0, which means none, into `None`, so that JSON shows null.
+pub(crate) fn known(node: u64) -> Option<u64> {
     (node != 0).then_some(node)
 }
 
-/// A partition for programs.
-pub(super) fn json(partition: &Partition) -> Value {
+/// Returns a partition as JSON.
+pub(crate) fn json(partition: &Partition) -> Value {
     json!({
         "id": partition.id, "first_slot": partition.first_slot, "last_slot": partition.last_slot,
         "epoch": partition.epoch, "primary": known(partition.primary),

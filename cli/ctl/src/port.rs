@@ -1,9 +1,9 @@
-//! What answers at an address where nobody speaks gRPC: a node has three ports or four, and the others are easily named.
+//! Detects that `--addr` names a node's RESP or HTTP port instead of its gRPC port, which is an easy mistake.
 //!
 //! ```text
-//! nothing was answered --> connect once more, PING --> RESP or HTTP? --> which port is meant
+//! no gRPC reply --> connect again, send PING --> RESP or HTTP reply? --> suggest the gRPC port
 //! ```
-//! No token is sent there. Does not know how gRPC failed.
+//! The probe sends no token.
 
 use super::target::Target;
 use anyhow::anyhow;
@@ -12,39 +12,39 @@ use predis_client::ConnectError;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-/// How long whoever is there may take to answer.
+/// The timeout of the probe.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// The most that is read of an answer's first line.
+/// The maximum number of bytes to read from the first line of the reply.
 const LINE_BYTES: u64 = 64;
 
-/// A node that gave no answer in gRPC.
+/// The error for a node that sent no gRPC reply.
 #[derive(Debug, thiserror::Error)]
 #[error("{words}")]
-pub(super) struct Unanswered {
-    /// Who was asked.
-    pub(super) addr: String,
+pub(crate) struct Unanswered {
+    /// The address that was contacted.
+    pub(crate) addr: String,
     /// What went wrong.
-    pub(super) words: String,
+    pub(crate) words: String,
 }
 
-/// A port of a node that is not for operators.
+/// A port of a node other than its gRPC port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Port {
-    /// For clients: the RESP port or the proxy endpoint.
+    /// The RESP port or the proxy endpoint.
     Resp,
-    /// For scrapers.
+    /// The port for metrics and health checks.
     Http,
 }
 
-/// Says which port was named, and which one is meant, where a command failed because of that.
-pub(super) async fn explain(target: &Target, failure: Failure) -> Failure {
+/// Replaces `failure` with a hint if it was caused by connecting to the wrong port.
+pub(crate) async fn explain(target: &Target, failure: Failure) -> Failure {
     let (Failure::Usage(error) | Failure::Failed(error)) = &failure;
     let asked = match (error.downcast_ref::<Unanswered>(), error.downcast_ref::<ConnectError>()) {
         (Some(Unanswered { addr, .. }), _) | (_, Some(ConnectError::Unreachable { addr, .. })) => addr,
         _ => return failure,
     };
-    // Where the others are the cluster has said.
+    // Any other address came from the cluster, so it is not the user's mistake.
     if *asked != target.addr {
         return failure;
     }
@@ -54,7 +54,7 @@ pub(super) async fn explain(target: &Target, failure: Failure) -> Failure {
     }
 }
 
-/// What answers to a PING at the address of a target.
+/// Sends PING to the target and identifies the port from the reply.
 async fn answering(target: &Target) -> Option<Port> {
     let mut stream = target.dial().await.ok()?;
     stream.write_all(b"PING\r\n\r\n").await.ok()?;
@@ -65,7 +65,7 @@ async fn answering(target: &Target) -> Option<Port> {
 }
 
 impl Port {
-    /// Whose answer begins with this line.
+    /// Identifies a port from the first line of its reply.
     fn of(line: &[u8]) -> Option<Port> {
         let is_error = matches!(line, [b'-', code, ..] if code.is_ascii_uppercase());
         if is_error || line == b"+PONG\r\n" {
@@ -77,17 +77,17 @@ impl Port {
 
     fn words(self, addr: &str) -> String {
         let what = match self {
-            Port::Resp => "speaks RESP: it is a port for clients",
-            Port::Http => "speaks HTTP: it is a port for metrics and health",
+            Port::Resp => "speaks RESP: it is a client port",
+            Port::Http => "speaks HTTP: it is the metrics and health port",
         };
         let meant = match self.usual_grpc(addr) {
             Some(meant) => format!("most likely {meant}"),
-            None => "the one that --grpc names there, 7379 unless set".to_owned(),
+            None => "which is set by the node's --grpc flag (default 7379)".to_owned(),
         };
-        format!("{addr} {what}; ctl asks a node's gRPC port, {meant}")
+        format!("{addr} {what}; ctl needs the node's gRPC port, {meant}")
     }
 
-    /// Where gRPC is if the ports are the usual ones, of `predis server` or of `predis up`.
+    /// Returns the gRPC address if `addr` has a default port of `predis server` or `predis up`.
     fn usual_grpc(self, addr: &str) -> Option<String> {
         let (host, port) = addr.rsplit_once(':')?;
         let port = match (self, port.parse::<u16>().ok()?) {
@@ -129,7 +129,7 @@ mod tests {
             (Port::Resp, "127.0.0.1:7101", "most likely 127.0.0.1:7201"),
             (Port::Http, "[::1]:9090", "most likely [::1]:7379"),
             (Port::Http, "127.0.0.1:7302", "most likely 127.0.0.1:7202"),
-            (Port::Resp, "db:9090", "the one that --grpc names there"),
+            (Port::Resp, "db:9090", "which is set by the node's --grpc flag"),
         ] {
             let words = port.words(addr);
             assert!(words.starts_with(addr) && words.contains(meant), "{words}");

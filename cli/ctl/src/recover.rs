@@ -1,6 +1,6 @@
-//! `predis ctl cluster recover`: partitions go on from asynchronous copies, and what these lack is lost.
+//! `predis ctl cluster recover`: resumes partitions from the asynchronous replicas in another region.
 //!
-//! Says first what would be lost; does it only when told so again.
+//! Writes that those replicas lack are lost. Without `--yes` it only shows what would be lost.
 
 use super::{
     answer::Answer,
@@ -12,19 +12,19 @@ use predis_proto::admin::{RecoverRequest, cluster_client::ClusterClient};
 use serde_json::json;
 
 #[derive(Debug, Args)]
-pub(super) struct RecoverArgs {
-    /// The region that has the copies.
+pub(crate) struct RecoverArgs {
+    /// The region whose replicas take over.
     region: String,
-    /// The members that are given up, by name or id: those of the home region that are down, all of them.
+    /// The lost nodes, by name or ID. List exactly the nodes of the home region that are down.
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     lost: Vec<String>,
-    /// Do it. Without this it is only said what would be lost.
+    /// Perform the recovery. Without this flag, only show what would be lost.
     #[arg(long)]
     yes: bool,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Answer, Failure> {
+/// Runs the recovery, or its dry run.
+pub(crate) async fn run(session: &Session, args: &RecoverArgs) -> Result<Answer, Failure> {
     let nodes = session.status(false).await?.nodes;
     let lost: Result<Vec<u64>, Failure> =
         args.lost.iter().map(|node| find(&nodes, node).map(|node| node.id)).collect();
@@ -32,9 +32,9 @@ pub(super) async fn run(session: &Session, args: &RecoverArgs) -> Result<Answer,
         RecoverRequest { region: args.region.clone(), lost: lost?, dry_run: !args.yes, confirm: args.yes };
     let recovered = ClusterClient::new(session.channel.clone()).recover(request).await;
     let reply = recovered.map_err(|status| session.failure(&status))?.into_inner();
-    let (verb, more) = if args.yes { ("go", "") } else { ("would go", "\nadd --yes to do it") };
+    let (verb, more) = if args.yes { ("resumed", "") } else { ("would resume", "\nadd --yes to proceed") };
     let text = format!(
-        "{} partitions {verb} on from copies in {}, {} have none there; changes lost at least: {}{more}",
+        "{} partitions {verb} from replicas in {}, {} have no usable replica there; changes lost: at least {}{more}",
         reply.recovered, args.region, reply.without_copy, reply.lost_entries,
     );
     let json = json!({

@@ -1,4 +1,4 @@
-//! `predis ctl rollouts`: partitions go from one group of nodes to another, share by share.
+//! `predis ctl rollouts`: moves the partitions from one group of nodes to another in steps.
 
 use super::{
     answer::Answer,
@@ -11,61 +11,66 @@ use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use predis_cli_common::failure::Failure;
 use predis_proto::admin::{
-    GetRolloutReply, GetRolloutRequest, Rollout, RolloutTerms, StartRolloutRequest, SteerRolloutRequest,
-    rollouts_client::RolloutsClient,
+    GetRolloutReply, GetRolloutRequest, Rollout, RolloutPhase, RolloutTerms, StartRolloutRequest,
+    SteerRolloutRequest, rollouts_client::RolloutsClient,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// How often a rollout is looked at, and for how long the node may fail to answer: there may be an election.
-const LOOK: Duration = Duration::from_millis(250);
+/// How often a rollout's progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long polls may keep failing. It allows for a Raft election.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Rollouts. The cluster steers them: ending this command ends none.
+/// Move the partitions to another group of nodes in steps, and roll back if health drops.
+///
+/// The cluster runs the rollout, so it continues if this command is interrupted.
 #[derive(Debug, Subcommand)]
-pub(super) enum RolloutsCommand {
-    /// Move the partitions to another group, and follow that; status 1 if it goes back.
+pub(crate) enum RolloutsCommand {
+    /// Start a rollout and wait for it. Exits with 1 if it rolls back.
+    #[command(after_help = crate::examples::ROLLOUTS_START)]
     Start {
-        /// The group that holds them.
+        /// The node group that holds the partitions now.
         #[arg(long, value_name = "GROUP")]
         from: String,
-        /// The group that is to.
+        /// The node group to move the partitions to.
         #[arg(long, value_name = "GROUP")]
         to: String,
         #[command(flatten)]
         pace: Pace,
-        /// Pause at this share, as a canary.
+        /// Pause after moving this share of the partitions, for a canary.
         #[arg(long, value_name = "N%", default_value = "100%", value_parser = share)]
         until: u32,
-        /// Go back when partitions stand still on their way for so long.
-        #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
-        patience: Duration,
-        /// Do not follow it.
+        /// Roll back if moving partitions makes no progress for this long.
+        #[arg(long, alias = "patience", value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
+        stall_timeout: Duration,
+        /// Return at once instead of waiting for the rollout.
         #[arg(long)]
         no_wait: bool,
     },
-    /// The last rollout, and the group that holds the partitions.
+    /// Show the latest rollout and the group that holds the partitions.
     Status,
-    /// Follow it until it is done, paused or back; status 1 if it is back.
+    /// Wait until the rollout is done, paused or rolled back. Exits with 1 if it rolled back.
     Wait,
-    /// Keep its share; the gate still watches.
+    /// Pause the rollout at its current share. Health checks continue and can still roll it back.
     Pause,
-    /// Go on, also beyond a canary's bound.
+    /// Resume a paused rollout, including one that stopped at its --until share.
     Resume,
-    /// Move its partitions back.
+    /// Roll back: move the partitions back to the old group.
+    #[command(visible_alias = "rollback")]
     Back,
 }
 
-/// How fast a rollout goes, and how strict it is.
+/// The flags that set a rollout's speed and health threshold.
 #[derive(Debug, Args)]
 pub struct Pace {
     /// The share of the partitions that each step of a rollout moves.
     #[arg(long, value_name = "N%", default_value = "10%", value_parser = share)]
     pub step: u32,
-    /// For how long each step is watched.
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    /// How long to monitor health after each step, such as 30s or 5m.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub every: Duration,
-    /// The share of calls that must go as well as on the old group, as 0.99 or 99%.
+    /// The share of requests that the new group must serve as well as the old group, such as 0.99 or 99%.
     #[arg(long, value_name = "SHARE", default_value = "0.99", value_parser = health)]
     pub health: f64,
 }
@@ -77,23 +82,27 @@ fn share(text: &str) -> Result<u32, &'static str> {
 
 fn health(text: &str) -> Result<f64, &'static str> {
     let share = text.parse().ok().or_else(|| Some(percent(text)? / 100.0));
-    share.filter(|share| (0.0..1.0).contains(share)).ok_or("must be from 0 to below 1, as 0.99 or 99%")
+    share
+        .filter(|share| (0.0..1.0).contains(share))
+        .ok_or("must be at least 0 and less than 1, such as 0.99 or 99%")
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, command: &RolloutsCommand) -> Result<Answer, Failure> {
+/// Runs a `rollouts` subcommand.
+pub(crate) async fn run(session: &Session, command: &RolloutsCommand) -> Result<Answer, Failure> {
     let (mut client, refused) =
         (RolloutsClient::new(session.channel.clone()), |status| session.failure(&status));
     let order = |order: &str| SteerRolloutRequest { order: order.to_owned() };
     match command {
-        RolloutsCommand::Start { from, to, pace: Pace { step, every, health }, until, patience, .. } => {
+        RolloutsCommand::Start {
+            from, to, pace: Pace { step, every, health }, until, stall_timeout, ..
+        } => {
             let terms = RolloutTerms {
                 from: from.clone(),
                 to: to.clone(),
                 step: *step,
                 until: *until,
                 every_ms: millis(*every),
-                patience_ms: millis(*patience),
+                patience_ms: millis(*stall_timeout),
                 health: *health,
             };
             client.start(StartRolloutRequest { terms: Some(terms) }).await.map_err(refused)?;
@@ -108,11 +117,9 @@ pub(super) async fn run(session: &Session, command: &RolloutsCommand) -> Result<
         return Ok(answer(&now));
     }
     let (mut steps, mut heard) = (Steps::new(100, "{bar:30} {msg}", session.json), Instant::now());
-    while let Some(last) =
-        now.last.as_ref().filter(|last| ["running", "returning"].contains(&&*last.phase) && !last.is_stuck)
-    {
+    while let Some(last) = now.last.as_ref().filter(|last| is_moving(last)) {
         steps.show((100 * last.moved / last.partitions.max(1)).into(), line(last));
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         match client.get(GetRolloutRequest {}).await {
             Ok(reply) => (now, heard) = (reply.into_inner(), Instant::now()),
             Err(status) if heard.elapsed() > SILENCE => return Err(refused(status)),
@@ -126,12 +133,25 @@ pub(super) async fn run(session: &Session, command: &RolloutsCommand) -> Result<
     }
 }
 
-fn line(
-    Rollout { number, terms, phase, share, moved, partitions, reason, is_stuck, .. }: &Rollout,
-) -> String {
-    let (to, phase) = (terms.as_ref().map_or("", |terms| &terms.to), if *is_stuck { "stuck" } else { phase });
+/// Returns true while the rollout moves partitions in either direction.
+fn is_moving(rollout: &Rollout) -> bool {
+    matches!(rollout.phase(), RolloutPhase::Running | RolloutPhase::Returning) && !rollout.is_stuck
+}
+
+/// Summarizes a rollout in one line.
+fn line(rollout: &Rollout) -> String {
+    let Rollout { number, terms, share, moved, partitions, reason, .. } = rollout;
+    let to = terms.as_ref().map_or("", |terms| &terms.to);
+    let phase = match rollout.phase() {
+        _ if rollout.is_stuck => "stuck",
+        RolloutPhase::Returning => "rolling back",
+        RolloutPhase::Returned => "rolled back",
+        _ => rollout.phase.as_str(),
+    };
     let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
-    format!("rollout {number} is {phase} at {share}%: {to} leads {moved} of {partitions} partitions{reason}")
+    format!(
+        "rollout {number} is {phase} at {share}%: {to} is primary for {moved} of {partitions} partitions{reason}"
+    )
 }
 
 fn answer(GetRolloutReply { serving_group, last }: &GetRolloutReply) -> Answer {

@@ -1,4 +1,4 @@
-//! A connection to a node, as commands use it, and what a refusal is to whoever typed the command.
+//! A command's connection to a node, and the translation of gRPC errors into messages and exit statuses.
 
 use super::{port::Unanswered, target::Target};
 use anyhow::anyhow;
@@ -8,46 +8,52 @@ use predis_proto::admin::{Node, StatusReply, StatusRequest, cluster_client::Clus
 use std::{error::Error, sync::Arc};
 use tonic::{Code, Status};
 
-/// What a command works with.
+/// A command's connection to the admin API of one node.
 pub struct Session {
+    /// The gRPC channel, which adds the token to every call.
     pub channel: AdminChannel,
-    pub(super) target: Arc<Target>,
-    /// Whether a program reads the answer.
-    pub(super) json: bool,
+    pub(crate) target: Arc<Target>,
+    /// Whether `--json` was given.
+    pub(crate) json: bool,
 }
 
 impl Session {
-    /// The cluster as of now, or, `stale`, as the node last knew it.
+    /// Returns the cluster's status. With `stale`, the node replies from its local metadata without reaching a majority.
+    ///
+    /// # Errors
+    /// Fails if the node cannot be reached or rejects the call.
     pub async fn status(&self, stale: bool) -> Result<StatusReply, Failure> {
         self.ask_status(StatusRequest { stale, copying: false }).await
     }
 
-    /// The cluster, as it is asked for.
-    pub(super) async fn ask_status(&self, request: StatusRequest) -> Result<StatusReply, Failure> {
+    /// Sends a `Status` request.
+    pub(crate) async fn ask_status(&self, request: StatusRequest) -> Result<StatusReply, Failure> {
         let answered = ClusterClient::new(self.channel.clone()).status(request).await;
         answered.map(tonic::Response::into_inner).map_err(|status| self.failure(&status))
     }
 
-    /// The member that an id or a name means, and the cluster it was found in.
-    pub(super) async fn node(&self, node: &str) -> Result<(Node, StatusReply), Failure> {
+    /// Finds a node by name or ID. Also returns the status in which it was found.
+    pub(crate) async fn node(&self, node: &str) -> Result<(Node, StatusReply), Failure> {
         let status = self.status(false).await?;
         Ok((find(&status.nodes, node)?.clone(), status))
     }
 
-    /// What a refusal is to whoever typed the command: status 2 for what cannot be asked for.
+    /// Converts a gRPC error into a command failure. `INVALID_ARGUMENT` becomes a usage error, with exit status 2.
     pub fn failure(&self, status: &Status) -> Failure {
         self.failure_of(&self.target.addr, status)
     }
 
-    /// The same where the node at `addr` was asked.
-    pub(super) fn failure_of(&self, addr: &str, status: &Status) -> Failure {
+    /// Like [`Session::failure`], for an error from the node at `addr`.
+    pub(crate) fn failure_of(&self, addr: &str, status: &Status) -> Failure {
         if let Some(cause) = status.source() {
             return Failure::failed(Unanswered { addr: addr.to_owned(), words: self.broken(addr, cause) });
         }
         let words = match (status.code(), status.message()) {
             (code, "") => code.to_string(),
             (Code::Unauthenticated, words) if !self.target.has_token() => {
-                format!("{words}; give a token by --token-file, PREDIS_TOKEN_FILE, PREDIS_TOKEN or a context")
+                format!(
+                    "{words}; pass a token with --token-file, PREDIS_TOKEN_FILE, PREDIS_TOKEN or a context"
+                )
             }
             (_, words) => words.to_owned(),
         };
@@ -57,7 +63,8 @@ impl Session {
         }
     }
 
-    /// What broke the connection, innermost last: a node that misses a certificate says so only after the handshake.
+    /// Describes a broken connection with its chain of causes. A node reports a missing client certificate only after the
+    /// handshake, so that error appears here.
     fn broken(&self, addr: &str, cause: &dyn Error) -> String {
         let mut words = format!("the connection to {addr} broke");
         let mut next = Some(cause);
@@ -69,17 +76,17 @@ impl Session {
             next = cause.source();
         }
         if !self.target.has_tls() {
-            words += "; if the node speaks TLS, give --tls-authority";
+            words += "; if the node uses TLS, pass --tls-ca";
         }
         words
     }
 }
 
-/// The member of this id or name. Of several with the name, the one that is up, else the one that joined last.
-pub(super) fn find<'a>(nodes: &'a [Node], wanted: &str) -> Result<&'a Node, Failure> {
+/// Finds a node by name, or else by ID. Among nodes with the same name it prefers one that is up, then the newest.
+pub(crate) fn find<'a>(nodes: &'a [Node], wanted: &str) -> Result<&'a Node, Failure> {
     let by_id = || wanted.parse().ok().and_then(|id: u64| nodes.iter().find(|node| node.id == id));
     let named = nodes.iter().filter(|node| node.name == wanted);
-    let found = named.max_by_key(|node| (node.status == "up", node.id)).or_else(by_id);
+    let found = named.max_by_key(|node| (node.is_up(), node.id)).or_else(by_id);
     found.ok_or_else(|| {
         let known: Vec<String> = nodes.iter().map(|node| format!("{} {}", node.id, node.name)).collect();
         Failure::failed(anyhow!("there is no node {wanted:?}: {}", known.join(", ")))

@@ -1,4 +1,4 @@
-//! `predis ctl models shadows|status`: what nodes say of themselves.
+//! `predis ctl models shadows` and `status`: each node's shadow cache results and the models that it uses.
 
 use super::{answer::Answer, members, session::Session, table};
 use predis_cli_common::failure::Failure;
@@ -6,12 +6,15 @@ use predis_model::document::short;
 use predis_proto::admin::{JudgeModelsRequest, Judgement, models_client::ModelsClient};
 use serde_json::{Value, json};
 
-/// What the shadows of the node say that is asked.
-pub(super) async fn scores(session: &Session) -> Result<Answer, Failure> {
+/// Shows the shadow cache results of the contacted node.
+pub(crate) async fn scores(session: &Session) -> Result<Answer, Failure> {
     let judged = ModelsClient::new(session.channel.clone()).judge(JudgeModelsRequest {}).await;
     let judged = judged.map_err(|status| session.failure(&status))?.into_inner();
     let text = if judged.judgements.is_empty() {
-        format!("node {}: no tenant has a budget and a policy that may evict any key", judged.node_id)
+        format!(
+            "node {} has no shadow caches: no tenant has both a memory budget and a policy that may evict any key",
+            judged.node_id
+        )
     } else {
         shadows(&judged.judgements)
     };
@@ -19,8 +22,8 @@ pub(super) async fn scores(session: &Session) -> Result<Answer, Failure> {
     Ok(Answer::new(text, json!({ "node_id": judged.node_id, "tenants": judgements })))
 }
 
-/// Which models each node goes by.
-pub(super) async fn status(session: &Session) -> Result<Answer, Failure> {
+/// Shows which models each node uses.
+pub(crate) async fn status(session: &Session) -> Result<Answer, Failure> {
     let nodes = members::members(session.target.clone()).find().await.map_err(Failure::failed)?;
     let (mut rows, mut silent, mut json) = (Vec::new(), String::new(), Vec::new());
     for (node, said) in nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await {
@@ -42,19 +45,19 @@ pub(super) async fn status(session: &Session) -> Result<Answer, Failure> {
             rows.push(vec![node.to_string(), of.tenant, of.policy, production, trial, share, candidate]);
         }
     }
-    let head = ["NODE", "TENANT", "EVICTS BY", "PRODUCTION", "TRIAL", "KEYS", "CANDIDATE"];
+    let head = ["NODE", "TENANT", "ACTIVE POLICY", "PRODUCTION", "EXPERIMENT", "KEYS", "CANDIDATE"];
     Ok(Answer::new(table::render(&head, &rows) + &silent, json!({ "nodes": json })))
 }
 
 fn shadows(judgements: &[Judgement]) -> String {
-    let head = ["TENANT", "POLICY", "HIT RATIO", "GAIN", "LATELY", "READS"];
+    let head = ["TENANT", "POLICY", "HIT RATIO", "GAIN", "RECENT GAIN", "READS"];
     let rows = judgements.iter().flat_map(|of| {
         let own = vec![
             of.tenant.clone(),
             if of.stand_in.is_empty() {
-                "as it ran".to_owned()
+                "actual".to_owned()
             } else {
-                format!("{} stands in", of.stand_in)
+                format!("actual (fallback: {})", of.stand_in)
             },
             format!("{:.4}", of.hit_ratio),
             "-".to_owned(),

@@ -1,4 +1,4 @@
-//! `predis ctl cluster status`.
+//! `predis ctl cluster status`: a summary of the cluster, followed by its nodes.
 
 use super::{
     answer::Answer,
@@ -15,22 +15,22 @@ use predis_proto::admin::{Node, StatusReply, StatusRequest};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// What to show.
+/// The arguments of `cluster status`.
 #[derive(Debug, Args)]
-pub(super) struct StatusArgs {
-    /// Take the node's own copy, even when no majority can be reached.
+pub(crate) struct StatusArgs {
+    /// Read the node's local metadata, which may be out of date. Works without a Raft majority.
     #[arg(long)]
     stale: bool,
-    /// Show every partition too.
+    /// Also list every partition.
     #[arg(long)]
     partitions: bool,
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, Failure> {
+/// Fetches and formats the status.
+pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, Failure> {
     let request = StatusRequest { stale: args.stale, copying: args.partitions };
     let mut reply = session.ask_status(request).await?;
-    // Only the primaries know whether a sync that is due does not fit.
+    // Only the primaries know whether a pending full sync lacks memory, so ask for their progress.
     if reply.copies_due > 0 && !args.partitions && !args.stale {
         reply = session.ask_status(StatusRequest { copying: true, ..request }).await?;
     }
@@ -42,7 +42,7 @@ pub(super) async fn run(session: &Session, args: &StatusArgs) -> Result<Answer, 
     Ok(answer)
 }
 
-/// What the nodes that are up hold together.
+/// The total keys and memory of the nodes that are up.
 #[derive(Clone, Copy)]
 struct Memory {
     keys: u64,
@@ -50,11 +50,11 @@ struct Memory {
     copies_bytes: u64,
 }
 
-/// `None` unless all answer: the status does not wait for a node that is slow, or too old to say.
+/// Returns `None` unless every node that is up reports in time. The status must not wait for a slow or older node.
 async fn memory(session: &Session, reply: &StatusReply) -> Option<Memory> {
     let asked = Metrics::of_cluster(session.channel.clone());
     let nodes = tokio::time::timeout(Duration::from_millis(300), asked).await.ok()?.ok()?;
-    let up = reply.nodes.iter().filter(|node| node.status == "up").count();
+    let up = reply.up_nodes().count();
     let sum = |name| nodes.values().filter_map(|node| node.sum(name)).sum::<f64>() as u64;
     (nodes.len() == up).then(|| Memory {
         keys: sum("predis_keys"),
@@ -66,14 +66,14 @@ async fn memory(session: &Session, reply: &StatusReply) -> Option<Memory> {
 fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String {
     let keys = memory.map_or_else(String::new, |Memory { keys, used_bytes, copies_bytes }| {
         format!(
-            "keys        {keys} in {}, and {} of copies\n",
+            "keys        {keys} in {}, plus {} in replicas\n",
             HumanBytes(used_bytes),
             HumanBytes(copies_bytes)
         )
     });
     let mut out = format!(
-        "cluster     {}\nslots       {} of 16384 served\npartitions  {} of {} served, {} copies, {} lost so far{}\n\
-         {keys}leader      {} (term {}, applied {}, as of node {})\nmetadata    version {}\n",
+        "cluster     {}\nslots       {} of 16384 served\npartitions  {} of {} served, replication factor {}, {} lost so far{}\n\
+         {keys}leader      {} (term {}, applied {}, reported by node {})\nmetadata    version {}\n",
         reply.cluster,
         reply.slots_served,
         reply.partitions_served,
@@ -104,9 +104,9 @@ fn text(reply: &StatusReply, memory: Option<Memory>, partitions: bool) -> String
     out
 }
 
-/// By which round trip members judge, which one was measured, and what to do when they do not fit.
+/// Shows the round-trip time that failure detection assumes, the longest one measured, and a fix if they disagree.
 fn round_trips(reply: &StatusReply) -> String {
-    let mut out = format!("round trip  judged by {} ms", reply.round_trip_ms);
+    let mut out = format!("round trip  {} ms configured", reply.round_trip_ms);
     if let Some(node) =
         reply.nodes.iter().filter(|node| node.furthest != 0).max_by_key(|node| node.furthest_us)
     {
@@ -119,12 +119,12 @@ fn round_trips(reply: &StatusReply) -> String {
     let behind = |node: &&Node| node.judges_by_ms.is_some_and(|ms| ms < reply.round_trip_ms);
     let behind: Vec<String> = reply.nodes.iter().filter(behind).map(|node| node.name.clone()).collect();
     if !behind.is_empty() {
-        out += &format!("\n            not yet by {}: restart them one after the other", behind.join(", "));
+        out += &format!("\n            not yet applied on {}: restart them one at a time", behind.join(", "));
     }
     out + "\n"
 }
 
-/// Whose clock is the furthest from the others', as far as the leader knows.
+/// Shows the largest clock offset that the leader knows of.
 fn clocks(nodes: &[Node]) -> String {
     let known = nodes.iter().filter_map(|node| Some((node.clock_offset_ms?, node)));
     known.max_by_key(|(offset_ms, _)| offset_ms.abs()).map_or_else(String::new, |(offset_ms, node)| {
@@ -132,7 +132,7 @@ fn clocks(nodes: &[Node]) -> String {
     })
 }
 
-/// How many partitions are not where they should be, or lack a copy, if any do and the node can tell.
+/// Shows how many partitions still have to move or sync a replica. Empty if there are none or the node does not say.
 fn on_their_way(reply: &StatusReply) -> String {
     match reply.partitions_in_place.map(|in_place| reply.partition_count - in_place) {
         None | Some(0) => String::new(),
@@ -140,7 +140,7 @@ fn on_their_way(reply: &StatusReply) -> String {
     }
 }
 
-/// The reply with its own field names; an unknown leader or primary is null.
+/// Returns the status as JSON, with the API's field names. An unknown leader or primary is null.
 fn json(reply: &StatusReply) -> Value {
     json!({
         "cluster": reply.cluster, "created_at_ms": reply.created_at_ms, "answered_by": reply.answered_by,

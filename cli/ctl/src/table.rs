@@ -1,6 +1,6 @@
-//! Plain tables: columns as wide as their widest cell.
+//! Plain-text tables whose columns are as wide as their widest cell.
 
-/// Lines of a table; numbers are written by the caller.
+/// Renders a table with left-aligned columns. The result has no trailing newline.
 pub fn render(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count());
@@ -17,8 +17,8 @@ pub fn render(head: &[&str], rows: &[Vec<String>]) -> String {
     lines.join("\n")
 }
 
-/// A limit as a cell; `-` is none.
-pub fn limit(limit: Option<u64>) -> String {
+/// Formats a limit as a cell, with `-` for no limit.
+pub(crate) fn limit(limit: Option<u64>) -> String {
     limit.map_or("-".to_owned(), |limit| limit.to_string())
 }
 

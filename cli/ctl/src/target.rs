@@ -1,4 +1,4 @@
-//! Which node is asked, and as whom: flags and variables first, then a context, then the defaults.
+//! Resolves which node to contact and with which credentials: flags and variables first, then a context, then defaults.
 
 use super::contexts::{Context, ContextsFile};
 use anyhow::{Context as _, anyhow};
@@ -7,56 +7,68 @@ use predis_cli_common::failure::Failure;
 use predis_client::{AdminChannel, BoxedStream, Connector, Tcp, Tls, connect_admin};
 use predis_types::Secret;
 use std::{
+    ffi::OsString,
     io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-/// How long a connection may take.
+/// The timeout for establishing a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
-/// The address when nothing else says one.
+/// The address to use if no flag, variable or context gives one.
 const DEFAULT_ADDR: &str = "127.0.0.1:7379";
 
-/// The variable that a token may be in.
+/// The environment variable that may contain a token.
 const TOKEN_VARIABLE: &str = "PREDIS_TOKEN";
 
-/// How to reach a node.
+/// The former name of `PREDIS_TLS_CA`, which is still read.
+const OLD_TLS_CA_VARIABLE: &str = "PREDIS_TLS_AUTHORITY";
+
+/// The flags for connecting to a node.
 #[derive(Clone, Debug, Default, Args)]
-pub(super) struct TargetArgs {
-    /// A node's gRPC address; puts the context in use aside, unless --context names one
+pub(crate) struct TargetArgs {
+    /// The gRPC address of any node. Without --context, the current context is then ignored
     /// [default: 127.0.0.1:7379].
     #[arg(long, value_name = "HOST:PORT", env = "PREDIS_ADDR", global = true)]
-    pub(super) addr: Option<String>,
-    /// The file with the token to present; a token may also be in the variable PREDIS_TOKEN.
+    pub(crate) addr: Option<String>,
+    /// Read the authentication token from this file. Without a file, PREDIS_TOKEN is used.
     #[arg(long, value_name = "FILE", env = "PREDIS_TOKEN_FILE", global = true)]
-    pub(super) token_file: Option<PathBuf>,
-    /// Speak TLS, with nodes that these certificates vouch for.
-    #[arg(long, value_name = "FILE", env = "PREDIS_TLS_AUTHORITY", global = true)]
-    pub(super) tls_authority: Option<PathBuf>,
-    /// The certificate to show, where nodes want one.
+    pub(crate) token_file: Option<PathBuf>,
+    /// Use TLS, and verify nodes against the CA certificates in this file.
+    #[arg(long, alias = "tls-authority", value_name = "FILE", env = "PREDIS_TLS_CA", global = true)]
+    tls_ca: Option<PathBuf>,
+    /// The client certificate, for nodes that require one.
     #[arg(long, value_name = "FILE", env = "PREDIS_TLS_CERTIFICATE", global = true)]
-    pub(super) tls_certificate: Option<PathBuf>,
-    /// Its key.
+    pub(crate) tls_certificate: Option<PathBuf>,
+    /// The private key of the client certificate.
     #[arg(long, value_name = "FILE", env = "PREDIS_TLS_KEY", global = true)]
-    pub(super) tls_key: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
 }
 
-/// How a node is reached, files read.
-pub(super) struct Target {
-    pub(super) addr: String,
-    pub(super) token: Option<Secret>,
-    pub(super) tls: Option<Tls>,
+/// A node's address with the token and TLS configuration, loaded from their files.
+pub(crate) struct Target {
+    pub(crate) addr: String,
+    pub(crate) token: Option<Secret>,
+    pub(crate) tls: Option<Tls>,
 }
 
 impl TargetArgs {
-    /// These, with what they leave open from the context: the one named, else, when no address is given, the one in
-    /// use.
-    pub(super) fn settle(&self, context: Option<&str>) -> Result<Context, Failure> {
+    /// Returns the CA file from `--tls-ca` or `PREDIS_TLS_CA`, or else from `PREDIS_TLS_AUTHORITY`.
+    pub(crate) fn tls_ca(&self) -> Option<PathBuf> {
+        self.tls_ca_with(std::env::var_os)
+    }
+
+    fn tls_ca_with(&self, variable: impl FnOnce(&'static str) -> Option<OsString>) -> Option<PathBuf> {
+        self.tls_ca.clone().or_else(|| variable(OLD_TLS_CA_VARIABLE).map(PathBuf::from))
+    }
+
+    /// Fills in unset flags from a context: the named one or, if no address is given, the current one.
+    pub(crate) fn settle(&self, context: Option<&str>) -> Result<Context, Failure> {
         let found = match (context, &self.addr) {
             (Some(name), _) => Some(ContextsFile::of_user()?.read()?.named(name)?.clone()),
             (None, Some(_)) => None,
-            // Without a home there are no contexts.
+            // Without a home directory there are no contexts.
             (None, None) => match ContextsFile::of_user() {
                 Ok(file) => {
                     let contexts = file.read()?;
@@ -73,7 +85,7 @@ impl TargetArgs {
         Context {
             addr: self.addr.clone().or(addr).unwrap_or_else(|| DEFAULT_ADDR.to_owned()),
             token_file: self.token_file.clone().or(context.token_file),
-            tls_authority: self.tls_authority.clone().or(context.tls_authority),
+            tls_authority: self.tls_ca().or(context.tls_authority),
             tls_certificate: self.tls_certificate.clone().or(context.tls_certificate),
             tls_key: self.tls_key.clone().or(context.tls_key),
         }
@@ -81,8 +93,8 @@ impl TargetArgs {
 }
 
 impl Target {
-    /// Reads the files that the settled context names. A token in the environment is for when no file is named.
-    pub(super) fn read(context: Context) -> Result<Target, Failure> {
+    /// Loads the files that `context` names. `PREDIS_TOKEN` is used only if it names no token file.
+    pub(crate) fn read(context: Context) -> Result<Target, Failure> {
         let Context { addr, token_file, tls_authority, tls_certificate, tls_key } = context;
         let token = match &token_file {
             Some(path) => Some(read_token(path)?),
@@ -91,12 +103,16 @@ impl Target {
         let identity = match (&tls_certificate, &tls_key) {
             (Some(certificate), Some(key)) => Some((certificate.as_path(), key.as_path())),
             (None, None) => None,
-            _ => return Err(Failure::usage(anyhow!("--tls-certificate and --tls-key go together"))),
+            _ => {
+                return Err(Failure::usage(anyhow!(
+                    "--tls-certificate and --tls-key must be given together"
+                )));
+            }
         };
         let tls = match &tls_authority {
             Some(authority) => Some(Tls::read(authority, identity).map_err(Failure::usage)?),
             None if identity.is_some() => {
-                return Err(Failure::usage(anyhow!("--tls-certificate needs --tls-authority")));
+                return Err(Failure::usage(anyhow!("--tls-certificate needs --tls-ca")));
             }
             None => None,
         };
@@ -104,12 +120,12 @@ impl Target {
     }
 
     /// Connects to the address.
-    pub(super) async fn connect(&self) -> Result<AdminChannel, Failure> {
+    pub(crate) async fn connect(&self) -> Result<AdminChannel, Failure> {
         self.connect_to(&self.addr).await
     }
 
     /// Connects to another node of the cluster, as the same user.
-    pub(super) async fn connect_to(&self, addr: &str) -> Result<AdminChannel, Failure> {
+    pub(crate) async fn connect_to(&self, addr: &str) -> Result<AdminChannel, Failure> {
         use predis_client::ConnectError::{BadAddress, BadToken, Unreachable};
         let connected = connect_admin(addr, self.tls.as_ref(), self.token.as_ref(), CONNECT_LIMIT).await;
         connected.map_err(|error| match error {
@@ -118,8 +134,8 @@ impl Target {
         })
     }
 
-    /// A connection to the address, over TLS if it is reached so, on which nothing was said yet.
-    pub(super) async fn dial(&self) -> io::Result<BoxedStream> {
+    /// Opens a raw connection to the address, over TLS if that is configured.
+    pub(crate) async fn dial(&self) -> io::Result<BoxedStream> {
         let stream = Tcp.connect(&self.addr).await?;
         match &self.tls {
             None => Ok(stream),
@@ -127,13 +143,13 @@ impl Target {
         }
     }
 
-    /// Whether it is reached over TLS.
-    pub(super) fn has_tls(&self) -> bool {
+    /// Returns true if TLS is configured.
+    pub(crate) fn has_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Whether a token is presented.
-    pub(super) fn has_token(&self) -> bool {
+    /// Returns true if a token is configured.
+    pub(crate) fn has_token(&self) -> bool {
         self.token.is_some()
     }
 }
@@ -145,7 +161,7 @@ fn read_token(path: &Path) -> Result<Secret, Failure> {
     let token = Secret::new(text.expose().trim());
     if token.expose().is_empty() {
         return Err(Failure::usage(anyhow!(
-            "--token-file: {} must hold a token, it is empty",
+            "--token-file: {} is empty; it must contain a token",
             path.display()
         )));
     }
@@ -171,9 +187,17 @@ mod tests {
     }
 
     #[test]
+    fn the_old_ca_variable_is_a_fallback() {
+        let variable = |name: &'static str| (name == "PREDIS_TLS_AUTHORITY").then(|| OsString::from("/old"));
+        assert_eq!(TargetArgs::default().tls_ca_with(variable), Some("/old".into()));
+        let args = TargetArgs { tls_ca: Some("/new".into()), ..TargetArgs::default() };
+        assert_eq!(args.tls_ca_with(variable), Some("/new".into()));
+    }
+
+    #[test]
     fn half_an_identity_is_refused() {
         let half = Context { addr: "a:1".into(), tls_certificate: Some("/c".into()), ..Context::default() };
         let refused = Target::read(half).err().unwrap().to_string();
-        assert_eq!(refused, "--tls-certificate and --tls-key go together");
+        assert_eq!(refused, "--tls-certificate and --tls-key must be given together");
     }
 }

@@ -1,4 +1,4 @@
-//! `predis ctl tenants`: namespaces and their quotas.
+//! `predis ctl tenants`: manages tenants and their quotas.
 
 use super::{
     answer::Answer,
@@ -15,33 +15,35 @@ use predis_proto::admin::{
 use predis_types::parse_size;
 use serde_json::{Value, json};
 
-/// Tenants: namespaces with settings and quotas of their own.
+/// Manage tenants: separate key namespaces, each with its own settings and quotas.
 #[derive(Debug, Subcommand)]
-pub(super) enum TenantsCommand {
-    /// All of them, or, to a user of another tenant than the default one, the user's own.
+pub(crate) enum TenantsCommand {
+    /// List the tenants. A user outside the default tenant sees only their own.
     List,
-    /// Make one.
+    /// Create a tenant.
+    #[command(after_help = crate::examples::TENANTS_CREATE)]
     Create(CreateArgs),
-    /// Change its settings.
+    /// Change a tenant's settings or quotas.
+    #[command(after_help = crate::examples::TENANTS_UPDATE)]
     Update(UpdateArgs),
-    /// End one that has no users; its keys are dropped.
+    /// Remove a tenant and delete its keys. The tenant must have no users.
     Remove {
-        /// The tenant.
+        /// The tenant's name.
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
-pub(super) struct CreateArgs {
-    /// 1 to 64 letters, digits, dots, underscores or hyphens.
+pub(crate) struct CreateArgs {
+    /// The tenant's name: 1 to 64 letters, digits, dots, underscores or hyphens.
     name: String,
-    /// How keys are laid over partitions, for good: spread, or colocated for multi-key commands over any keys.
+    /// spread (over all partitions) or colocated (in one, so multi-key commands work on any keys). Cannot be changed later.
     #[arg(long, default_value = "spread", value_parser = word)]
     placement: String,
-    /// The eviction policy, by its name or Redis's, as s3fifo, lru or allkeys-lru [default: the default tenant's].
+    /// The eviction policy, such as s3fifo or lru. Redis names such as allkeys-lru work too [default: the default tenant's].
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true, value_parser = policy)]
     policy: String,
-    /// When a write is acknowledged.
+    /// When writes are acknowledged: async (once the primary has them) or quorum (once every in-sync replica does).
     #[arg(long, default_value = "async", value_parser = word)]
     ack: String,
     #[command(flatten)]
@@ -49,10 +51,10 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct UpdateArgs {
-    /// The tenant.
+pub(crate) struct UpdateArgs {
+    /// The tenant's name.
     name: String,
-    /// The eviction policy, by its name or Redis's, as s3fifo, lru or allkeys-lru.
+    /// The eviction policy, such as s3fifo or lru. Redis names such as allkeys-lru work too.
     #[arg(
         long,
         value_name = "NAME",
@@ -60,28 +62,28 @@ pub(super) struct UpdateArgs {
         required_unless_present_any = ["ack", "memory", "max_ops", "max_connections"]
     )]
     policy: Option<String>,
-    /// When a write is acknowledged.
+    /// When writes are acknowledged: async (once the primary has them) or quorum (once every in-sync replica does).
     #[arg(long, value_parser = word)]
     ack: Option<String>,
     #[command(flatten)]
     quotas: QuotaArgs,
 }
 
-/// Quotas on each node; `none` is no limit.
+/// A tenant's per-node quotas. `none` means no limit.
 #[derive(Debug, Args)]
 struct QuotaArgs {
-    /// How much memory its keys may take on each node, as 512mb or 8gb, or none.
+    /// The memory budget on each node, such as 512mb or 8gb, or none.
     #[arg(long, value_name = "SIZE", value_parser = memory)]
     memory: Option<u64>,
-    /// How many commands a second each node executes for it, or none.
+    /// The maximum number of commands per second on each node, or none.
     #[arg(long, value_name = "N", value_parser = quota)]
     max_ops: Option<u64>,
-    /// How many connections it may have on each node, or none.
+    /// The maximum number of connections on each node, or none.
     #[arg(long, value_name = "N", value_parser = quota)]
     max_connections: Option<u64>,
 }
 
-/// 0 stands for no limit, as in the API.
+/// Parses a size. `none` becomes 0, which means no limit in the API.
 fn memory(text: &str) -> Result<u64, String> {
     if text == "none" { Ok(0) } else { parse_size(text) }
 }
@@ -94,8 +96,8 @@ fn quota(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, command: &TenantsCommand) -> Result<Answer, Failure> {
+/// Runs a `tenants` subcommand.
+pub(crate) async fn run(session: &Session, command: &TenantsCommand) -> Result<Answer, Failure> {
     let mut client = TenantsClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
     match command {
@@ -158,8 +160,8 @@ fn table(tenants: &[Tenant]) -> String {
     table::render(&head, &tenants.iter().map(row).collect::<Vec<_>>())
 }
 
-/// A tenant for programs; no limit is null.
-pub(super) fn json(tenant: &Tenant) -> Value {
+/// Returns a tenant as JSON. An absent limit is null.
+pub(crate) fn json(tenant: &Tenant) -> Value {
     json!({
         "id": tenant.id, "name": tenant.name, "placement": tenant.placement, "ack": tenant.ack,
         "policy": tenant.policy, "memory_bytes": tenant.memory_bytes,

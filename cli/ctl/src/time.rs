@@ -1,26 +1,28 @@
-//! Times and durations as people write them: `2026-01-31T12:00:00Z`, `90s`, `10m`, `1h`, `7d`.
+//! Formats and parses times and durations: `2026-01-31T12:00:00Z`, `90s`, `10m`, `1h`, `7d`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const DAY_S: u64 = 86_400;
 
-/// The time now, in milliseconds since the Unix epoch.
-pub(super) fn now_ms() -> u64 {
+/// Returns the current time in milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> u64 {
     let passed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     millis(passed)
 }
 
-/// A duration in milliseconds.
+/// Converts a duration to milliseconds, saturating at `u64::MAX`.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The time so long from now, in milliseconds since the Unix epoch.
-pub(super) fn from_now_ms(after: Duration) -> u64 {
+/// Returns the time at `after` from now, in milliseconds since the Unix epoch.
+pub(crate) fn from_now_ms(after: Duration) -> u64 {
     now_ms().saturating_add(millis(after))
 }
 
-/// A time in UTC, to the second. Howard Hinnant, "chrono-compatible low-level date algorithms", civil_from_days.
+/// Formats milliseconds since the Unix epoch as a UTC time, to the second.
+///
+/// The algorithm is `civil_from_days` from Howard Hinnant's "chrono-compatible low-level date algorithms".
 pub fn utc(ms: u64) -> String {
     let seconds = ms / 1000;
     let (days, of_day) = (seconds / DAY_S + 719_468, seconds % DAY_S);
@@ -35,10 +37,10 @@ pub fn utc(ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// Reads a duration: a whole number and one of s, m, h, d.
+/// Parses a duration: a whole number followed by s, m, h or d.
 ///
 /// # Errors
-/// The rule, for anything else.
+/// Returns the rule if the text has any other form.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let rule = || "must be a whole number and one of s, m, h, d, such as 30s, 10m, 1h or 7d".to_owned();
     let unit = text.chars().last().ok_or_else(rule)?;

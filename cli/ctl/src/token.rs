@@ -1,4 +1,4 @@
-//! New tokens: drawn here from the system's randomness, so that no server ever sees one, and shown once.
+//! Generates new tokens locally and shows them once. Only a token's SHA-256 digest is sent when it is created.
 
 use super::answer::Answer;
 use anyhow::{Context, anyhow};
@@ -19,33 +19,34 @@ use tonic::{Code, Status};
 
 use super::time::{from_now_ms, parse_duration, utc};
 
-/// What becomes of a new token.
+/// The flags for creating a token.
 #[derive(Debug, Args)]
-pub(super) struct NewTokenArgs {
-    /// What the token is called; it is not secret [default: made of the token's digest].
+pub(crate) struct NewTokenArgs {
+    /// A public name for the token, used to revoke it [default: derived from the token's digest].
     #[arg(long, value_name = "ID")]
     token_id: Option<String>,
-    /// After how long the token ends, as 30s, 10m, 1h or 7d [default: never].
+    /// How long the token is valid, such as 30s, 10m, 1h or 7d [default: no expiry].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     expires: Option<Duration>,
-    /// Write the token to a new file for its owner alone instead of showing it.
+    /// Write the token to this new file, with mode 0600, instead of printing it.
     #[arg(long, value_name = "FILE")]
     token_out: Option<PathBuf>,
 }
 
-/// A token that no server knows yet.
-pub(super) struct Drawn {
+/// A new token that has not been registered with the cluster yet.
+pub(crate) struct Drawn {
     secret: Secret,
-    /// What is sent of it.
-    pub(super) message: NewToken,
+    /// The ID, digest and expiry that are sent to the cluster.
+    pub(crate) message: NewToken,
     file: Option<PathBuf>,
 }
 
 impl NewTokenArgs {
-    /// Draws a token and, if it is to be in a file, writes that: better a file too many than a token lost.
-    pub(super) fn draw(&self) -> Result<Drawn, Failure> {
-        let secret = token::draw()
-            .map_err(|_| Failure::failed(anyhow!("the operating system gave no randomness for a token")))?;
+    /// Generates a token and writes the `--token-out` file first, so that a registered token cannot be lost.
+    pub(crate) fn draw(&self) -> Result<Drawn, Failure> {
+        let secret = token::draw().map_err(|_| {
+            Failure::failed(anyhow!("cannot generate a token: the system's random number generator failed"))
+        })?;
         let sha256 = secret.digest().to_string();
         let id = self.token_id.clone().unwrap_or_else(|| format!("t-{}", &sha256[..8]));
         if let Some(path) = &self.token_out {
@@ -66,9 +67,9 @@ fn write(path: &Path, secret: &Secret) -> std::io::Result<()> {
 }
 
 impl Drawn {
-    /// What to do about the file when the server did not take the token: it goes, unless it may have been taken.
-    pub(super) fn refused(&self, status: &Status) {
-        // With any other code the change may have been made, and the file is all that there is of the token.
+    /// Removes the token file if `status` proves that the cluster did not register the token.
+    pub(crate) fn refused(&self, status: &Status) {
+        // With any other code the token may have been registered, and the file is its only copy.
         let definite = [
             Code::InvalidArgument,
             Code::NotFound,
@@ -80,13 +81,13 @@ impl Drawn {
             Code::Aborted,
         ];
         if let Some(path) = self.file.as_ref().filter(|_| definite.contains(&status.code())) {
-            // The refusal is what there is to tell.
+            // The rejection is the error to report, so ignore a failure here.
             let _ = fs::remove_file(path);
         }
     }
 
-    /// The answer to whoever asked for it: `text` and the fields of `json`, and the token or where it is.
-    pub(super) fn answer(&self, text: String, mut json: Value) -> Answer {
+    /// Returns the command's output: `text` and `json`, extended with the token or the path of its file.
+    pub(crate) fn answer(&self, text: String, mut json: Value) -> Answer {
         let Drawn { secret, message, file } = self;
         json["token_id"] = message.id.clone().into();
         json["token_expires_at_ms"] = message.expires_at_ms.into();
@@ -98,7 +99,7 @@ impl Drawn {
         let note = if file.is_some() {
             ""
         } else {
-            "\n\nThe token is shown this once: keep it where only its user reads it."
+            "\n\nThe token is shown only once. Store it where only its user can read it."
         };
         json[place] = json!(shown);
         let label = if file.is_some() { "token in" } else { "token" };

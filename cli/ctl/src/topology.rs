@@ -1,4 +1,4 @@
-//! `predis ctl topology`: where keys live, as clients are told it.
+//! `predis ctl topology`: the routing table that smart clients receive.
 
 use super::{
     partitions::{id, known},
@@ -13,16 +13,16 @@ use predis_cli_common::stop::Signals;
 use predis_proto::admin::{FollowRequest, Owner, Place, TopologyView, topology_client::TopologyClient};
 use serde_json::{Value, json};
 
-/// Where keys live, as clients are told it.
+/// Show the routing table that smart clients receive.
 #[derive(Debug, Args)]
-pub(super) struct TopologyArgs {
-    /// Show it again whenever it changes, until Ctrl-C.
+pub(crate) struct TopologyArgs {
+    /// Print the table again whenever it changes, until Ctrl-C.
     #[arg(long)]
     follow: bool,
 }
 
-/// Shows one view, or all until a signal comes.
-pub(super) async fn run(session: &Session, args: &TopologyArgs) -> Result<(), Failure> {
+/// Prints the current topology and, with `--follow`, each new one until a signal arrives.
+pub(crate) async fn run(session: &Session, args: &TopologyArgs) -> Result<(), Failure> {
     let mut signals = Signals::install().map_err(Failure::failed)?;
     let refused = |status| session.failure(&status);
     let followed = TopologyClient::new(session.channel.clone()).follow(FollowRequest {}).await;
@@ -33,8 +33,8 @@ pub(super) async fn run(session: &Session, args: &TopologyArgs) -> Result<(), Fa
             view = views.message() => view.map_err(refused)?,
             _ = signals.next() => return Ok(()),
         };
-        let view = view.ok_or_else(|| Failure::failed(anyhow!("the node stops")))?;
-        // A heartbeat says that nothing has changed.
+        let view = view.ok_or_else(|| Failure::failed(anyhow!("the node is shutting down")))?;
+        // A view with an unchanged version is a heartbeat.
         if shown == Some(view.version) {
             continue;
         }
@@ -57,7 +57,7 @@ fn text(view: &TopologyView) -> String {
     let nodes = table::render(&["ID", "UP", "RESP", "GRPC", "ZONE", "REGION", "PARTITIONS"], &nodes);
     let unserved = view.owners.iter().filter(|owner| owner.primary == 0).count();
     format!(
-        "cluster     {cluster}\nversion     {version}\npartitions  {partition_count}, {unserved} served by nobody\n\
+        "cluster     {cluster}\nversion     {version}\npartitions  {partition_count}, {unserved} without a primary\n\
          tenant      {tenant}, {ack}{place}\n\n{nodes}\n"
     )
 }
@@ -75,7 +75,7 @@ fn node_row(node: &Place, owners: &[Owner]) -> Vec<String> {
     ]
 }
 
-/// A view for programs, in one line; no primary and no single partition are null.
+/// Returns a view as JSON. A missing primary is null, and so is `colocated_in` for a spread tenant.
 fn json(view: &TopologyView) -> Value {
     let nodes = view.nodes.iter().map(|node| {
         json!({

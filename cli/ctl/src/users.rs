@@ -1,4 +1,4 @@
-//! `predis ctl users`: who may do what, and with which tokens.
+//! `predis ctl users`: manages users, their roles and their tokens.
 
 use super::{
     answer::Answer,
@@ -17,39 +17,41 @@ use predis_proto::admin::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Users and their tokens.
+/// Manage users, their roles and their tokens.
 #[derive(Debug, Subcommand)]
-pub(super) enum UsersCommand {
-    /// All that the caller may see.
+pub(crate) enum UsersCommand {
+    /// List the users that you are allowed to see.
     List {
-        /// Only this tenant's.
+        /// Show only the users of this tenant.
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         tenant: String,
     },
-    /// Make a user, with a token that is shown once.
+    /// Create a user and its first token, which is shown only once.
+    #[command(after_help = crate::examples::USERS_CREATE)]
     Create(CreateArgs),
-    /// Change what a user may do.
+    /// Change a user's role, or enable or disable the user.
     Update(UpdateArgs),
-    /// End a user and its tokens.
+    /// Remove a user and revoke its tokens.
     Remove {
-        /// The user.
+        /// The user's name.
         name: String,
     },
-    /// Give a user a new token and let its others end, after a while in which both work.
+    /// Create a new token for a user, and expire the user's other tokens after a grace period.
+    #[command(after_help = crate::examples::USERS_ROTATE)]
     Rotate(RotateArgs),
-    /// Single tokens.
-    #[command(subcommand)]
+    /// Add or revoke a single token.
+    #[command(subcommand, after_help = crate::examples::USERS_TOKEN)]
     Token(TokenCommand),
 }
 
 #[derive(Debug, Args)]
-pub(super) struct CreateArgs {
-    /// 1 to 64 letters, digits, dots, underscores or hyphens.
+pub(crate) struct CreateArgs {
+    /// The user's name: 1 to 64 letters, digits, dots, underscores or hyphens.
     name: String,
-    /// The tenant whose keys its commands mean, for good [default: the caller's].
+    /// The tenant whose keys the user accesses. Cannot be changed later [default: your own tenant].
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     tenant: String,
-    /// read_only, read_write, operator or admin.
+    /// The role: read_only, read_write, operator or admin.
     #[arg(long, default_value = "read_write", value_parser = word)]
     role: String,
     #[command(flatten)]
@@ -57,25 +59,25 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct UpdateArgs {
-    /// The user.
+pub(crate) struct UpdateArgs {
+    /// The user's name.
     name: String,
-    /// read_only, read_write, operator or admin.
+    /// The new role: read_only, read_write, operator or admin.
     #[arg(long, required_unless_present_any = ["enable", "disable"], value_parser = word)]
     role: Option<String>,
-    /// Let it do things again.
+    /// Enable a disabled user.
     #[arg(long, conflicts_with = "disable")]
     enable: bool,
-    /// Let it do nothing.
+    /// Disable the user, which denies all of its requests.
     #[arg(long)]
     disable: bool,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct RotateArgs {
-    /// The user.
+pub(crate) struct RotateArgs {
+    /// The user's name.
     name: String,
-    /// For how long the other tokens still work, as 30s, 10m, 1h or 7d.
+    /// How long the old tokens remain valid, such as 30s, 10m, 1h or 7d.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     overlap: Duration,
     #[command(flatten)]
@@ -83,25 +85,25 @@ pub(super) struct RotateArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum TokenCommand {
-    /// Give a user another token; the others stay.
+pub(crate) enum TokenCommand {
+    /// Add a token to a user. Existing tokens remain valid.
     Add {
-        /// The user.
+        /// The user's name.
         name: String,
         #[command(flatten)]
         token: NewTokenArgs,
     },
-    /// Make a token useless at once.
+    /// Revoke a token immediately.
     Revoke {
-        /// The user.
+        /// The user's name.
         name: String,
-        /// The token's id.
+        /// The token's ID, as listed by `users list`.
         id: String,
     },
 }
 
-/// Asks.
-pub(super) async fn run(session: &Session, command: &UsersCommand) -> Result<Answer, Failure> {
+/// Runs a `users` subcommand.
+pub(crate) async fn run(session: &Session, command: &UsersCommand) -> Result<Answer, Failure> {
     let mut client = UsersClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
     match command {
@@ -134,11 +136,11 @@ pub(super) async fn run(session: &Session, command: &UsersCommand) -> Result<Ans
         }
         UsersCommand::Rotate(RotateArgs { name, overlap, token }) => {
             let end = from_now_ms(*overlap);
-            let what = format!("its other tokens end {}", utc(end));
+            let what = format!("its other tokens expire at {}", utc(end));
             add(session, client, name, token, Some(end), &what).await
         }
         UsersCommand::Token(TokenCommand::Add { name, token }) => {
-            add(session, client, name, token, None, "its other tokens stay").await
+            add(session, client, name, token, None, "its other tokens remain valid").await
         }
         UsersCommand::Token(TokenCommand::Revoke { name, id }) => {
             let request = RevokeTokenRequest { user: name.clone(), id: id.clone() };
@@ -187,7 +189,7 @@ fn table(users: &[User]) -> String {
     table::render(&head, &users.iter().map(row).collect::<Vec<_>>())
 }
 
-/// A user for programs; a token without an end has null for it.
+/// Returns a user as JSON. `expires_at_ms` is null for a token that does not expire.
 fn json(user: &User) -> Value {
     let token = |token: &predis_proto::admin::Token| json!({ "id": token.id, "created_at_ms": token.created_at_ms, "expires_at_ms": token.expires_at_ms });
     json!({

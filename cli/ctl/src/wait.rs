@@ -1,6 +1,6 @@
-//! `predis ctl cluster wait`: until every partition is where it should be, with all its copies in sync.
+//! `predis ctl cluster wait`: waits until every partition is on its intended nodes with all replicas in sync.
 //!
-//! What is agreed on says so; a node that has just died is missed after a second.
+//! The result comes from the cluster metadata, which takes about a second to reflect a node that has just died.
 
 use super::{answer::Answer, bar::Steps, blocked, follow::Follow, session::Session, time::parse_duration};
 use anyhow::anyhow;
@@ -11,29 +11,29 @@ use predis_proto::admin::StatusReply;
 use serde_json::json;
 use std::{fmt, time::Duration};
 
-/// How long to wait.
+/// The arguments of `cluster wait`.
 #[derive(Debug, Args)]
-pub(super) struct WaitArgs {
-    /// Fail when it takes longer, as 30s, 10m or 1h [default: no limit].
+pub(crate) struct WaitArgs {
+    /// Fail after waiting this long, such as 30s, 10m or 1h [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
 }
 
-/// Waits.
-pub(super) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Failure> {
+/// Waits until the cluster has settled, the timeout expires or a signal arrives.
+pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Failure> {
     let mut signals = Signals::install().map_err(Failure::failed)?;
     let status = session.status(false).await?;
-    let addrs = status.nodes.iter().filter(|node| node.status == "up").map(|node| node.grpc_addr.clone());
+    let addrs = status.up_nodes().map(|node| node.grpc_addr.clone());
     let mut follow = Follow::new(session, addrs.collect(), true);
-    let mut standing = Standing::of(&status)?;
+    let mut progress = Progress::of(&status)?;
     let template = "{bar:30} {msg}";
-    let mut steps = Steps::new(standing.partitions.into(), template, session.json);
+    let mut steps = Steps::new(progress.partitions.into(), template, session.json);
     let limit = args.timeout.unwrap_or(Duration::MAX);
     let waiting = async {
-        while !standing.is_settled() {
-            standing = Standing::of(&follow.look().await?)?;
-            steps.show(standing.in_place.into(), standing.to_string());
-            if !standing.is_settled() {
+        while !progress.is_settled() {
+            progress = Progress::of(&follow.poll().await?)?;
+            steps.show(progress.in_place.into(), progress.to_string());
+            if !progress.is_settled() {
                 follow.change().await;
             }
         }
@@ -42,40 +42,40 @@ pub(super) async fn run(session: &Session, args: &WaitArgs) -> Result<Answer, Fa
     let why = tokio::select! {
         waited = tokio::time::timeout(limit, waiting) => match waited {
             Ok(waited) => waited.map(|()| None)?,
-            Err(_) => Some(format!("not within {limit:?}")),
+            Err(_) => Some(format!("timed out after {limit:?}")),
         },
         signal = signals.next() => Some(signal.to_owned()),
     };
     steps.end();
     if let Some(why) = why {
-        return Err(Failure::failed(anyhow!("{why}: {standing}")));
+        return Err(Failure::failed(anyhow!("{why}: {progress}")));
     }
     let json = json!({
-        "partitions": standing.partitions, "partitions_in_place": standing.in_place,
-        "copies_due": standing.copies_due,
+        "partitions": progress.partitions, "partitions_in_place": progress.in_place,
+        "copies_due": progress.copies_due,
     });
-    let text = format!("all {} partitions are in place, with every copy in sync", standing.partitions);
+    let text = format!("all {} partitions are in place, with every replica in sync", progress.partitions);
     Ok(Answer::new(text, json))
 }
 
-/// How far a cluster is.
+/// The progress of rebalancing.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Standing {
+struct Progress {
     partitions: u32,
     in_place: u32,
     copies_due: u32,
-    /// How many copies are being made, and how many that comes to by what there is of them.
+    /// The number of running full syncs, and the sum of their completed fractions.
     copying: (usize, f64),
-    /// What is in the way.
+    /// Descriptions of whatever blocks progress.
     obstacles: Vec<String>,
 }
 
-impl Standing {
-    fn of(status: &StatusReply) -> Result<Standing, Failure> {
+impl Progress {
+    fn of(status: &StatusReply) -> Result<Progress, Failure> {
         let in_place = status.partitions_in_place.ok_or_else(|| {
             let node = status.answered_by;
             Failure::failed(anyhow!(
-                "node {node} does not say where partitions should be: it is of an older version"
+                "node {node} runs an older version that does not report rebalancing progress"
             ))
         })?;
         let copying = status.partitions.iter().flat_map(|partition| &partition.copying);
@@ -86,7 +86,7 @@ impl Standing {
         let waits =
             status.waits.iter().map(|wait| format!("waiting: {}", blocked::wait(status, wait).join("; ")));
         let obstacles = waits.chain(blocked::moves(status).map(|lines| lines.join("; "))).collect();
-        Ok(Standing { partitions, in_place, copies_due, copying, obstacles })
+        Ok(Progress { partitions, in_place, copies_due, copying, obstacles })
     }
 
     fn is_settled(&self) -> bool {
@@ -94,13 +94,13 @@ impl Standing {
     }
 }
 
-impl fmt::Display for Standing {
-    /// As `12 of 16 partitions in place, 4 copies to go, 2 of them being made (31% there)`.
+impl fmt::Display for Progress {
+    /// Formats as `12 of 16 partitions in place, 4 replicas to sync, 2 syncing (31% done)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Standing { partitions, in_place, copies_due, copying: (count, there), obstacles } = self;
-        write!(f, "{in_place} of {partitions} partitions in place, {copies_due} copies to go")?;
+        let Progress { partitions, in_place, copies_due, copying: (count, there), obstacles } = self;
+        write!(f, "{in_place} of {partitions} partitions in place, {copies_due} replicas to sync")?;
         if *count > 0 {
-            write!(f, ", {count} being made ({:.0}% there)", 100.0 * there / *count as f64)?;
+            write!(f, ", {count} syncing ({:.0}% done)", 100.0 * there / *count as f64)?;
         }
         obstacles.iter().try_for_each(|obstacle| write!(f, "; {obstacle}"))
     }
@@ -124,12 +124,12 @@ mod tests {
             partitions: vec![copying(0.5), Partition::default(), copying(0.25)],
             ..StatusReply::default()
         };
-        let standing = Standing::of(&status).unwrap();
-        let words = "12 of 16 partitions in place, 4 copies to go, 2 being made (38% there)";
-        assert_eq!((standing.to_string().as_str(), standing.is_settled()), (words, false));
+        let progress = Progress::of(&status).unwrap();
+        let words = "12 of 16 partitions in place, 4 replicas to sync, 2 syncing (38% done)";
+        assert_eq!((progress.to_string().as_str(), progress.is_settled()), (words, false));
         status.partitions_in_place = Some(16);
-        assert!(Standing::of(&status).unwrap().is_settled());
+        assert!(Progress::of(&status).unwrap().is_settled());
         status.partitions_in_place = None;
-        assert!(Standing::of(&status).unwrap_err().to_string().contains("older version"));
+        assert!(Progress::of(&status).unwrap_err().to_string().contains("older version"));
     }
 }

@@ -1,30 +1,33 @@
-//! Names as the admin API has them, however they were typed. Does not know which there are: the node that is asked does.
+//! Normalizes typed names to the admin API's spelling. The node validates them, because it may know newer ones.
 
 use predis_policy::PolicyKind;
 use std::convert::Infallible;
 
-/// A word of the API: `Read-Write` is `read_write`.
-pub(super) fn word(text: &str) -> Result<String, Infallible> {
+/// Normalizes an API value: `Read-Write` becomes `read_write`.
+pub(crate) fn word(text: &str) -> Result<String, Infallible> {
     Ok(text.to_ascii_lowercase().replace('-', "_"))
 }
 
-/// A setting of the cluster: `require_auth` is `require-auth`.
-pub(super) fn setting(text: &str) -> Result<String, Infallible> {
+/// Normalizes the name of a cluster setting: `require_auth` becomes `require-auth`.
+pub(crate) fn setting(text: &str) -> Result<String, Infallible> {
     Ok(text.to_ascii_lowercase().replace('_', "-"))
 }
 
-/// A policy: `allkeys-lru` is `lru`. One that only the node may know stays as it is.
-pub(super) fn policy(text: &str) -> Result<String, Infallible> {
+/// Normalizes a policy name: `allkeys-lru` becomes `lru`. An unknown name is passed through.
+pub(crate) fn policy(text: &str) -> Result<String, Infallible> {
     let known = text.parse::<PolicyKind>();
     Ok(known.map_or_else(|_| text.to_owned(), |kind| kind.name().to_owned()))
 }
 
-/// The number in `10%` or `0,5 %`.
+/// Parses the number in a percentage such as `10%` or `0,5 %`.
 pub fn percent(text: &str) -> Option<f64> {
     text.trim().strip_suffix('%')?.trim().replace(',', ".").parse().ok()
 }
 
-/// One of a type's variants, in whatever case, with hyphens or underscores.
+/// Parses an enum variant by its serde name, ignoring case and accepting underscores or spaces for hyphens.
+///
+/// # Errors
+/// Fails if no variant has that name.
 pub fn variant<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, serde_json::Error> {
     serde_json::from_value(text.trim().to_lowercase().replace(['_', ' '], "-").into())
 }

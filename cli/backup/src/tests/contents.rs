@@ -91,7 +91,7 @@ fn strange_files_are_refused_with_the_rule() {
     newer[8] = 3;
     assert_eq!(
         read(&newer).unwrap_err().to_string(),
-        "is of format 3, and this program reads up to 2: upgrade it"
+        "has format version 3, but this release reads only up to 2: upgrade predis"
     );
     assert!(matches!(read(b"something else").unwrap_err(), Damage::NotABackup));
     let good = good();
@@ -103,18 +103,21 @@ fn strange_files_are_refused_with_the_rule() {
     };
     let unknown = prost::Message::encode_to_vec(&unknown);
     for (frames, rule) in [
-        (vec![page.clone()], "the frame at byte 12 is no header"),
-        (vec![(Kind::Header, vec![1; 19])], "the frame at byte 12 is no header"),
-        (vec![header.clone(), header.clone()], "is another header"),
-        (vec![header.clone(), changed.clone(), page.clone()], "is a page behind changes"),
-        (vec![header.clone(), (Kind::Page, changed.1.clone())], "is no page of keys"),
-        (vec![header.clone(), (Kind::Change, vec![0xff])], "is no change"),
-        (vec![header.clone(), (Kind::Change, unknown)], "is no change"),
-        (vec![header.clone(), (Kind::Trailer, vec![0; 39])], "is no trailer"),
-        (vec![header.clone(), page.clone(), trailer.clone()], "counts other frames than there are"),
+        (vec![page.clone()], "the frame at byte 12 is not a valid header"),
+        (vec![(Kind::Header, vec![1; 19])], "the frame at byte 12 is not a valid header"),
+        (vec![header.clone(), header.clone()], "is a second header"),
+        (vec![header.clone(), changed.clone(), page.clone()], "is a page of keys after the first change"),
+        (vec![header.clone(), (Kind::Page, changed.1.clone())], "is not a valid page of keys"),
+        (vec![header.clone(), (Kind::Change, vec![0xff])], "is not a valid change"),
+        (vec![header.clone(), (Kind::Change, unknown)], "is not a valid change"),
+        (vec![header.clone(), (Kind::Trailer, vec![0; 39])], "is not a valid trailer"),
+        (
+            vec![header.clone(), page.clone(), trailer.clone()],
+            "is a trailer whose counts do not match the file",
+        ),
         (
             vec![header.clone(), page.clone(), (Kind::Trailer, miscounted.encode())],
-            "counts other frames than there are",
+            "is a trailer whose counts do not match the file",
         ),
     ] {
         let refused = read(&file(&frames)).unwrap_err().to_string();
@@ -129,7 +132,7 @@ fn strange_files_are_refused_with_the_rule() {
     assert!(Frames::begin(&long[..]).unwrap().next().is_err());
     long[16] = 0x4c;
     let refused = Frames::begin(&long[..]).unwrap().next().unwrap_err();
-    assert!(refused.to_string().contains("is longer than one can be"), "{refused}");
+    assert!(refused.to_string().contains("exceeds the maximum frame size"), "{refused}");
 }
 
 /// Bytes that begin as a file does, with frames whose checksums are right and whose payloads are anything.

@@ -99,16 +99,16 @@ fn a_directory_that_is_not_empty_or_open_to_others_is_refused_and_left_alone() {
     };
     make(&path);
     let refused = begin(&path).unwrap_err();
-    assert!(refused.contains("is not empty, it holds a backup: name a directory"), "{refused}");
+    assert!(refused.contains("is not empty (it contains a backup): choose an empty"), "{refused}");
     assert!(check(&path).is_ok());
     let other = root.path().join("other");
     fs::create_dir(&other).unwrap();
     fs::set_permissions(&other, fs::Permissions::from_mode(0o755)).unwrap();
     let refused = begin(&other).unwrap_err();
-    assert!(refused.contains("is open to others (mode 755)"), "{refused}");
+    assert!(refused.contains("is accessible to other users (mode 755)"), "{refused}");
     fs::write(other.join("file"), "x").unwrap();
     let refused = begin(&other).unwrap_err();
-    assert!(refused.contains("is not empty: name"), "{refused}");
+    assert!(refused.contains("is not empty: choose"), "{refused}");
     assert!(begin(&root.path().join("no/where")).unwrap_err().contains("cannot write"), "no parent");
 }
 
@@ -121,7 +121,7 @@ fn one_that_is_given_up_or_unfinished_is_none() {
     // A file is begun again from its beginning.
     let files = vec![write(&create, 0), write(&create, 1)];
     let refused = Backup::open(&path).unwrap_err().to_string();
-    assert!(refused.contains("is not a backup: it has no index.json"), "{refused}");
+    assert!(refused.contains("is not a backup, or is an unfinished one: it has no index.json"), "{refused}");
     let refused = create.finish(files, vec![tenant(0, "default", "spread")], BTreeMap::new(), 20);
     assert!(matches!(refused, Err(CreateError::Tenant(3))));
     create.give_up();
@@ -135,7 +135,7 @@ fn one_that_is_given_up_or_unfinished_is_none() {
     let create = Create::begin(&path, CLUSTER, PartitionCount::new(2).unwrap(), 10).unwrap();
     let mut partition = create.partition(0).unwrap();
     let refused = partition.page(&Bytes::from_static(&[0xff])).unwrap_err().to_string();
-    assert!(refused.contains("partition 0: the node sent what is no page"), "{refused}");
+    assert!(refused.contains("partition 0: the node sent an unsupported page"), "{refused}");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn what_is_foreign_newer_or_missing_is_said_by_name() {
     let (one, two, index) = (keep(&first), keep(&second), keep(&path.join(INDEX)));
     fs::write(&first, &two).unwrap();
     let said = check(&path).unwrap_err();
-    assert!(said.contains("partition-00000.pbk is of partition 1 of 2 of cluster"), "{said}");
+    assert!(said.contains("partition-00000.pbk contains partition 1 of 2 of cluster"), "{said}");
     fs::write(&first, &one).unwrap();
     fs::remove_file(&second).unwrap();
     let said = check(&path).unwrap_err();
@@ -210,7 +210,11 @@ fn what_is_foreign_newer_or_missing_is_said_by_name() {
 
     let text = String::from_utf8(index).unwrap();
     for (from, to, words) in [
-        ("\"format\": 3", "\"format\": 4", "index.json is of format 4, and this program reads up to 3"),
+        (
+            "\"format\": 3",
+            "\"format\": 4",
+            "index.json has format version 4, but this release reads only up to 3",
+        ),
         ("\"default\"", "\"defaults\"", "index.json is damaged: it fails its checksum"),
         ("\"files\"", "\"filed\"", "index.json is damaged: unknown field"),
         ("{", "", "index.json is damaged"),
@@ -233,23 +237,20 @@ fn an_index_that_names_other_files_is_refused() {
         check(&path).unwrap_err()
     };
     let outside = refused(&|index| index.files[0].name = "../../etc/passwd".to_owned());
-    assert!(
-        outside.contains("names \"../../etc/passwd\" where the file of partition 0 must be"),
-        "{outside}"
-    );
-    assert!(refused(&|index| drop(index.files.pop())).contains("names 1 files for 2 partitions"));
-    assert!(refused(&|index| index.tenants.swap(0, 1)).contains("not in the order of their ids"));
-    assert!(refused(&|index| drop(index.tenants.pop())).contains("is of tenant 3 among others"));
+    assert!(outside.contains("lists \"../../etc/passwd\" in place of the file of partition 0"), "{outside}");
+    assert!(refused(&|index| drop(index.files.pop())).contains("lists 1 files for 2 partitions"));
+    assert!(refused(&|index| index.tenants.swap(0, 1)).contains("not sorted by ID"));
+    assert!(refused(&|index| drop(index.tenants.pop())).contains("contains keys of tenant 3"));
     let cut = refused(&|index| index.files[1].sequence = 8);
-    assert!(cut.contains("is of epoch 2, sequence 7, the index says epoch 2, sequence 8"), "{cut}");
+    assert!(cut.contains("contains epoch 2, sequence 7, but the index says epoch 2, sequence 8"), "{cut}");
     let digest = refused(&|index| index.files[1].sha256 = "00".to_owned());
     assert!(digest.contains("has SHA-256"), "{digest}");
     let slots = refused(&|index| {
         index.files.swap(0, 1);
         index.files[0].partition = 0;
     });
-    assert!(slots.contains("names \"partition-00001.pbk\" where the file of partition 0 must be"), "{slots}");
+    assert!(slots.contains("lists \"partition-00001.pbk\" in place of the file of partition 0"), "{slots}");
     // A tenant whose keys are spread has none where it must not.
     let stray = refused(&|index| index.tenants[1].placement = "spread".to_owned());
-    assert!(stray.contains("by one of its keys"), "{stray}");
+    assert!(stray.contains("a key that does not belong to partition"), "{stray}");
 }

@@ -1,10 +1,10 @@
-//! `predis ctl backup create`: every partition from its primary into a file, the index at the end.
+//! `predis ctl backup create`: streams each partition from its primary into a file, then writes the index.
 //!
-//! A partition whose primary changes, or that changes by more than is kept, is begun again, a few times.
+//! A partition is retried a few times if its primary changes, or if it receives more writes than the node can buffer.
 
 use super::{
-    AT_ONCE, bar,
-    members::{Asked, Members, PATIENCE, PAUSE, Refused},
+    CONCURRENCY, bar,
+    members::{Asked, CallFailure, Members, PAUSE, RETRY_TIMEOUT},
     parents::Parents,
     right::Right,
 };
@@ -30,25 +30,28 @@ use std::{
 use tokio::time::Instant;
 use tonic::{Code, Streaming};
 
-/// How often a partition is begun.
+/// The maximum number of times that reading one partition is started.
 const ATTEMPTS: u32 = 5;
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Where: a directory that is empty, or is made, with those above it.
+    /// The backup directory. It must be empty or not exist; missing parent directories are created.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
 }
 
-/// What a file turned out to be: what the index says of it, and whose keys are in it.
+/// A finished partition file: its index entry, and the IDs of the tenants that have keys in it.
 type Written = (FileEntry, BTreeSet<u32>);
 
-/// Makes a backup, and the directories above it.
+/// Creates a backup, and any missing parent directories.
 pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, Failure> {
     let members = Members::find(session).await?;
     let signals = Signals::install().map_err(Failure::failed)?;
     let unmade = |error: std::io::Error| {
-        Failure::failed(anyhow!("--to: cannot make what {} is to lie in: {error}", args.to.display()))
+        Failure::failed(anyhow!(
+            "--to: cannot create the parent directories of {}: {error}",
+            args.to.display()
+        ))
     };
     let parents = Parents::make(&args.to).map_err(unmade)?;
     let made = make(session, args, members, signals).await;
@@ -79,7 +82,7 @@ async fn make(
     let made = tokio::select! {
         made = making.all(partitions) => made,
         lost = right.keep() => Err(lost),
-        signal = signals.next() => Err(Failure::failed(anyhow!("{signal}: nothing is left of the backup"))),
+        signal = signals.next() => Err(Failure::failed(anyhow!("{signal}: the partial backup was removed"))),
     };
     making.bar.finish_and_clear();
     right.give_back().await;
@@ -92,13 +95,16 @@ async fn make(
     }
 }
 
-/// Which cluster it is and how many partitions it has.
+/// Returns the cluster's ID and partition count.
 pub(super) fn identity(status: &StatusReply) -> Result<(ClusterId, PartitionCount), Failure> {
     let cluster = status.cluster.parse().ok();
     let partitions = u16::try_from(status.partition_count).ok().and_then(PartitionCount::new);
-    let strange =
-        || Failure::failed(anyhow!("the node says nothing that a cluster is: is it of another version?"));
-    cluster.zip(partitions).ok_or_else(strange)
+    let invalid = || {
+        Failure::failed(anyhow!(
+            "the node reported an invalid cluster ID or partition count: it may run an incompatible version"
+        ))
+    };
+    cluster.zip(partitions).ok_or_else(invalid)
 }
 
 fn unwritten(error: CreateError) -> Failure {
@@ -119,15 +125,15 @@ struct Making<'a> {
 
 impl Making<'_> {
     async fn all(&self, partitions: PartitionCount) -> Result<Index, Failure> {
-        // All from a node that is there now: what follows may take an hour.
+        // Fetch these first, while the contacted node is known to be up. Copying the partitions may take an hour.
         let (before, settings) = (tenants(&self.members.status()), self.settings().await?);
         let mut libraries = BTreeMap::new();
         for id in before.keys() {
             libraries.insert(*id, self.libraries(*id).await?);
         }
         let copies = stream::iter(partitions.iter()).map(|partition| self.partition(partition.0));
-        let files: Vec<Written> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
-        // Those that were made or removed meanwhile may have keys in some partitions.
+        let files: Vec<Written> = copies.buffer_unordered(CONCURRENCY).try_collect().await?;
+        // Tenants that were created or removed during the backup may have keys in some partitions.
         let mut named = before;
         named.extend(tenants(&*self.members.now().await?));
         named.iter_mut().for_each(|(id, tenant)| tenant.libraries = libraries.remove(id).unwrap_or_default());
@@ -149,28 +155,28 @@ impl Making<'_> {
         Ok(got.settings.into_iter().map(|setting| (setting.name, setting.value)).collect())
     }
 
-    /// One partition, begun again while that may help.
+    /// Backs up one partition, and retries after transient errors.
     async fn partition(&self, partition: u16) -> Result<Written, Failure> {
-        let (mut begun, mut until) = (0, Instant::now() + PATIENCE);
+        let (mut begun, mut until) = (0, Instant::now() + RETRY_TIMEOUT);
         loop {
             let words = match self.attempt(partition, &mut begun, &mut until).await {
                 Ok(written) => {
                     self.bar.inc(1);
                     return Ok(written);
                 }
-                Err(Refused::Final(failure)) => return Err(failure),
-                Err(Refused::Again(words)) => words,
+                Err(CallFailure::Final(failure)) => return Err(failure),
+                Err(CallFailure::Retryable(words)) => words,
             };
             if begun >= ATTEMPTS {
-                return Err(Failure::failed(anyhow!(
-                    "{words}; it was begun {begun} times, and that was the last"
-                )));
+                return Err(Failure::failed(anyhow!("{words}; giving up after {begun} attempts")));
             }
             if Instant::now() >= until {
-                return Err(Failure::failed(anyhow!("{words}; nobody gave it for {PATIENCE:?}")));
+                return Err(Failure::failed(anyhow!(
+                    "{words}; giving up after retrying for {RETRY_TIMEOUT:?}"
+                )));
             }
             tokio::time::sleep(PAUSE).await;
-            // Should nobody answer, the next attempt says so.
+            // If no node responds, the next attempt reports that.
             let _ = self.members.look().await;
         }
     }
@@ -180,16 +186,16 @@ impl Making<'_> {
         partition: u16,
         begun: &mut u32,
         until: &mut Instant,
-    ) -> Result<Written, Refused> {
+    ) -> Result<Written, CallFailure> {
         let id = u32::from(partition);
         let (mut primary, asked) = self.members.primary(id).await?;
         let request = ReadBackupRequest { partition: id, token: self.token };
         let refused = |status| self.members.refused(&asked, &status);
         let mut parts = primary.read(request).await.map_err(refused)?.into_inner();
         *begun += 1;
-        let file = self.create.partition(partition).map_err(|error| Refused::Final(unwritten(error)))?;
+        let file = self.create.partition(partition).map_err(|error| CallFailure::Final(unwritten(error)))?;
         let written = self.copy(file, &asked, &mut parts).await;
-        *until = Instant::now() + PATIENCE;
+        *until = Instant::now() + RETRY_TIMEOUT;
         written
     }
 
@@ -198,11 +204,12 @@ impl Making<'_> {
         mut file: PartitionFile,
         asked: &Asked,
         parts: &mut Streaming<BackupPart>,
-    ) -> Result<Written, Refused> {
-        let broken = |error| Refused::Final(unwritten(error));
+    ) -> Result<Written, CallFailure> {
+        let broken = |error| CallFailure::Final(unwritten(error));
         loop {
             let part = parts.message().await.map_err(|status| self.members.refused(asked, &status))?;
-            let ended = || Refused::Again(asked.words("it ended before its cut"));
+            let ended =
+                || CallFailure::Retryable(asked.words("the stream ended before the snapshot was complete"));
             let BackupPart { page, changes, cut } = part.ok_or_else(ended)?;
             let before = file.size_bytes();
             if !page.is_empty() {
@@ -212,10 +219,10 @@ impl Making<'_> {
             self.bytes.set(self.bytes.get() + file.size_bytes() - before);
             self.bar.set_message(HumanBytes(self.bytes.get()).to_string());
             if let Some(cut) = cut {
-                // The disk may take its time, and nodes ask meanwhile whether anybody is still there.
+                // Syncing may be slow, and this task must keep replying to the nodes' keepalive pings.
                 let finish = move || file.finish(cut.epoch, cut.sequence);
                 let finished = tokio::task::spawn_blocking(finish).await;
-                return finished.map_err(|error| Refused::Final(Failure::failed(error)))?.map_err(broken);
+                return finished.map_err(|error| CallFailure::Final(Failure::failed(error)))?.map_err(broken);
             }
         }
     }
@@ -242,8 +249,8 @@ fn answer(args: &CreateArgs, index: &Index) -> Answer {
     let Index { cluster, begun_at_ms, finished_at_ms, .. } = index;
     let directory = args.to.display().to_string();
     let text = format!(
-        "backup of cluster {cluster} in {directory}: {} partitions, {}, {keys} keys and {changes} changes made \
-         meanwhile\n`predis ctl backup verify {directory}` reads it again",
+        "backed up cluster {cluster} to {directory}: {} partitions, {}, {keys} keys and {changes} concurrent \
+         changes\ncheck it with `predis ctl backup verify {directory}`",
         index.files.len(),
         HumanBytes(bytes),
     );

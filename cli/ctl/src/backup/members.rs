@@ -1,7 +1,6 @@
-//! The members of a cluster as a backup needs them: who is the primary of a partition now, and a connection to it.
+//! Tracks the primary of each partition during a backup or restore, and keeps connections to the nodes.
 //!
-//! A cluster changes while a backup is made: whoever is told that a node is not the primary asks here again. Does not
-//! know what is asked of a primary.
+//! Primaries can change during the operation. A caller whose request is rejected refreshes the status here and retries.
 
 use crate::session::Session;
 use anyhow::anyhow;
@@ -20,13 +19,13 @@ use std::{
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-/// How long it is tried again while nothing succeeds: longer than a failover takes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+/// How long to retry without any success. It is longer than a failover takes.
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long to wait before it is tried again: nobody tells when somebody answers.
+/// The pause between retries.
 pub(super) const PAUSE: Duration = Duration::from_millis(250);
 
-/// Who is asked for what, as words name it.
+/// The node and partition that a request was for, used to label errors.
 #[derive(Clone)]
 pub(super) struct Asked {
     addr: String,
@@ -40,24 +39,24 @@ impl Asked {
         Asked { who: format!("node {} at {addr}", node.id), addr, partition }
     }
 
-    /// What was said, with who said it and of what.
+    /// Prefixes a message with the node and the partition.
     pub(super) fn words(&self, said: &str) -> String {
         let of = self.partition.map(|partition| format!("partition {partition}: "));
-        // A node names the partition where it can.
+        // The node's own message may already name the partition.
         let of = of.filter(|of| !said.starts_with(of)).unwrap_or_default();
         format!("{}: {of}{said}", self.who)
     }
 }
 
-/// Why a call to a primary gave nothing.
-pub(super) enum Refused {
-    /// It may do better if it is tried again.
-    Again(String),
-    /// It will not.
+/// Why a call to a primary failed.
+pub(super) enum CallFailure {
+    /// A retry may succeed.
+    Retryable(String),
+    /// A retry will not help.
     Final(Failure),
 }
 
-/// The members.
+/// The latest known status of the cluster, with cached connections to its nodes.
 pub(super) struct Members<'a> {
     session: &'a Session,
     status: Mutex<Arc<StatusReply>>,
@@ -65,24 +64,24 @@ pub(super) struct Members<'a> {
 }
 
 impl<'a> Members<'a> {
-    /// Asks who they are.
+    /// Fetches the initial status.
     pub(super) async fn find(session: &'a Session) -> Result<Members<'a>, Failure> {
         let status = Mutex::new(Arc::new(session.status(false).await?));
         Ok(Members { session, status, channels: Mutex::default() })
     }
 
-    /// The cluster as it was last seen.
+    /// Returns the latest known status.
     pub(super) fn status(&self) -> Arc<StatusReply> {
         lock(&self.status).clone()
     }
 
-    /// The cluster as of now, from the node that was named or, should that be gone, from any other.
-    pub(super) async fn look(&self) -> Result<Arc<StatusReply>, Refused> {
+    /// Refreshes the status from the contacted node or, if that node is unreachable, from any other.
+    pub(super) async fn look(&self) -> Result<Arc<StatusReply>, CallFailure> {
         let addr = self.session.target.addr.clone();
         let named = Asked { who: format!("the node at {addr}"), addr, partition: None };
         let mut answered = self.ask(&named, self.session.channel.clone()).await;
         for node in &self.status().nodes {
-            if !matches!(answered, Err(Refused::Again(_))) {
+            if !matches!(answered, Err(CallFailure::Retryable(_))) {
                 break;
             }
             let asked = Asked::of(node, None);
@@ -95,39 +94,40 @@ impl<'a> Members<'a> {
         Ok(status)
     }
 
-    async fn ask(&self, asked: &Asked, channel: AdminChannel) -> Result<StatusReply, Refused> {
+    async fn ask(&self, asked: &Asked, channel: AdminChannel) -> Result<StatusReply, CallFailure> {
         let answered = ClusterClient::new(channel).status(StatusRequest::default()).await;
         answered.map(tonic::Response::into_inner).map_err(|status| self.refused(asked, &status))
     }
 
-    async fn channel(&self, asked: &Asked) -> Result<AdminChannel, Refused> {
+    async fn channel(&self, asked: &Asked) -> Result<AdminChannel, CallFailure> {
         let addr = &asked.addr;
         let known = lock(&self.channels).get(addr).cloned();
         if let Some(channel) = known {
             return Ok(channel);
         }
         let channel = self.session.target.connect_to(addr).await;
-        let channel = channel.map_err(|failure| Refused::Again(asked.words(&failure.to_string())))?;
+        let channel = channel.map_err(|failure| CallFailure::Retryable(asked.words(&failure.to_string())))?;
         let mut channels = lock(&self.channels);
         channels.insert(addr.clone(), channel.clone());
         Ok(channel)
     }
 
-    /// The service of the node that is a partition's primary, by what was last seen, and how it is named.
+    /// Returns a client for the partition's last known primary, and a label for errors.
     pub(super) async fn primary(
         &self,
         partition: u32,
-    ) -> Result<(BackupClient<AdminChannel>, Asked), Refused> {
+    ) -> Result<(BackupClient<AdminChannel>, Asked), CallFailure> {
         let status = self.status();
         let of = status.partitions.iter().find(|of| of.id == partition);
         let node = of.and_then(|of| status.nodes.iter().find(|node| node.id == of.primary));
-        let node = node.ok_or_else(|| Refused::Again(format!("partition {partition}: nobody serves it")))?;
+        let node =
+            node.ok_or_else(|| CallFailure::Retryable(format!("partition {partition} has no primary")))?;
         let asked = Asked::of(node, Some(partition));
         Ok((client(self.channel(&asked).await?), asked))
     }
 
-    /// What a node's refusal is to whoever asks on.
-    pub(super) fn refused(&self, asked: &Asked, status: &Status) -> Refused {
+    /// Classifies a gRPC error as retryable or final.
+    pub(super) fn refused(&self, asked: &Asked, status: &Status) -> CallFailure {
         let failure = self.session.failure_of(&asked.addr, status).say(|said| asked.words(&said));
         match status.code() {
             Code::Aborted
@@ -136,22 +136,22 @@ impl<'a> Members<'a> {
             | Code::ResourceExhausted
             | Code::Cancelled
             | Code::DeadlineExceeded
-            | Code::Internal => Refused::Again(failure.to_string()),
-            _ => Refused::Final(failure),
+            | Code::Internal => CallFailure::Retryable(failure.to_string()),
+            _ => CallFailure::Final(failure),
         }
     }
 
-    /// The cluster as of now; waited for until somebody can say.
+    /// Refreshes the status, retrying until a node responds.
     pub(super) async fn now(&self) -> Result<Arc<StatusReply>, Failure> {
-        patiently("cannot see the cluster", || self.look()).await
+        with_retries("cannot get the cluster's status", || self.look()).await
     }
 
-    /// How many keys each tenant has in the whole cluster; waited for until every partition is served.
+    /// Counts each tenant's keys in the whole cluster, retrying until every partition is served.
     pub(super) async fn counts(&self) -> Result<BTreeMap<u32, u64>, Failure> {
-        patiently("cannot count keys", || self.count_once()).await
+        with_retries("cannot count keys", || self.count_once()).await
     }
 
-    async fn count_once(&self) -> Result<BTreeMap<u32, u64>, Refused> {
+    async fn count_once(&self) -> Result<BTreeMap<u32, u64>, CallFailure> {
         let status = self.look().await?;
         let primaries: BTreeSet<u64> = status.partitions.iter().map(|of| of.primary).collect();
         let (mut seen, mut counts) = (BTreeSet::new(), BTreeMap::new());
@@ -166,20 +166,20 @@ impl<'a> Members<'a> {
             }
         }
         match status.partitions.iter().find(|of| !seen.contains(&of.id)) {
-            Some(missing) => Err(Refused::Again(format!("partition {}: nobody serves it", missing.id))),
+            Some(missing) => Err(CallFailure::Retryable(format!("partition {} has no primary", missing.id))),
             None => Ok(counts),
         }
     }
 }
 
-/// Asks again while that may help, for as long as there is patience.
-async fn patiently<T>(what: &str, ask: impl AsyncFn() -> Result<T, Refused>) -> Result<T, Failure> {
-    let until = Instant::now() + PATIENCE;
+/// Retries a call after transient errors until the retry timeout expires.
+async fn with_retries<T>(what: &str, ask: impl AsyncFn() -> Result<T, CallFailure>) -> Result<T, Failure> {
+    let until = Instant::now() + RETRY_TIMEOUT;
     loop {
         let last = match ask().await {
             Ok(answer) => return Ok(answer),
-            Err(Refused::Final(failure)) => return Err(failure),
-            Err(Refused::Again(words)) => words,
+            Err(CallFailure::Final(failure)) => return Err(failure),
+            Err(CallFailure::Retryable(words)) => words,
         };
         if Instant::now() >= until {
             return Err(Failure::failed(anyhow!("{what}: {last}")));

@@ -1,10 +1,10 @@
-//! `predis ctl backup`: what partitions hold into a directory, and back into a cluster of any size.
+//! `predis ctl backup`: backs up a running cluster to a directory, and restores it into a cluster of any size.
 //!
 //! ```text
-//! create:   members (who is whose primary) -> Read, several partitions at once -> predis_backup::Create
-//! restore:  predis_backup::Backup, all of it checked first -> Write on the primary of each key
+//! create:   find the primaries -> Read, several partitions at once -> predis_backup::Create
+//! restore:  predis_backup::Backup, fully verified first -> Write on the primary of each key
 //! ```
-//! One file a command. Does not know the format of the files: `predis_backup` does.
+//! Each subcommand has its own file. `predis_backup` owns the file format.
 
 mod create;
 mod members;
@@ -20,29 +20,33 @@ use predis_backup::OpenError;
 use predis_cli_common::failure::Failure;
 use std::path::PathBuf;
 
-/// How many partitions are on their way at a time.
-const AT_ONCE: usize = 4;
+/// The number of partitions that are transferred concurrently.
+const CONCURRENCY: usize = 4;
 
-/// Backups: what partitions hold, in a directory, and back again.
+/// Create, verify and restore backups.
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
-    /// Write what every partition holds into a directory, while the cluster goes on.
+    /// Back up every partition to a directory while the cluster keeps serving.
+    #[command(after_help = crate::examples::BACKUP_CREATE)]
     Create(create::CreateArgs),
-    /// Hold every file of a backup against its index; needs no cluster.
+    /// Check every file of a backup against its index and checksums. Needs no cluster.
     Verify {
         /// The backup's directory.
         directory: PathBuf,
     },
-    /// What a backup is of, by its index; needs no cluster.
+    /// Show a backup's cluster, time, size, settings and tenants. Needs no cluster.
     Show {
         /// The backup's directory.
         directory: PathBuf,
     },
-    /// Put a backup's keys into a cluster, of whatever size.
+    /// Restore a backup into a cluster of any size.
+    ///
+    /// The whole backup is verified before any key is written.
+    #[command(after_help = crate::examples::BACKUP_RESTORE)]
     Restore(restore::RestoreArgs),
 }
 
-/// What needs no cluster; `None` for what does.
+/// Runs a subcommand that needs no cluster. Returns `None` for the others.
 pub(super) fn run_here(command: &BackupCommand) -> Result<Option<Answer>, Failure> {
     match command {
         BackupCommand::Verify { directory } => verify::run(directory).map(Some),
@@ -51,7 +55,7 @@ pub(super) fn run_here(command: &BackupCommand) -> Result<Option<Answer>, Failur
     }
 }
 
-/// Asks a cluster.
+/// Runs a `backup` subcommand.
 pub(super) async fn run(session: &Session, command: &BackupCommand) -> Result<Option<Answer>, Failure> {
     match command {
         BackupCommand::Create(args) => create::run(session, args).await.map(Some),
@@ -60,7 +64,7 @@ pub(super) async fn run(session: &Session, command: &BackupCommand) -> Result<Op
     }
 }
 
-/// A backup that cannot be used, to whoever typed the command.
+/// Converts an error from reading a backup into a command failure.
 fn unusable(error: OpenError) -> Failure {
     match error {
         OpenError::NotABackup(_) => Failure::usage(error),

@@ -1,4 +1,4 @@
-//! The directories above a new backup: made where they are missing, and taken away again when nothing came of it.
+//! Creates the missing parent directories of a new backup, and removes them again if the backup fails.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -7,15 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Those that were made, the outermost first.
+/// The directories that were created, outermost first.
 #[derive(Debug, Default)]
 pub(super) struct Parents(Vec<PathBuf>);
 
 impl Parents {
-    /// Makes what is missing above a directory, for its owner alone.
+    /// Creates the missing parents of `directory` with mode 0700.
     ///
     /// # Errors
-    /// When one cannot be made; then none is left.
+    /// Fails if one cannot be created. Those created so far are then removed.
     pub(super) fn make(directory: &Path) -> io::Result<Parents> {
         let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
         let missing: Vec<&Path> = directory.ancestors().skip(1).take_while(is_missing).collect();
@@ -32,19 +32,19 @@ impl Parents {
     fn make_one(&mut self, path: &Path) -> io::Result<()> {
         match DirBuilder::new().mode(0o700).create(path) {
             Ok(()) => self.0.push(path.to_owned()),
-            // Somebody else was faster.
+            // Another process created it first.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
             Err(error) => return Err(error),
         }
-        // A backup must not be lost with the name of a directory above it.
+        // Sync the parent, so that a crash cannot lose the new directory entry and the backup with it.
         let above = path.parent().filter(|above| !above.as_os_str().is_empty());
         File::open(above.unwrap_or(Path::new(".")))?.sync_all()
     }
 
-    /// Takes away those that are empty.
+    /// Removes the created directories that are still empty.
     pub(super) fn give_up(&self) {
         for path in self.0.iter().rev() {
-            // What somebody put there meanwhile stays, and keeps its directory.
+            // This fails, as intended, if something else was put there in the meantime.
             let _ = fs::remove_dir(path);
         }
     }

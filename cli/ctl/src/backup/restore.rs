@@ -1,12 +1,12 @@
-//! `predis ctl backup restore`: all of a backup checked, then each key set on the primary of its partition.
+//! `predis ctl backup restore`: verifies a backup, then sets each key on the primary of its partition.
 //!
-//! Nothing is written before everything was read and found whole. Setting a key twice is setting it once, so a restore
-//! that stopped may be run again.
+//! Nothing is written until the whole backup has been verified. Setting a key is idempotent, so an interrupted restore
+//! can be run again.
 
 use super::{
-    AT_ONCE, bar,
+    CONCURRENCY, bar,
     create::identity,
-    members::{Members, PATIENCE, PAUSE, Refused},
+    members::{CallFailure, Members, PAUSE, RETRY_TIMEOUT},
     right::Right,
     unusable, verify,
 };
@@ -19,7 +19,7 @@ use predis_backup::{Backup, Checked, Index, Key};
 use predis_cli_common::failure::Failure;
 use predis_cli_common::stop::Signals;
 use predis_proto::admin::{
-    BackupKey, CreateTenantRequest, StatusReply, WriteBackupRequest, WriteLibraryRequest,
+    BackupKey, CreateTenantRequest, Placement, StatusReply, WriteBackupRequest, WriteLibraryRequest,
     backup_client::BackupClient, tenants_client::TenantsClient,
 };
 use predis_router::colocated_partition;
@@ -34,11 +34,11 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How many keys and bytes go into one call, about.
+/// The approximate maximum number of keys and bytes in one call.
 const CALL_KEYS: usize = 128;
 const CALL_BYTES: usize = 64 << 10;
 
-/// How many bytes of one file wait for company, at most: its keys may be of many partitions.
+/// The maximum number of bytes of one file that are buffered in incomplete batches. Its keys may map to many partitions.
 const WAITING_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Args)]
@@ -46,15 +46,15 @@ pub(crate) struct RestoreArgs {
     /// The backup's directory.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
-    /// The backup is of another cluster than this one: restore it all the same.
+    /// Allow restoring a backup that was taken from a different cluster.
     #[arg(long)]
     other_cluster: bool,
-    /// Set keys of tenants that have keys already, and replace libraries of the same name. What the backup does not have stays.
+    /// Restore into tenants that already have keys, replacing keys and function libraries of the same name. Others are kept.
     #[arg(long)]
     overwrite: bool,
 }
 
-/// A tenant of the backup in the cluster.
+/// The tenant in the cluster that receives the keys of a tenant in the backup.
 struct Home {
     name: String,
     id: u32,
@@ -69,12 +69,12 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer,
     let from = backup.index().cluster;
     if from != cluster && !args.other_cluster {
         return Err(Failure::failed(anyhow!(
-            "the backup is of cluster {from}, this is cluster {cluster}: if that is meant, give --other-cluster"
+            "the backup is from cluster {from}, but this is cluster {cluster}: pass --other-cluster to restore it anyway"
         )));
     }
-    // Before everything is read, and again once nobody else restores.
+    // Check before the slow verification, and again once the lease excludes other restores.
     look(&members, backup.index(), args.overwrite).await?;
-    // For minutes, in which the node asks whether anybody is still there.
+    // Verification can take minutes, and this task must keep replying to the node's keepalive pings.
     let reading = backup.clone();
     let checked = tokio::task::spawn_blocking(move || verify::check(&reading)).await;
     let checked = checked.map_err(Failure::failed)??;
@@ -106,7 +106,7 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer,
     Ok(restoring.answer(args, cluster.to_string(), &homes, &now))
 }
 
-/// The cluster as of now; refused where tenants of the backup have keys, unless those may be set over.
+/// Returns the current status. Fails if a tenant of the backup already has keys, unless `overwrite` is set.
 async fn look(members: &Members<'_>, index: &Index, overwrite: bool) -> Result<Arc<StatusReply>, Failure> {
     if overwrite {
         return members.now().await;
@@ -117,7 +117,7 @@ async fn look(members: &Members<'_>, index: &Index, overwrite: bool) -> Result<A
     Ok(status)
 }
 
-/// Refuses a cluster in which tenants of the backup have keys.
+/// Fails if a tenant of the backup already has keys in the cluster.
 fn refuse_taken(index: &Index, status: &StatusReply, counts: &BTreeMap<u32, u64>) -> Result<(), Failure> {
     let of_backup = |name: &str| index.tenants.iter().any(|tenant| tenant.name == name);
     let taken: Vec<String> = status
@@ -130,12 +130,12 @@ fn refuse_taken(index: &Index, status: &StatusReply, counts: &BTreeMap<u32, u64>
         return Ok(());
     }
     Err(Failure::failed(anyhow!(
-        "there are keys of tenants that the backup has ({}): give --overwrite to set its keys whatever they hold",
+        "tenants in the backup already have keys ({}): pass --overwrite to replace keys of the same name",
         taken.join(", ")
     )))
 }
 
-/// Keys of one tenant and one partition on their way.
+/// A batch of keys for one tenant and one partition.
 #[derive(Default)]
 struct Waiting {
     keys: Vec<BackupKey>,
@@ -149,16 +149,16 @@ struct Restoring<'a> {
     partitions: PartitionCount,
     token: u64,
     bar: ProgressBar,
-    /// How many keys were given to a node, or may have been.
+    /// The number of keys that were, or may have been, sent to a node.
     sent: Cell<u64>,
     /// How many keys of each tenant were set, by the tenant's id in the cluster.
     set: RefCell<BTreeMap<u32, u64>>,
-    /// The names of the tenants that were made.
+    /// The names of the tenants that were created.
     created: RefCell<Vec<String>>,
 }
 
 impl Restoring<'_> {
-    /// Where each tenant of the backup is now, by its number there.
+    /// Restores everything. Returns the destination of each tenant, by its ID in the backup.
     async fn all(&self, checked: Vec<Checked>, overwrite: bool) -> Result<BTreeMap<u32, Home>, Failure> {
         let status = look(&self.members, self.backup.index(), overwrite).await?;
         let homes = self.homes(&status).await?;
@@ -176,20 +176,20 @@ impl Restoring<'_> {
             }
         }
         let files = stream::iter(checked).map(|checked| self.file(checked, &homes));
-        files.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        files.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
         Ok(homes)
     }
 
-    /// Makes the tenants that are not there, with their settings, but in another cluster without a promise of memory: nodes
-    /// that have less would break those of others, and evict their keys. Those that are there keep what they are set to:
-    /// whoever runs this cluster may want them otherwise than they were.
+    /// Creates the missing tenants with their backed-up settings. In a different cluster the memory budget is omitted,
+    /// because on smaller nodes it would evict other tenants' keys. Existing tenants keep their settings, which the
+    /// operator may have changed on purpose.
     async fn homes(&self, status: &StatusReply) -> Result<BTreeMap<u32, Home>, Failure> {
         let mut homes = BTreeMap::new();
         let is_same = self.backup.index().cluster.to_string() == status.cluster;
         for tenant in &self.backup.index().tenants {
             let there = status.tenants.iter().find(|there| there.name == tenant.name);
             let (id, placement) = match there {
-                Some(there) => (there.id, &there.placement),
+                Some(there) => (there.id, there.placement()),
                 None => {
                     let request = CreateTenantRequest {
                         name: tenant.name.clone(),
@@ -203,10 +203,10 @@ impl Restoring<'_> {
                     let made = TenantsClient::new(self.session.channel.clone()).create(request).await;
                     let made = made.map_err(|status| self.session.failure(&status))?;
                     self.created.borrow_mut().push(tenant.name.clone());
-                    (made.into_inner().id, &tenant.placement)
+                    (made.into_inner().id, Placement::from_wire(&tenant.placement))
                 }
             };
-            let home = Home { name: tenant.name.clone(), id, colocated: placement == "colocated" };
+            let home = Home { name: tenant.name.clone(), id, colocated: placement == Placement::Colocated };
             homes.insert(tenant.id, home);
         }
         Ok(homes)
@@ -218,10 +218,10 @@ impl Restoring<'_> {
         let (mut waiting_bytes, level) = (0, self.members.status().metadata_version);
         for key in keys {
             let Key { tenant, key, kind, value, expire_at_ms } = key.map_err(unusable)?;
-            // An older node would take it for a string.
+            // An older node would store a value of an unknown type as a string.
             let known = Kind::numbered(kind.into()).map_or(Ok(()), |kind| kind.ensure_known(level));
             known.map_err(|rule| Failure::failed(anyhow!(rule)))?;
-            // Every file was held against the tenants of the index.
+            // Verification has checked that every tenant is in the index.
             let Some(home) = homes.get(&tenant) else { continue };
             let partition = match home.colocated {
                 true => colocated_partition(TenantId(home.id), self.partitions),
@@ -251,7 +251,7 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    /// Has the primary set keys, asked again while that may help.
+    /// Sends a batch to the partition's primary, and retries after transient errors.
     async fn send(&self, (partition, tenant): (u32, u32), waiting: Waiting) -> Result<(), Failure> {
         let count = waiting.keys.len() as u64;
         if count == 0 {
@@ -259,18 +259,20 @@ impl Restoring<'_> {
         }
         let request = WriteBackupRequest { partition, token: self.token, tenant, keys: waiting.keys };
         self.sent.set(self.sent.get() + count);
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + RETRY_TIMEOUT;
         let set = loop {
             let words = match self.attempt(&request).await {
                 Ok(set) => break set,
-                Err(Refused::Final(failure)) => return Err(failure),
-                Err(Refused::Again(words)) => words,
+                Err(CallFailure::Final(failure)) => return Err(failure),
+                Err(CallFailure::Retryable(words)) => words,
             };
             if Instant::now() >= until {
-                return Err(Failure::failed(anyhow!("{words}; nobody took it for {PATIENCE:?}")));
+                return Err(Failure::failed(anyhow!(
+                    "{words}; giving up after retrying for {RETRY_TIMEOUT:?}"
+                )));
             }
             tokio::time::sleep(PAUSE).await;
-            // Should nobody answer, the next attempt says so.
+            // If no node responds, the next attempt reports that.
             let _ = self.members.look().await;
         };
         *self.set.borrow_mut().entry(tenant).or_default() += set;
@@ -278,13 +280,13 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    async fn attempt(&self, request: &WriteBackupRequest) -> Result<u64, Refused> {
+    async fn attempt(&self, request: &WriteBackupRequest) -> Result<u64, CallFailure> {
         let (mut primary, asked) = self.members.primary(request.partition).await?;
         let written = primary.write(request.clone()).await;
         written.map(|reply| reply.into_inner().set).map_err(|status| self.members.refused(&asked, &status))
     }
 
-    /// What was done, and how many keys there are now, or why nobody can say.
+    /// Summarizes the restore. `now` has the current key counts, or the reason why they are unknown.
     fn answer(
         &self,
         args: &RestoreArgs,
@@ -308,12 +310,13 @@ impl Restoring<'_> {
         let rows: Vec<_> = homes.values().map(row).collect();
         let directory = args.from.display().to_string();
         let mut text = format!("{total} keys restored from {directory}, {expired} had expired\n\n");
-        text += &table::render(&["TENANT", "SET", "KEYS NOW"], &rows);
+        text += &table::render(&["TENANT", "RESTORED", "KEYS NOW"], &rows);
         if homes.values().any(|home| now_of(home).is_some_and(|keys| keys < of(&set, home))) {
-            text += "\n\nthere are fewer keys than were set: some expired or were deleted, or did not fit and were evicted";
+            text += "\n\nthe cluster has fewer keys than were restored: some have expired, were deleted, or were evicted for lack of memory";
         }
         if let Err(reason) = now {
-            text += &format!("\n\nall of it is restored; how many keys there are now is not known: {reason}");
+            text +=
+                &format!("\n\nthe restore is complete, but the current number of keys is unknown: {reason}");
         }
         let json = json!({
             "directory": directory, "cluster": cluster, "from_cluster": self.backup.index().cluster, "set": total,
@@ -324,15 +327,15 @@ impl Restoring<'_> {
     }
 }
 
-/// What to say when it stopped on its way: as it is where nothing came of it.
+/// Adds to `failure` what the interrupted restore has already changed, if anything.
 fn unfinished(failure: Failure, sent: u64, created: &[String]) -> Failure {
     let made = match created {
         [] => String::new(),
-        created => format!("; tenants that were made: {}", created.join(", ")),
+        created => format!("; tenants created: {}", created.join(", ")),
     };
     let part = match sent {
         0 => String::new(),
-        _ => format!("; {sent} keys were sent, so it is restored in part: run it again with --overwrite"),
+        _ => format!("; the restore is incomplete ({sent} keys were sent): run it again with --overwrite"),
     };
     failure.say(|words| format!("{words}{made}{part}"))
 }
@@ -349,9 +352,9 @@ mod tests {
         };
         let said = say(0, &[]);
         assert!(matches!(said, Failure::Usage(_)) && said.to_string() == "no", "{said}");
-        assert_eq!(say(0, &["a", "b"]).to_string(), "no; tenants that were made: a, b");
-        let part = "3 keys were sent, so it is restored in part: run it again with --overwrite";
+        assert_eq!(say(0, &["a", "b"]).to_string(), "no; tenants created: a, b");
+        let part = "the restore is incomplete (3 keys were sent): run it again with --overwrite";
         assert_eq!(say(3, &[]).to_string(), format!("no; {part}"));
-        assert_eq!(say(3, &["a"]).to_string(), format!("no; tenants that were made: a; {part}"));
+        assert_eq!(say(3, &["a"]).to_string(), format!("no; tenants created: a; {part}"));
     }
 }

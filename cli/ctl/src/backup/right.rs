@@ -1,6 +1,6 @@
-//! The right to make a backup or to restore one: taken, kept while the work goes on, given back.
+//! The lease that allows one backup or restore at a time: acquired, renewed during the work, and released.
 //!
-//! Whoever dies with it leaves it to run out, after half a minute. Does not know the work.
+//! If its holder dies, the lease expires after 30 seconds.
 
 use crate::session::Session;
 use anyhow::anyhow;
@@ -10,24 +10,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-/// How long it lasts without a renewal, at least.
+/// The minimum time for which the lease is valid without a renewal.
 const LASTS: Duration = Duration::from_secs(30);
 
-/// How often it is renewed, and how long after a failure it is tried again.
+/// The interval between renewals, and the pause after a failed renewal.
 const RENEW: Duration = Duration::from_secs(10);
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// A right that is held.
+/// A held lease.
 pub(super) struct Right<'a> {
     session: &'a Session,
     restore: bool,
     pub(super) token: u64,
-    /// Until when nobody else has it.
+    /// The time until which the lease is certainly exclusive.
     until: Instant,
 }
 
 impl<'a> Right<'a> {
-    /// Takes it.
+    /// Acquires the lease for a backup or, if `restore` is set, for a restore.
     pub(super) async fn take(session: &'a Session, restore: bool) -> Result<Right<'a>, Failure> {
         let (request, until) = (BeginBackupRequest { restore, token: 0 }, Instant::now() + LASTS);
         let begun = BackupClient::new(session.channel.clone()).begin(request).await;
@@ -35,11 +35,11 @@ impl<'a> Right<'a> {
         Ok(Right { session, restore, token: begun.into_inner().token, until })
     }
 
-    /// Renews it for as long as it can be; why it cannot be any more. While the node that gave it does not answer, the
-    /// work goes on until the right has run out: from then on somebody else may have it.
+    /// Renews the lease until it is lost, and returns the reason. While the node does not respond, work may continue
+    /// until the lease expires. After that, another client may hold it.
     pub(super) async fn keep(&self) -> Failure {
         let (mut until, mut pause) = (self.until, RENEW);
-        let mut last = "the node does not answer".to_owned();
+        let mut last = "the node does not respond".to_owned();
         loop {
             tokio::time::sleep(pause).await;
             let sent = Instant::now();
@@ -49,14 +49,14 @@ impl<'a> Right<'a> {
                     continue;
                 }
                 Ok(Err(status)) if is_lost(status.code()) => {
-                    return Failure::failed(anyhow!("the right to go on is lost: {}", status.message()));
+                    return Failure::failed(anyhow!("the backup lease was lost: {}", status.message()));
                 }
                 Ok(Err(status)) => last = self.session.failure(&status).to_string(),
                 Err(_) => {}
             }
             if Instant::now() >= until {
                 return Failure::failed(anyhow!(
-                    "the right to go on has run out: it was not renewed for {LASTS:?}, {last}"
+                    "the backup lease expired because it could not be renewed for {LASTS:?}: {last}"
                 ));
             }
             pause = AGAIN;
@@ -68,14 +68,14 @@ impl<'a> Right<'a> {
         BackupClient::new(self.session.channel.clone()).begin(request).await.map(|_| ())
     }
 
-    /// Gives it back; should that fail, it runs out.
+    /// Releases the lease. If that fails, the lease expires by itself.
     pub(super) async fn give_back(&self) {
         let request = EndBackupRequest { restore: self.restore, token: self.token };
         let _ = BackupClient::new(self.session.channel.clone()).end(request).await;
     }
 }
 
-/// Whether an answer says that asking again will not bring it back.
+/// Returns true if a renewal that failed with `code` cannot succeed later.
 fn is_lost(code: Code) -> bool {
     use Code::{Aborted, FailedPrecondition, PermissionDenied, Unauthenticated};
     matches!(code, Aborted | FailedPrecondition | PermissionDenied | Unauthenticated)

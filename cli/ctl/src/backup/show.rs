@@ -1,4 +1,4 @@
-//! `predis ctl backup show`: what a backup is of, by its index alone.
+//! `predis ctl backup show`: describes a backup from its index alone.
 
 use super::unusable;
 use crate::{answer::Answer, table, time::utc};
@@ -28,7 +28,7 @@ fn text(index: &Index) -> String {
         index.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let head = ["ID", "TENANT", "PLACEMENT", "ACK", "POLICY", "MEMORY", "OPS/S", "CONNECTIONS"];
     format!(
-        "cluster     {cluster}\nmade        {} to {}, by predis {product_version}, format {format}\n\
+        "cluster     {cluster}\ncreated     {} to {}, by predis {product_version}, format {format}\n\
          partitions  {}, {}\nsettings    {}\n\n{}",
         utc(*begun_at_ms),
         utc(*finished_at_ms),

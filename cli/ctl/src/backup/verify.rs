@@ -1,4 +1,4 @@
-//! `predis ctl backup verify`: every file read and held against the index, and its keys counted.
+//! `predis ctl backup verify`: checks every file against the index, and counts the keys.
 
 use super::{bar, unusable};
 use crate::{answer::Answer, table};
@@ -8,7 +8,7 @@ use predis_cli_common::failure::Failure;
 use serde_json::json;
 use std::{collections::BTreeMap, path::Path};
 
-/// Reads all of it.
+/// Verifies the backup and counts its keys by tenant.
 pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     let backup = Backup::open(directory).map_err(unusable)?;
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
@@ -27,7 +27,7 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     let tenants: Vec<_> =
         tenants.map(|(tenant, keys)| json!({ "id": tenant.id, "name": tenant.name, "keys": keys })).collect();
     let text = format!(
-        "the backup is whole: {} partitions of cluster {}, {}, {keys} keys\n\n{}",
+        "the backup is intact: {} partitions of cluster {}, {}, {keys} keys\n\n{}",
         index.files.len(),
         index.cluster,
         HumanBytes(bytes),
@@ -40,7 +40,7 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     Ok(Answer::new(text, json))
 }
 
-/// Holds every file against the index.
+/// Checks every file against the index.
 pub(super) fn check(backup: &Backup) -> Result<Vec<Checked>, Failure> {
     let files = &backup.index().files;
     let bar = bar(backup.index().size_bytes(), "{prefix} {bar:30} {bytes}/{total_bytes}", "verify");

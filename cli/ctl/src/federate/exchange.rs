@@ -1,10 +1,10 @@
-//! The folder that messages travel through.
+//! The shared directory through which participants exchange messages.
 //!
 //! ```text
-//!   7.share.eu.us    round 7, from eu to us         7.contributors    whose shares count: the first to write it decides
-//!   7.share.eu       all of eu's are there          7.sum.eu.us, 7.sum.eu
+//!   7.share.eu.us    round 7, from eu to us         7.contributors    whose shares count; the first writer decides
+//!   7.share.eu       eu has written all its shares  7.sum.eu.us, 7.sum.eu
 //! ```
-//! A file is there whole or not at all, and never changes. Does not know what messages say.
+//! Each file appears atomically and never changes. Messages are opaque here.
 
 use anyhow::Context;
 use predis_federation::{MESSAGE_BYTES, Roster};
@@ -18,7 +18,7 @@ use std::{
 
 const CONTRIBUTORS: &str = "contributors";
 
-/// Which message.
+/// The two phases of a round.
 #[derive(Clone, Copy)]
 pub(super) enum Phase {
     Share,
@@ -43,7 +43,7 @@ pub(super) struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    /// Fails where nothing can be written, before any budget is spent.
+    /// Checks that the directory is writable, so that a round fails before it spends any privacy budget.
     pub(super) fn open(
         folder: &'a Path,
         number: u64,
@@ -62,12 +62,12 @@ impl<'a> Exchange<'a> {
         self.write(&[phase.name(), self.own], b"")
     }
 
-    /// Those who have sent to all.
+    /// Returns the participants that have sent their messages to everyone.
     pub(super) fn senders(&self, phase: Phase) -> impl Iterator<Item = &String> {
         self.roster.participants.keys().filter(move |from| self.path(&[phase.name(), from]).exists())
     }
 
-    /// What they sent here; nothing where that cannot be read.
+    /// Returns the messages for this participant, by sender. An unreadable message is empty.
     pub(super) fn receive(&self, phase: Phase) -> BTreeMap<String, Vec<u8>> {
         self.senders(phase)
             .map(|from| (from.clone(), self.read(&[phase.name(), from, self.own]).unwrap_or_default()))
@@ -78,7 +78,7 @@ impl<'a> Exchange<'a> {
         self.path(&[CONTRIBUTORS]).exists()
     }
 
-    /// Names the contributors, unless another one was first.
+    /// Records the contributors, unless another participant already has.
     pub(super) fn close<'n>(&self, contributors: impl Iterator<Item = &'n String>) -> anyhow::Result<()> {
         let lines: String = contributors.flat_map(|name| [name, "\n"]).collect();
         let written = self.write(&[CONTRIBUTORS], lines.as_bytes());
@@ -86,7 +86,7 @@ impl<'a> Exchange<'a> {
     }
 
     pub(super) fn contributors(&self) -> anyhow::Result<BTreeSet<String>> {
-        let bytes = self.read(&[CONTRIBUTORS]).context("cannot read who has contributed")?;
+        let bytes = self.read(&[CONTRIBUTORS]).context("cannot read the list of contributors")?;
         let text = String::from_utf8_lossy(&bytes);
         Ok(text
             .lines()

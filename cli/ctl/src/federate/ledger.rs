@@ -1,5 +1,5 @@
-//! The rounds that a participant took part in, a line of JSON each. A round is on the disk before anything of it is sent, so none
-//! is answered twice and no budget is spent unseen.
+//! The privacy ledger: one JSON line for each round that a participant took part in. A round is synced to disk before
+//! anything is sent, so no round is contributed to twice and all spent privacy budget is recorded.
 
 use anyhow::Context;
 use predis_federation::Privacy;
@@ -12,7 +12,7 @@ struct Line {
     noise: f64,
 }
 
-/// Enters a round beside the identity, if the budget allows: whether it is new, and the epsilon of all.
+/// Records a round if the privacy budget allows it. Returns whether the round is new, and the total epsilon spent.
 pub(super) fn enter(
     identity: &Path,
     round: u64,
@@ -35,10 +35,12 @@ pub(super) fn enter(
     if let Some(known) = lines.iter().find(|line| line.round == round) {
         anyhow::ensure!(
             known.noise == noise,
-            "{} has a round {round} on other terms: take another number",
+            "{} already has round {round} with different privacy settings: use another round number",
             named()
         );
-        tracing::warn!("round {round} is in the ledger: nothing is sent again, its result is read");
+        tracing::warn!(
+            "round {round} is already in the ledger: reading its result without contributing again"
+        );
         return Ok((false, epsilon));
     }
     let line = serde_json::to_string(&Line { round, noise })? + "\n";

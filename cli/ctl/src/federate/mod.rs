@@ -1,4 +1,4 @@
-//! `predis federate`: one participant of federated rounds. Does not know how models are masked or added up.
+//! `predis federate`: runs one participant of a federated learning round. `predis_federation` does the secure aggregation.
 
 mod exchange;
 mod ledger;
@@ -26,55 +26,57 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often the exchange is looked at.
+/// How often the exchange directory is polled.
 const PACE: Duration = Duration::from_millis(250);
 
-/// Learn one model with other regions or customers, of whom none sees another's.
+/// Train a shared eviction model with other regions or customers, without revealing any participant's own model.
 #[derive(Debug, Args)]
+#[command(after_help = crate::examples::FEDERATE)]
 pub struct FederateArgs {
     #[command(subcommand)]
     command: FederateCommand,
-    /// This participant's secret; made if there is none. FILE.ledger has the rounds that it took part in [default: federation.key
-    /// beside the contexts of `predis ctl`].
+    /// This participant's secret key, created if missing. Its rounds are recorded in FILE.ledger
+    /// [default: federation.key in ~/.config/predis or $XDG_CONFIG_HOME/predis].
     #[arg(long, value_name = "FILE", global = true)]
     identity: Option<PathBuf>,
-    /// Print JSON instead of a sentence.
+    /// Print JSON instead of text.
     #[arg(long, global = true)]
     json: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum FederateCommand {
-    /// Print this participant's public key, for the roster.
+    /// Print this participant's public key, to put in the roster file.
     Key,
-    /// Contribute a model to a round, and write the mean of all that were contributed.
+    /// Contribute a model to a round, and write the average of all contributed models.
+    #[command(after_help = crate::examples::FEDERATE_ROUND)]
     Round(RoundArgs),
 }
 
 #[derive(Debug, Args)]
 struct RoundArgs {
-    /// The number of the round, the same for all. An identity sends once for each number, whatever the roster.
+    /// The round number, which all participants must share. An identity contributes once per number, even with another roster.
     number: u64,
-    /// Who takes part, and on which terms: TOML, the same for all.
+    /// The TOML file with the participants, threshold and privacy settings. All participants must use the same one.
     #[arg(long, value_name = "FILE")]
     roster: PathBuf,
-    /// A folder that all can read and write. It need not be trusted.
+    /// A directory that all participants can read and write. It does not need to be trusted.
     #[arg(long, value_name = "DIR")]
     exchange: PathBuf,
-    /// What is contributed, as `predis ctl models learn` or `predis train` writes it.
+    /// The model to contribute, as written by `predis ctl models learn` or `predis train`.
     #[arg(long, value_name = "FILE")]
     model: PathBuf,
-    /// Where the common model is written.
+    /// The file to write the shared model to.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// How long to wait for the others, in each of the two phases.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    /// How long to wait for the other participants in each of the round's two phases.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
     wait: Duration,
     #[command(flatten)]
     key: KeyArgs,
 }
 
-/// Chance that nobody can guess.
+/// A cryptographically secure random number generator.
 struct Secure(StdRng);
 
 impl predis_types::Rng for Secure {
@@ -83,7 +85,10 @@ impl predis_types::Rng for Secure {
     }
 }
 
-/// Does what is asked.
+/// Runs `predis federate`.
+///
+/// # Errors
+/// Fails if a file is invalid or inaccessible, the privacy budget is spent, or too few participants contribute.
 pub fn run(args: &FederateArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
     let identity = args.identity.clone().map_or_else(|| home::file("federation.key"), Ok)?;
@@ -116,11 +121,11 @@ fn round(args: &RoundArgs, identity: &Path) -> Result<(String, serde_json::Value
     let out = args.out.display().to_string();
     let spent = epsilon
         .map_or_else(|| "without noise".to_owned(), |epsilon| format!("epsilon is {epsilon:.2} so far"));
-    let text = format!("{out} has model {}, from {source}; {spent}", short(&id));
+    let text = format!("wrote model {} to {out}, from {source}; {spent}", short(&id));
     Ok((text, json!({ "model": id, "out": out, "contributors": contributors, "epsilon": epsilon })))
 }
 
-/// Both phases; the common model and who contributed. Without a model of its own it sends nothing, and only reads the result.
+/// Runs both phases, and returns the shared model and the contributors. If `own` is `None`, it only reads the result.
 fn take_part(
     round: &Round<'_>,
     roster: &Roster,
@@ -132,7 +137,7 @@ fn take_part(
     if let Some(model) = own {
         exchange.send(Phase::Share, &round.share(model, rng))?;
     }
-    tracing::info!("waiting for the shares of the others");
+    tracing::info!("waiting for the other participants' shares");
     until(wait, || {
         exchange.is_closed() || exchange.senders(Phase::Share).count() == roster.participants.len()
     });
@@ -155,10 +160,10 @@ fn take_part(
             contributors.iter().map(|from| (from.clone(), got.remove(from).unwrap_or_default())).collect();
         match round.add_up(&shares, rng) {
             Ok(sums) => exchange.send(Phase::Sum, &sums)?,
-            Err(error) => tracing::warn!("{error}: the sums of the others must do"),
+            Err(error) => tracing::warn!("{error}: relying on the other participants' sums"),
         }
     }
-    tracing::info!(contributors = contributors.len(), "waiting for their sums");
+    tracing::info!(contributors = contributors.len(), "waiting for the contributors' sums");
     let finish = || round.finish(&contributors, &exchange.receive(Phase::Sum));
     until(wait, || exchange.senders(Phase::Sum).count() >= roster.threshold && finish().is_ok());
     Ok((finish()?, contributors))

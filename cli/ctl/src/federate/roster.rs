@@ -1,4 +1,4 @@
-//! A roster as TOML. Does not know its rules.
+//! Parses a roster file. `predis_federation` validates its contents.
 
 use anyhow::Context;
 use predis_cli_common::key_file::from_hex;
@@ -6,7 +6,7 @@ use predis_federation::{Privacy, Roster};
 use serde::Deserialize;
 use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 
-/// No roster is longer.
+/// The maximum size of a roster file.
 const MAX_BYTES: u64 = 1 << 20;
 
 #[derive(Deserialize)]

@@ -1,5 +1,6 @@
-//! Every command and the calls it makes, held against what the API offers; a recorder stands in for a node.
+//! Runs every command against a recording mock node, and checks that the commands cover the whole admin API.
 
+mod help;
 mod recorder;
 
 use super::{CtlArgs, Session, Target, ask, contexts::Context};
@@ -68,7 +69,7 @@ const ROWS: &[Row] = &[
     Row("rollouts resume", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("rollouts back", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("experiments list", &["Models/List"]),
-    Row("experiments start ab --share 5% --longest 2h", &["Models/List", "Models/Try"]),
+    Row("experiments start ab --share 5% --max-duration 2h", &["Models/List", "Models/Try"]),
     Row("experiments promote ab --reason better", &["Models/List", "Models/Promote"]),
     Row("experiments stop ab", &["Models/List", "Models/Refuse"]),
     Row("audit --limit 5", &["Audit/List"]),

@@ -1,18 +1,18 @@
-//! Carries out a source's commands: those of one slot in order, slots side by side.
+//! Replays the source's commands: in order within a hash slot, and concurrently across slots.
 //!
-//! A key whose command cannot be replayed is copied from the source. The copy may be ahead of the commands, so from then on
-//! none that names the key is replayed: all its keys are copied. That ends when a command deletes the key.
+//! If a command cannot be replayed, its keys are copied from the source instead. A copy may be ahead of the stream, so
+//! later commands on such a key are not replayed either, and all their keys are copied. This ends when the key is deleted.
 
-use super::{
+use crate::{
     Key,
     deadlines::{Deadline, option},
     feed::strings,
+    now_ms,
     plan::{Plan, Step, plan},
     report::named,
     sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
     source::Link,
 };
-use crate::time::now_ms;
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
@@ -24,16 +24,16 @@ use std::{
     mem::take,
 };
 
-/// How many keys the source is asked for at a time; it holds their payloads until they are read.
+/// The number of keys to DUMP in one pipeline. The source buffers their payloads until they are read.
 const DUMPS: usize = 32;
 
 /// Keys that are copied instead of replayed.
 #[derive(Default)]
 struct Copies {
     all: BTreeSet<Key>,
-    /// Those that changed since their last copy.
+    /// The keys that have changed since they were last copied.
     stale: BTreeSet<Key>,
-    /// Those with a write of unknown outcome, which may take effect after their copy.
+    /// The keys with a write of unknown outcome, which may still take effect after they are copied.
     doubted: BTreeSet<Key>,
 }
 
@@ -46,23 +46,23 @@ impl Copies {
     }
 }
 
-/// What replaying has to remember.
-pub(super) struct Replay<'a> {
+/// The state of a replay.
+pub(crate) struct Replay<'a> {
     sink: &'a Sink,
-    /// A second connection to the source, for questions.
-    pub(super) link: Link,
+    /// A second connection to the source, for queries.
+    pub(crate) link: Link,
     selected: i64,
     lanes: BTreeMap<Option<Slot>, Vec<Step>>,
     copies: RefCell<Copies>,
 }
 
 impl<'a> Replay<'a> {
-    pub(super) fn new(sink: &'a Sink, link: Link, selected: i64) -> Replay<'a> {
+    pub(crate) fn new(sink: &'a Sink, link: Link, selected: i64) -> Replay<'a> {
         Replay { sink, link, selected, lanes: BTreeMap::new(), copies: RefCell::default() }
     }
 
-    /// When it returns, the cluster has what these commands did.
-    pub(super) async fn apply(&mut self, commands: Vec<Vec<Bytes>>) -> Result<()> {
+    /// Applies a batch of commands. When it returns, the cluster has their effects.
+    pub(crate) async fn apply(&mut self, commands: Vec<Vec<Bytes>>) -> Result<()> {
         for args in commands {
             self.command(&args).await?;
         }
@@ -70,8 +70,8 @@ impl<'a> Replay<'a> {
         self.copy_stale().await
     }
 
-    /// Copies once more what a late write may have changed.
-    pub(super) async fn settle(&mut self) -> Result<()> {
+    /// Copies again the keys that a delayed write may have changed.
+    pub(crate) async fn settle(&mut self) -> Result<()> {
         let copies = self.copies.get_mut();
         let doubted = take(&mut copies.doubted);
         copies.add(doubted);
@@ -82,14 +82,14 @@ impl<'a> Replay<'a> {
         let sink = self.sink;
         match plan(self.selected, args) {
             Plan::Nothing => {}
-            Plan::Note(words) => sink.report.borrow_mut().note(words),
+            Plan::Note(words) => sink.note(words),
             Plan::Select(number) => self.selected = number,
             Plan::Steps(steps) => self.queue(steps),
             Plan::Unknown(database) => self.ask_keys(database, args).await?,
             Plan::Script(database) => {
-                sink.report
-                    .borrow_mut()
-                    .note("the source sends whole scripts: only keys that they declare are copied");
+                sink.note(
+                    "the source replicates scripts verbatim: only the keys that they declare are copied",
+                );
                 self.ask_keys(database, args).await?;
             }
             Plan::Flush(only) => {
@@ -102,13 +102,13 @@ impl<'a> Replay<'a> {
             }
             Plan::Load(code) => sink.load(code).await?,
             Plan::Function => {
-                sink.write(Database::FIRST, args, || "a change of functions".to_owned()).await?;
+                sink.write(Database::FIRST, args, || "a FUNCTION command".to_owned()).await?;
             }
-            Plan::Outside => {
-                sink.report.borrow_mut().skip(format!("writes to databases from {} on", Database::COUNT))
-            }
+            Plan::Outside => sink.skip(format!("writes to databases {} and above", Database::COUNT)),
             Plan::Swap => {
-                bail!("the source ran SWAPDB, which cannot be replayed: empty the tenant and begin again")
+                bail!(
+                    "the source ran SWAPDB, which cannot be replayed: flush the tenant and start the import again"
+                )
             }
         }
         Ok(())
@@ -120,15 +120,15 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Has the keys copied that the source finds in a command.
+    /// Asks the source which keys a command has, and queues them for copying.
     async fn ask_keys(&mut self, database: Database, args: &[Bytes]) -> Result<()> {
         let mut question = vec![Bytes::from("COMMAND"), Bytes::from("GETKEYS")];
         question.extend_from_slice(args);
         match strings(self.link.ask(&question).await?) {
             Some(keys) => self.queue(keys.iter().map(|key| Step::Copy((database, key.to_vec())))),
             None => {
-                let words = format!("command {}: COMMAND GETKEYS names no keys", args[0].escape_ascii());
-                self.sink.report.borrow_mut().skip(words);
+                let words = format!("command {}: COMMAND GETKEYS returned no keys", args[0].escape_ascii());
+                self.sink.skip(words);
             }
         }
         Ok(())
@@ -157,7 +157,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Replays a command; whether it did in the cluster what it had done at the source.
+    /// Replays a command. Returns true if it had the same effect in the cluster as on the source.
     async fn send(&self, database: Database, name: &str, args: &[Bytes], keys: &[Key]) -> Result<bool> {
         let Some(first) = keys.first() else { return Ok(false) };
         if name == "del" {
@@ -193,7 +193,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// A key that changes between the questions has a command on its way, and is copied again.
+    /// Copies keys of one database. A key that changes between DUMP and PTTL has a command in the stream, so it is copied again.
     async fn copy(&mut self, database: Database, keys: &[Key]) -> Result<()> {
         let sink = self.sink;
         let mut questions = BytesMut::new();
@@ -205,7 +205,7 @@ impl<'a> Replay<'a> {
         }
         self.link.send(&questions).await?;
         if let Reply::Error(line) = self.link.reply().await? {
-            bail!("the source refuses SELECT: {line}");
+            bail!("the source rejected SELECT: {line}");
         }
         let (mut writes, mut bytes, asked_ms) = (Vec::new(), 0, now_ms());
         for key in keys {
@@ -222,30 +222,29 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Reads the three replies about a key; `None` if the cluster is not to have it.
+    /// Reads the three replies for a key. Returns `None` if the key is gone or its value is unsupported.
     async fn fetch(&mut self, key: &Key, asked_ms: u64) -> Result<Option<Value>> {
         let name = || named(key.0.number(), &key.1);
         let replies = (self.link.reply().await?, self.link.reply().await?, self.link.reply().await?);
         let (payload, at) = match replies {
-            (Reply::Error(line), _, _) => bail!("the source refuses DUMP of {}: {line}", name()),
+            (Reply::Error(line), _, _) => bail!("the source rejected DUMP of {}: {line}", name()),
             (Reply::Null, _, _) | (_, _, Reply::Integer(-2)) => return Ok(None),
             (Reply::Bulk(payload), Reply::Integer(at), _) => (payload, u64::try_from(at).ok()),
             // PEXPIRETIME came with Redis 7.
             (Reply::Bulk(payload), _, Reply::Integer(left)) => {
                 (payload, u64::try_from(left).ok().map(|left| asked_ms + left))
             }
-            _ => bail!("the source does not tell value and expiry of {}", name()),
+            _ => bail!("the source did not return the value and expiry of {}", name()),
         };
-        let mut report = self.sink.report.borrow_mut();
         match predis_rdb::undump_noting(&payload) {
             Ok((object, left_out)) => {
                 if let Some(what) = left_out {
-                    report.note(format!("{} comes without {what}", name()));
+                    self.sink.note(format!("{} was imported without {what}", name()));
                 }
                 Ok(Some(Value::new(&object, at)))
             }
             Err(why) => {
-                report.skip(format!("{}: {why}", name()));
+                self.sink.skip(format!("{}: {why}", name()));
                 Ok(None)
             }
         }

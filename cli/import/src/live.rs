@@ -1,6 +1,7 @@
-//! An import from a running source: copy, follow, and when told to stop catch up and count. Does not know signals.
+//! Imports from a running server: copies its snapshot, replays its writes and, when stopped, catches up and counts keys.
 
-use super::{
+use crate::{
+    Event,
     feed::Feed,
     plan::{Plan, Step, plan},
     replay::Replay,
@@ -9,56 +10,46 @@ use super::{
     snapshot,
     source::Source,
 };
-use crate::bar::Steps;
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use predis_cli_common::output;
 use std::{
     cell::Cell,
     time::{Duration, Instant},
 };
 
-/// How often the source is asked how far it is; that keeps the connection for questions open too.
+/// How often the source's offset is polled. Polling also keeps the query connection from idling out.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// How often counts are taken anew while they differ: a key that was copied may be ahead of them.
+/// How many times keys are recounted while the counts differ. A key that was copied with DUMP may be ahead of the stream.
 const RECOUNTS: usize = 4;
 
-/// Imports until `stopping` is set.
-pub(super) async fn run(
-    source: &Source,
-    sink: &Sink,
-    stopping: &Cell<bool>,
-    quiet: bool,
-) -> Result<Vec<Count>> {
-    // What can be refused is tried before the source makes a snapshot.
+/// Imports from a running server until `stopping` is set, then catches up and returns the key counts by database.
+///
+/// # Errors
+/// Fails if the source or the cluster becomes unreachable, or if the source runs a command that cannot be replayed.
+pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) -> Result<Vec<Count>> {
+    // Check both connections first, so that the source does not produce a snapshot for nothing.
     let mut link = source.connect().await?;
     link.moment().await?;
     sink.reach().await?;
-    let (file, mut feed) = Feed::begin(link, quiet).await?;
-    snapshot::verify(&file, quiet).await.context("the source's snapshot")?;
-    let copied = snapshot::copy(&file, sink, quiet).await?;
+    let (file, mut feed) = Feed::begin(link, sink).await?;
+    snapshot::verify(&file, sink).await.context("the source's snapshot")?;
+    let copied = snapshot::copy(&file, sink).await?;
     drop(file);
     let mut replay = Replay::new(sink, source.connect().await?, copied.selected);
     let keys = sink.report.borrow().keys;
-    output::say(format!(
-        "copied {keys} keys, following {}: stop its writers, then press Ctrl-C",
-        source.addr
-    ));
-    let mut steps = Steps::new(0, "{msg}", quiet);
+    sink.emit(Event::Following { addr: &source.addr, keys });
     let mut asked = Instant::now();
     while !stopping.get() {
         advance(&mut feed, &mut replay, u64::MAX).await?;
         if asked.elapsed() >= ASK_EVERY {
             let behind = replay.link.moment().await?.offset.saturating_sub(feed.offset);
-            steps.show(
-                0,
-                format!("replayed {} commands, {behind} bytes behind", sink.report.borrow().replayed),
-            );
+            let commands = sink.report.borrow().replayed;
+            sink.emit(Event::Replaying { commands, bytes_behind: behind });
             asked = Instant::now();
         }
     }
-    steps.end();
+    sink.emit(Event::PhaseEnded);
     let mut counts = Vec::new();
     for _ in 0..=RECOUNTS {
         let moment = replay.link.moment().await?;
@@ -72,9 +63,9 @@ pub(super) async fn run(
         }
     }
     if feed.batch(u64::MAX).await.is_ok_and(|later| later.iter().any(|args| is_clients_write(args))) {
-        sink.report
-            .borrow_mut()
-            .note("the source is still written to: the cluster lacks what came after the end");
+        sink.note(
+            "the source is still receiving writes: those after the end of the import are not in the cluster",
+        );
     }
     Ok(counts)
 }
@@ -85,7 +76,7 @@ async fn advance(feed: &mut Feed, replay: &mut Replay<'_>, until: u64) -> Result
     Ok(())
 }
 
-/// Whether a command writes, and is not what expiry sends.
+/// Returns true if a command is a write, other than the deletions that expiry also produces.
 fn is_clients_write(args: &[Bytes]) -> bool {
     match plan(0, args) {
         Plan::Nothing | Plan::Note(_) | Plan::Select(_) => false,

@@ -1,5 +1,7 @@
-//! When imported keys expire. The cluster expires keys by its own clock, so a command that is replayed late may miss what
-//! the source still had, and counts may differ by such keys. Keeps hashes of keys, not keys.
+//! Tracks when imported keys expire, by a hash of each key.
+//!
+//! The cluster expires keys by its own clock. A command that is replayed late may therefore miss a key that the source
+//! still had, and the final counts may differ by such keys.
 
 use bytes::Bytes;
 use predis_resp::parse_integer;
@@ -9,26 +11,26 @@ use std::{collections::HashMap, hash::BuildHasher};
 /// How far a node's clock may be ahead of this one.
 const SKEW_MS: u64 = 1000;
 
-/// The time of what does not expire.
-pub(super) const NEVER: u64 = u64::MAX;
+/// The deadline of a key or field that does not expire.
+pub(crate) const NEVER: u64 = u64::MAX;
 
-/// When a key expires, and a time before which none of its fields does.
+/// When a key expires, and a lower bound on when any of its hash fields does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Deadline {
-    pub(super) key_ms: u64,
-    pub(super) field_ms: u64,
+pub(crate) struct Deadline {
+    pub(crate) key_ms: u64,
+    pub(crate) field_ms: u64,
 }
 
 impl Deadline {
-    pub(super) const NONE: Deadline = Deadline { key_ms: NEVER, field_ms: NEVER };
+    pub(crate) const NONE: Deadline = Deadline { key_ms: NEVER, field_ms: NEVER };
 
-    /// Whether the cluster may have dropped the key, or a part of it.
-    pub(super) fn is_due(self, now_ms: u64) -> bool {
+    /// Returns true if the cluster may already have expired the key or one of its fields.
+    pub(crate) fn is_due(self, now_ms: u64) -> bool {
         self.key_ms.min(self.field_ms) <= now_ms + SKEW_MS
     }
 
-    /// What a command that was sent at `now_ms` makes of it; `name` is in small letters.
-    pub(super) fn after(self, name: &str, args: &[Bytes], now_ms: u64) -> Deadline {
+    /// Returns the deadline after a command that was sent at `now_ms`. `name` must be lowercase.
+    pub(crate) fn after(self, name: &str, args: &[Bytes], now_ms: u64) -> Deadline {
         let at = |index: usize, unit_ms: u64, from_ms: u64| {
             let number = args.get(index).and_then(|arg| parse_integer(arg)).unwrap_or(0);
             u64::try_from(number).unwrap_or(0).saturating_mul(unit_ms).saturating_add(from_ms)
@@ -54,22 +56,22 @@ impl Deadline {
     }
 }
 
-/// Where a word is among the options of SET or COPY.
-pub(super) fn option(args: &[Bytes], word: &str) -> Option<usize> {
+/// Returns the position of `word` among the options of SET or COPY.
+pub(crate) fn option(args: &[Bytes], word: &str) -> Option<usize> {
     (3..args.len()).find(|index| args[*index].eq_ignore_ascii_case(word.as_bytes()))
 }
 
 /// The deadlines of the keys that have one.
 #[derive(Default)]
-pub(super) struct Deadlines([HashMap<u64, Deadline>; Database::COUNT]);
+pub(crate) struct Deadlines([HashMap<u64, Deadline>; Database::COUNT]);
 
 impl Deadlines {
-    pub(super) fn get(&self, database: Database, key: &[u8]) -> Deadline {
+    pub(crate) fn get(&self, database: Database, key: &[u8]) -> Deadline {
         let known = &self.0[usize::from(database.number())];
         known.get(&known.hasher().hash_one(key)).copied().unwrap_or(Deadline::NONE)
     }
 
-    pub(super) fn set(&mut self, database: Database, key: &[u8], deadline: Deadline) {
+    pub(crate) fn set(&mut self, database: Database, key: &[u8], deadline: Deadline) {
         let known = &mut self.0[usize::from(database.number())];
         let hash = known.hasher().hash_one(key);
         if deadline == Deadline::NONE {
@@ -79,12 +81,12 @@ impl Deadlines {
         }
     }
 
-    pub(super) fn clear(&mut self, database: Database) {
+    pub(crate) fn clear(&mut self, database: Database) {
         self.0[usize::from(database.number())].clear();
     }
 
-    /// How many keys the cluster may have dropped.
-    pub(super) fn due(&self, database: Database, now_ms: u64) -> u64 {
+    /// Returns how many keys the cluster may already have expired.
+    pub(crate) fn due(&self, database: Database, now_ms: u64) -> u64 {
         self.0[usize::from(database.number())].values().filter(|deadline| deadline.is_due(now_ms)).count()
             as u64
     }

@@ -1,19 +1,18 @@
-//! The cluster as an import writes to it: a client for each database in use. Does not know where keys come from.
+//! The destination of an import: one cluster client for each database in use, and the report of what was written.
 
-use super::{
-    Key,
+use crate::{
+    Event, Key,
     deadlines::{Deadline, Deadlines, NEVER},
+    now_ms,
     report::{Count, Report, named},
 };
-use crate::target::Target;
-use crate::time::now_ms;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use predis_client::{CallError, Client, Config, Credentials, Reply};
+use predis_client::{CallError, Client, Config, Reply};
 use predis_rdb::Object;
 use predis_types::Database;
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, Ref, RefCell},
     collections::BTreeMap,
     time::Duration,
 };
@@ -22,22 +21,22 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// How many calls are under way at most, and about how many bytes of values.
-pub(super) const FLIGHT_CALLS: usize = 512;
-pub(super) const FLIGHT_BYTES: usize = 8 << 20;
+/// The maximum number of calls in flight, and the approximate maximum size of their values.
+pub(crate) const FLIGHT_CALLS: usize = 512;
+pub(crate) const FLIGHT_BYTES: usize = 8 << 20;
 
-/// How long a call may take, and how long one that fails is repeated.
+/// The timeout of one call, which is also how long a failing call is retried.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
 
 /// A value that is ready to be written.
-pub(super) struct Value {
-    pub(super) payload: Bytes,
-    pub(super) deadline: Deadline,
+pub(crate) struct Value {
+    pub(crate) payload: Bytes,
+    pub(crate) deadline: Deadline,
 }
 
 impl Value {
-    pub(super) fn new(object: &Object, expire_at_ms: Option<u64>) -> Value {
+    pub(crate) fn new(object: &Object, expire_at_ms: Option<u64>) -> Value {
         let field_ms = match object {
             Object::Hash(fields) => fields.iter().filter_map(|field| field.expire_at_ms).min(),
             _ => None,
@@ -51,30 +50,29 @@ impl Value {
 /// A database in use.
 struct Opened {
     client: Client,
-    /// How many keys it had that are not the import's.
+    /// The number of keys that it had before the import.
     before: Cell<u64>,
 }
 
-/// The tenant that is imported into.
-pub(super) struct Sink {
+/// The tenant that an import writes to. It is not `Send`: an import runs on one task.
+pub struct Sink {
+    on_event: Box<dyn Fn(Event<'_>)>,
     config: Config,
     databases: [OnceCell<Opened>; Database::COUNT],
     written: Cell<bool>,
-    pub(super) deadlines: RefCell<Deadlines>,
-    pub(super) report: RefCell<Report>,
+    pub(crate) deadlines: RefCell<Deadlines>,
+    pub(crate) report: RefCell<Report>,
 }
 
 impl Sink {
-    /// Opens nothing yet.
-    pub(super) fn new(target: &Target) -> Sink {
-        let mut config = Config::new([target.addr.as_str()]);
-        config.tls = target.tls.clone();
-        if let Some(token) = &target.token {
-            config.credentials = Credentials::Token { user: None, token: token.clone() };
-        }
-        // A large value keeps a node at work for seconds.
+    /// Creates a sink for the tenant that `config` authenticates as. It connects on first use.
+    ///
+    /// `on_event` receives progress and messages as they occur.
+    pub fn new(mut config: Config, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
+        // A large value can keep a node busy for seconds.
         config.settings.silence_limit = CALL_LIMIT / 2;
         Sink {
+            on_event: Box::new(on_event),
             config,
             databases: Default::default(),
             written: Cell::new(false),
@@ -83,8 +81,33 @@ impl Sink {
         }
     }
 
-    /// Whether a write was sent.
-    pub(super) fn has_written(&self) -> bool {
+    /// Returns what the import has done so far. Drop the guard before the import continues.
+    pub fn report(&self) -> Ref<'_, Report> {
+        self.report.borrow()
+    }
+
+    pub(crate) fn emit(&self, event: Event<'_>) {
+        (self.on_event)(event);
+    }
+
+    /// Records data that could not be imported. The import continues, and fails at its end.
+    pub(crate) fn skip(&self, message: impl AsRef<str>) {
+        let is_listed = self.report.borrow_mut().skipped.add(message.as_ref());
+        if is_listed {
+            self.emit(Event::Skipped(message.as_ref()));
+        }
+    }
+
+    /// Records an omission that does not make the import fail.
+    pub(crate) fn note(&self, message: impl AsRef<str>) {
+        let is_listed = self.report.borrow_mut().notes.add(message.as_ref());
+        if is_listed {
+            self.emit(Event::Note(message.as_ref()));
+        }
+    }
+
+    /// Returns true if any write was sent to the cluster.
+    pub fn has_written(&self) -> bool {
         self.written.get()
     }
 
@@ -105,8 +128,8 @@ impl Sink {
         Ok(Opened { client, before })
     }
 
-    /// Fails unless the cluster takes the token.
-    pub(super) async fn reach(&self) -> Result<()> {
+    /// Checks that the cluster is reachable and accepts the credentials.
+    pub(crate) async fn reach(&self) -> Result<()> {
         self.open(Database::FIRST).await.map(|_| ())
     }
 
@@ -116,34 +139,34 @@ impl Sink {
         Ok(&opened.client)
     }
 
-    /// Sends a write once; `None` if its outcome is not known.
-    pub(super) async fn once(&self, database: Database, args: &[Bytes]) -> Result<Option<Reply>> {
+    /// Sends a write without retrying. Returns `None` if its outcome is unknown.
+    pub(crate) async fn once(&self, database: Database, args: &[Bytes]) -> Result<Option<Reply>> {
         match self.writer(database).await?.call_raw(args, CALL_LIMIT).await {
             Ok(reply) => Ok(Some(reply)),
             Err(error @ (CallError::Auth(_) | CallError::Deadline { .. })) => {
-                Err(error).context("the cluster takes no writes")
+                Err(error).context("the cluster is not accepting writes")
             }
             Err(_) => Ok(None),
         }
     }
 
-    /// Carries out a write that may be repeated; whether it was taken. If not, `what` is said to be skipped.
-    pub(super) async fn write(
+    /// Sends an idempotent write, with retries. Returns false, and records `what` as skipped, if the cluster rejects it.
+    pub(crate) async fn write(
         &self,
         database: Database,
         args: &[Bytes],
         what: impl Fn() -> String,
     ) -> Result<bool> {
         let reply = insist(self.writer(database).await?, args).await;
-        let reply = reply.with_context(|| format!("the cluster does not take {}", what()))?;
+        let reply = reply.with_context(|| format!("cannot write {} to the cluster", what()))?;
         if let Reply::Error(line) = &reply {
-            self.report.borrow_mut().skip(format!("{}: {line}", what()));
+            self.skip(format!("{}: {line}", what()));
         }
         Ok(!reply.is_error())
     }
 
-    /// Gives a key a value, or none; whether that was taken.
-    pub(super) async fn put(&self, (database, key): Key, value: Option<Value>) -> Result<bool> {
+    /// Restores a key, or deletes it if `value` is `None`. Returns true if the cluster accepted the write.
+    pub(crate) async fn put(&self, (database, key): Key, value: Option<Value>) -> Result<bool> {
         let key = Bytes::from(key);
         let deadline = value.as_ref().map_or(Deadline::NONE, |value| value.deadline);
         self.deadlines.borrow_mut().set(database, &key, deadline);
@@ -163,7 +186,7 @@ impl Sink {
     }
 
     /// Loads a library of functions.
-    pub(super) async fn load(&self, code: Bytes) -> Result<()> {
+    pub(crate) async fn load(&self, code: Bytes) -> Result<()> {
         let head: Vec<u8> = code.iter().copied().take_while(|byte| *byte != b'\n').take(100).collect();
         let args: [Bytes; 4] = ["FUNCTION".into(), "LOAD".into(), "REPLACE".into(), code];
         let taken =
@@ -173,7 +196,7 @@ impl Sink {
     }
 
     /// Empties one database, or all.
-    pub(super) async fn flush(&self, only: Option<Database>) -> Result<()> {
+    pub(crate) async fn flush(&self, only: Option<Database>) -> Result<()> {
         let name = if only.is_some() { "FLUSHDB" } else { "FLUSHALL" };
         self.write(only.unwrap_or(Database::FIRST), &[Bytes::from(name)], || name.to_owned()).await?;
         for database in databases().filter(|database| only.is_none_or(|only| only == *database)) {
@@ -185,8 +208,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Counts the databases in which the source has keys or had some.
-    pub(super) async fn count(&self, source: &BTreeMap<Database, u64>) -> Result<Vec<Count>> {
+    /// Counts the keys in every database that the source has keys in or that the import has used.
+    pub(crate) async fn count(&self, source: &BTreeMap<Database, u64>) -> Result<Vec<Count>> {
         let mut counts = Vec::new();
         for database in databases().filter(|one| source.contains_key(one) || self.cell(*one).initialized()) {
             let opened = self.open(database).await?;
@@ -210,11 +233,12 @@ fn databases() -> impl Iterator<Item = Database> {
 async fn size(client: &Client) -> Result<u64> {
     match insist(client, &[Bytes::from("DBSIZE")]).await.context("cannot count the cluster's keys")? {
         Reply::Integer(count) => Ok(count.unsigned_abs()),
-        other => bail!("the cluster answers DBSIZE with {other:?}"),
+        other => bail!("unexpected reply to DBSIZE from the cluster: {other:?}"),
     }
 }
 
-/// Repeats a call while that may help. `ERR` is about this call alone, and so a reply; other refusals would meet the next too.
+/// Retries a call after transient errors. An `ERR` reply concerns only this call, so it is returned as a reply. Other
+/// error replies would affect the next call too, so they become errors.
 async fn insist(client: &Client, args: &[Bytes]) -> Result<Reply, CallError> {
     let began = Instant::now();
     loop {

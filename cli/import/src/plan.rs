@@ -1,24 +1,24 @@
-//! What is to be done about one command of a source. Knows the command table, and nothing of what came before.
+//! Decides how to replay one command from the source. It uses the command table and keeps no state.
 
-use super::{Key, database_of, deadlines::option};
+use crate::{Key, database_of, deadlines::option};
 use bytes::Bytes;
 use predis_resp::{lookup, parse_integer};
 use predis_types::{Database, Slot, key_slot};
 
-/// What is said of the source's cache of scripts.
-pub(super) const SCRIPTS: &str = "cached scripts are left out: clients load them again on NOSCRIPT";
+/// The note about the source's script cache.
+pub(crate) const SCRIPTS: &str = "cached scripts are not imported: clients load them again on NOSCRIPT";
 
-/// Work on the keys of one slot.
+/// An action on keys of one hash slot.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// Send a command, named in small letters.
+pub(crate) enum Step {
+    /// Send a command to the cluster. `name` is lowercase.
     Send { database: Database, name: &'static str, args: Vec<Bytes>, keys: Vec<Key> },
-    /// Take a key from the source.
+    /// Copy a key from the source with DUMP and RESTORE.
     Copy(Key),
 }
 
 impl Step {
-    pub(super) fn slot(&self) -> Option<Slot> {
+    pub(crate) fn slot(&self) -> Option<Slot> {
         match self {
             Step::Send { keys, .. } => keys.first().map(|(_, key)| key_slot(key)),
             Step::Copy((_, key)) => Some(key_slot(key)),
@@ -26,36 +26,36 @@ impl Step {
     }
 }
 
-/// What a command means for the cluster.
+/// How to apply one command to the cluster.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Plan {
+pub(crate) enum Plan {
     Nothing,
-    /// Nothing but to say so.
+    /// Only report this note.
     Note(&'static str),
     Select(i64),
-    /// Of one database, or all.
+    /// Flush one database, or all of them.
     Flush(Option<Database>),
     Swap,
     Load(Bytes),
-    /// Another change of functions.
+    /// A FUNCTION subcommand other than LOAD.
     Function,
     Steps(Vec<Step>),
-    /// A script instead of its effects, as Redis 4 sends it.
+    /// A script that is replicated verbatim instead of by its effects, as Redis 4 does.
     Script(Database),
-    /// Only the source knows its keys.
+    /// A command whose keys only the source can determine.
     Unknown(Database),
-    /// It writes to a database that no tenant has.
+    /// A write to a database number that Predis does not have.
     Outside,
 }
 
-/// Plans a command that was given in the database `selected`.
-pub(super) fn plan(selected: i64, args: &[Bytes]) -> Plan {
+/// Plans a command that the source executed in the database `selected`.
+pub(crate) fn plan(selected: i64, args: &[Bytes]) -> Plan {
     let Some((name, rest)) = args.split_first() else { return Plan::Nothing };
     let name = String::from_utf8_lossy(name).to_ascii_lowercase();
     match (name.as_str(), rest) {
-        // An import ends at an offset that the source told, which is never within a transaction.
+        // An import ends at an offset that the source reported, which is never inside a transaction.
         ("ping" | "replconf" | "multi" | "exec", _) => Plan::Nothing,
-        ("publish" | "spublish", _) => Plan::Note("published messages are not passed on"),
+        ("publish" | "spublish", _) => Plan::Note("pub/sub messages are not forwarded"),
         ("script", _) => Plan::Note(SCRIPTS),
         ("select", [number]) => Plan::Select(parse_integer(number).unwrap_or(-1)),
         ("flushall", _) => Plan::Flush(None),
@@ -68,7 +68,7 @@ pub(super) fn plan(selected: i64, args: &[Bytes]) -> Plan {
     }
 }
 
-/// `None` if it names a database that no tenant has.
+/// Plans a command on keys. Returns `None` if it names a database that Predis does not have.
 fn within(database: Database, name: &str, args: &[Bytes]) -> Option<Plan> {
     let copy = |database: Database, key: &Bytes| Step::Copy((database, key.to_vec()));
     let single = |name: &'static str, rest: &[Bytes]| {
@@ -81,14 +81,14 @@ fn within(database: Database, name: &str, args: &[Bytes]) -> Option<Plan> {
         // It may read keys that it does not name.
         ("sort", _) => return Some(Plan::Unknown(database)),
         ("del" | "unlink", keys) => keys.chunks(1).map(|key| single("del", key)).collect(),
-        // A source passes on only what took effect.
+        // The source replicates these only if they took effect.
         ("mset" | "msetnx" | "setnx", pairs) => pairs.chunks(2).map(|pair| single("set", pair)).collect(),
         ("move", [key, to, ..]) => vec![copy(database, key), copy(database_of(to)?, key)],
         ("copy", [_, key, ..]) => match option(args, "db") {
             Some(at) => vec![copy(database_of(args.get(at + 1)?)?, key)],
             None => vec![copy(database, key)],
         },
-        // These bring deadlines of fields, which a copy tells.
+        // These can set expiry times on hash fields, which only a copy of the key reveals.
         ("restore" | "restore-asking" | "hsetex", [key, ..]) => vec![copy(database, key)],
         _ => {
             let Ok(spec) = lookup(args) else { return Some(Plan::Unknown(database)) };

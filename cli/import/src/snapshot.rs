@@ -1,12 +1,11 @@
-//! An RDB file, read twice: to verify it, and to write its keys. Does not know where it came from.
+//! Loads an RDB file. It is read twice: once to verify it, and once to write its keys.
 
-use super::{
-    report::named,
+use crate::{
+    Event, now_ms,
+    report::{Count, named},
     sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
 };
-use crate::bar::Steps;
-use crate::time::now_ms;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use predis_rdb::{Entry, Error, Reader, Record};
 use predis_resp::parse_integer;
@@ -18,46 +17,50 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-const TEMPLATE: &str = "{bar:30} {percent}%, {msg}";
-
-/// How many bytes are verified between two looks at signals and progress.
+/// The number of bytes to verify between progress updates, which are also the points where the import can be cancelled.
 const VERIFY_BYTES: u64 = 4 << 20;
 
 type Records = Reader<BufReader<File>>;
 
-/// What a snapshot had.
+/// A summary of a loaded snapshot.
 #[derive(Default)]
-pub(super) struct Copied {
-    /// How many keys, expired ones too.
-    pub(super) keys: BTreeMap<Database, u64>,
-    /// The database of the commands that follow it.
-    pub(super) selected: i64,
+pub(crate) struct Copied {
+    /// The number of keys in each database, including expired ones.
+    pub(crate) keys: BTreeMap<Database, u64>,
+    /// The database that is selected at the start of the replication stream.
+    pub(crate) selected: i64,
+}
+
+/// Verifies an RDB file, imports it, and returns the key counts by database. `name` identifies the file in errors.
+///
+/// # Errors
+/// Fails if the file is corrupt, in which case nothing is written, or if the cluster stops accepting writes.
+pub async fn import_file(file: &File, name: &str, sink: &Sink) -> Result<Vec<Count>> {
+    verify(file, sink).await.with_context(|| name.to_owned())?;
+    let copied = copy(file, sink).await?;
+    sink.count(&copied.keys).await
 }
 
 fn open(file: &File) -> Result<Records> {
-    ensure!(file.metadata()?.is_file(), "must be a regular file, as it is read twice");
+    ensure!(file.metadata()?.is_file(), "must be a regular file, because it is read twice");
     let mut file = file.try_clone()?;
     file.rewind()?;
     Ok(Reader::open(BufReader::new(file))?)
 }
 
-/// Reads all of it, checksum included.
-pub(super) async fn verify(file: &File, quiet: bool) -> Result<()> {
+/// Parses the whole file and checks its checksum.
+pub(crate) async fn verify(file: &File, sink: &Sink) -> Result<()> {
     let size = file.metadata()?.len();
-    let mut steps = Steps::new(size, TEMPLATE, quiet);
     let mut rest = Some(open(file)?);
     while let Some(records) = rest {
-        steps.show(
-            records.position(),
-            format!("verifying, {} of {} MiB", records.position() >> 20, size >> 20),
-        );
+        sink.emit(Event::Verifying { position: records.position(), size });
         rest = spawn_blocking(move || verify_some(records, size)).await??;
     }
-    steps.end();
+    sink.emit(Event::PhaseEnded);
     Ok(())
 }
 
-/// Reads on; `None` at the end.
+/// Verifies the next part of the file. Returns `None` at the end.
 fn verify_some(mut records: Records, size: u64) -> Result<Option<Records>> {
     let until = records.position() + VERIFY_BYTES;
     while records.position() < until {
@@ -67,10 +70,10 @@ fn verify_some(mut records: Records, size: u64) -> Result<Option<Records>> {
             Some(Ok(_)) => {}
             Some(Err(error)) => return Err(anyhow::Error::new(error).context(format!("at byte {at}"))),
             None => {
-                // An append-only file begins like a snapshot, and has its newest writes behind that.
+                // An append-only file starts with an RDB preamble, and its newest writes follow that. They would be lost.
                 ensure!(
                     at == size,
-                    "an RDB file must end with its checksum, at byte {at}; this has {size} bytes"
+                    "an RDB file must end with its checksum, at byte {at}, but this file has {size} bytes"
                 );
                 return Ok(None);
             }
@@ -79,7 +82,7 @@ fn verify_some(mut records: Records, size: u64) -> Result<Option<Records>> {
     Ok(Some(records))
 }
 
-/// Records that are written at the same time.
+/// Records that are written concurrently.
 #[derive(Default)]
 struct Batch {
     /// Database, key and value.
@@ -97,9 +100,9 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
             Some(Record::Entry(Entry { database, key, expire_at_ms, object: Ok(object), left_out })) => {
                 let value = Value::new(&object, expire_at_ms);
                 bytes += key.len() + value.payload.len();
-                batch
-                    .notes
-                    .extend(left_out.map(|what| format!("{} comes without {what}", named(database, &key))));
+                batch.notes.extend(
+                    left_out.map(|what| format!("{} was imported without {what}", named(database, &key))),
+                );
                 batch.values.push((database, key, value));
             }
             Some(other) => {
@@ -112,18 +115,19 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
     Ok((records, batch))
 }
 
-/// Writes its keys and libraries. The next batch is read meanwhile.
-pub(super) async fn copy(file: &File, sink: &Sink, quiet: bool) -> Result<Copied> {
-    let mut steps = Steps::new(file.metadata()?.len(), TEMPLATE, quiet);
+/// Writes the file's keys and function libraries. Each batch is read while the previous one is written.
+pub(crate) async fn copy(file: &File, sink: &Sink) -> Result<Copied> {
+    let size = file.metadata()?.len();
     let mut copied = Copied::default();
     let read = |records: Records| spawn_blocking(move || read_batch(records));
     let mut reading = Some(read(open(file)?));
     while let Some(next) = reading {
         let (records, batch) = next.await??;
-        steps.show(records.position(), format!("copying, {} keys", sink.report.borrow().keys));
+        let keys = sink.report.borrow().keys;
+        sink.emit(Event::Copying { position: records.position(), size, keys });
         reading = if batch.is_last { None } else { Some(read(records)) };
         for note in batch.notes {
-            sink.report.borrow_mut().note(note);
+            sink.note(note);
         }
         copied.values(batch.values, sink).await?;
         match batch.other {
@@ -132,7 +136,7 @@ pub(super) async fn copy(file: &File, sink: &Sink, quiet: bool) -> Result<Copied
             None => {}
         }
     }
-    steps.end();
+    sink.emit(Event::PhaseEnded);
     Ok(copied)
 }
 
@@ -142,12 +146,12 @@ impl Copied {
         for (number, key, value) in values {
             let Some(database) = i64::try_from(number).ok().and_then(Database::new) else {
                 let words = format!("{}: a tenant has {} databases", named(number, &key), Database::COUNT);
-                sink.report.borrow_mut().skip(words);
+                sink.skip(words);
                 continue;
             };
             *self.keys.entry(database).or_default() += 1;
             if value.deadline.key_ms <= now {
-                // A running source may have given it more time since.
+                // A running source may have extended the key's TTL since the snapshot.
                 sink.deadlines.borrow_mut().set(database, &key, value.deadline);
                 sink.report.borrow_mut().expired += 1;
             } else {
@@ -160,21 +164,20 @@ impl Copied {
     }
 
     fn other(&mut self, record: Record, sink: &Sink) {
-        let mut report = sink.report.borrow_mut();
         match record {
             Record::Entry(Entry { database, key, object: Err(Error::Empty { kind }), .. }) => {
-                report.note(format!("{} is an empty {kind}, and left out", named(database, &key)));
+                sink.note(format!("{} is an empty {kind} and was not imported", named(database, &key)));
             }
             Record::Entry(Entry { database, key, object: Err(why), .. }) => {
-                report.skip(format!("{}: {why}", named(database, &key)));
+                sink.skip(format!("{}: {why}", named(database, &key)));
             }
             Record::ModuleData(name) => {
-                report.note(format!("what the module {name} keeps beside keys is left out"))
+                sink.note(format!("the auxiliary data of module {name} is not imported"))
             }
             Record::Aux { name, value } if name == b"repl-stream-db" => {
                 self.selected = parse_integer(&value).unwrap_or(0).max(0);
             }
-            Record::Aux { name, .. } if name == b"lua" => report.note(super::plan::SCRIPTS),
+            Record::Aux { name, .. } if name == b"lua" => sink.note(crate::plan::SCRIPTS),
             _ => {}
         }
     }

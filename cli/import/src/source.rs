@@ -1,6 +1,6 @@
-//! A running Redis or Valkey: where it is, and a connection to it. Does not know replication.
+//! The Redis or Valkey server to import from: its address, credentials and a plain RESP connection.
 
-use super::database_of;
+use crate::database_of;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::BytesMut;
 use predis_resp::{Reply, ReplyDecoder, encode_command};
@@ -14,33 +14,39 @@ use tokio::{
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a source may be silent: as long as its own replicas wait.
-pub(super) const SILENCE_LIMIT: Duration = Duration::from_secs(60);
+/// How long the source may be silent. This is the default `repl-timeout` of Redis.
+pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(60);
 
-/// How much is read at a time.
-pub(super) const READ_BYTES: usize = 64 << 10;
+/// The size of one read from the socket.
+pub(crate) const READ_BYTES: usize = 64 << 10;
 
-const FORM: &str = "a running source must be redis://[USER@]HOST[:PORT]";
+const FORM: &str = "a source server must be given as redis://[USER@]HOST[:PORT]";
 
-/// Where a source is, and who asks it.
-pub(super) struct Source {
-    pub(super) addr: String,
+/// The address and credentials of a running source server.
+pub struct Source {
+    pub(crate) addr: String,
     user: Option<String>,
     password: Option<Secret>,
 }
 
 impl Source {
-    /// `None` for a file. No refusal repeats the URL: a password may be in it.
-    pub(super) fn of(text: &str, password_file: Option<&Path>) -> Result<Option<Source>> {
+    /// Parses a source URL and reads the password file. Returns `None` if `text` is a file path instead.
+    ///
+    /// # Errors
+    /// Fails if the URL is invalid or the password file is unusable. No error repeats the URL, which may contain a password.
+    pub fn parse(text: &str, password_file: Option<&Path>) -> Result<Option<Source>> {
         let Some((scheme, rest)) = text.split_once("://") else {
-            ensure!(password_file.is_none(), "--source-password-file is not for a file; {FORM}");
+            ensure!(password_file.is_none(), "--source-password-file does not apply to an RDB file; {FORM}");
             return Ok(None);
         };
         let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-        ensure!(!user.contains(':'), "a password must not be in the URL: give --source-password-file");
+        ensure!(!user.contains(':'), "a password must not be in the URL: use --source-password-file");
         ensure!(scheme == "redis", "{FORM}");
         let place = place.trim_end_matches('/');
-        ensure!(!place.contains(['/', '?', '#']), "{FORM}, with nothing behind it: all databases are copied");
+        ensure!(
+            !place.contains(['/', '?', '#']),
+            "{FORM}, without a path or query: all databases are copied"
+        );
         let (host, port) =
             place.rsplit_once(':').filter(|_| !place.ends_with(']')).unwrap_or((place, "6379"));
         ensure!(!host.is_empty() && port.parse::<u16>().is_ok(), "{FORM}");
@@ -50,7 +56,7 @@ impl Source {
     }
 
     /// Connects and authenticates.
-    pub(super) async fn connect(&self) -> Result<Link> {
+    pub(crate) async fn connect(&self) -> Result<Link> {
         let unreachable = || format!("the source {} cannot be reached", self.addr);
         let stream = timeout(CONNECT_LIMIT, TcpStream::connect(self.addr.as_str())).await;
         let stream = stream.with_context(unreachable)?.with_context(unreachable)?;
@@ -60,10 +66,10 @@ impl Source {
             let mut words = vec!["AUTH"];
             words.extend(self.user.as_deref());
             words.push(self.password.as_ref().map_or("", Secret::expose));
-            // Only the code: a server that lacks the command repeats its arguments.
+            // Report only the error code, because a server that lacks AUTH echoes the arguments, including the password.
             if let Reply::Error(line) = link.ask(&words).await? {
                 let code = line.split(' ').next().unwrap_or_default();
-                bail!("the source refuses the user or the password: {code}");
+                bail!("the source rejected the user or the password: {code}");
             }
         }
         Ok(link)
@@ -76,18 +82,18 @@ fn read_password(path: &Path) -> Result<Secret> {
     let password = text.expose().trim_end_matches(['\r', '\n']);
     ensure!(
         !password.is_empty(),
-        "--source-password-file: {} must hold a password, it is empty",
+        "--source-password-file: {} is empty; it must contain a password",
         path.display()
     );
     Ok(Secret::new(password))
 }
 
-/// A source at one moment.
-pub(super) struct Moment {
-    /// How far its stream of changes was.
-    pub(super) offset: u64,
-    /// How many keys it had.
-    pub(super) keys: BTreeMap<Database, u64>,
+/// The source's replication offset and key counts at one instant.
+pub(crate) struct Moment {
+    /// The replication offset.
+    pub(crate) offset: u64,
+    /// The number of keys in each database.
+    pub(crate) keys: BTreeMap<Database, u64>,
 }
 
 impl Moment {
@@ -102,61 +108,65 @@ impl Moment {
 }
 
 /// A connection to a source.
-pub(super) struct Link {
-    pub(super) stream: TcpStream,
-    /// What has arrived and was not taken.
-    pub(super) buffer: BytesMut,
+pub(crate) struct Link {
+    pub(crate) stream: TcpStream,
+    /// Bytes that were received but not consumed yet.
+    pub(crate) buffer: BytesMut,
     decoder: ReplyDecoder,
 }
 
 impl Link {
     /// Sends encoded commands.
-    pub(super) async fn send(&mut self, commands: &[u8]) -> Result<()> {
+    pub(crate) async fn send(&mut self, commands: &[u8]) -> Result<()> {
         let sent = timeout(SILENCE_LIMIT, self.stream.write_all(commands)).await;
-        sent.context("the source does not read")?.context("the connection to the source broke")
+        sent.context("timed out writing to the source")?.context("the connection to the source broke")
     }
 
     /// Waits for more bytes.
-    pub(super) async fn fill(&mut self) -> Result<()> {
+    pub(crate) async fn fill(&mut self) -> Result<()> {
         self.buffer.reserve(READ_BYTES);
         let read = timeout(SILENCE_LIMIT, self.stream.read_buf(&mut self.buffer)).await;
-        let count = read.context("the source is silent")?.context("the connection to the source broke")?;
+        let count = read
+            .context("timed out reading from the source")?
+            .context("the connection to the source broke")?;
         ensure!(count > 0, "the source closed the connection");
         Ok(())
     }
 
-    /// The next reply, which may be a refusal.
-    pub(super) async fn reply(&mut self) -> Result<Reply> {
+    /// Reads the next reply, which may be an error reply.
+    pub(crate) async fn reply(&mut self) -> Result<Reply> {
         loop {
-            if let Some(reply) = self.decoder.decode(&mut self.buffer).context("the source speaks no RESP")? {
+            if let Some(reply) =
+                self.decoder.decode(&mut self.buffer).context("the source sent invalid RESP")?
+            {
                 return Ok(reply);
             }
             self.fill().await?;
         }
     }
 
-    /// The reply to one command.
-    pub(super) async fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply> {
+    /// Sends one command and reads its reply.
+    pub(crate) async fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply> {
         self.send(&encoded(args)).await?;
         self.reply().await
     }
 
-    /// Offset and counts, from one reply so that they belong together.
-    pub(super) async fn moment(&mut self) -> Result<Moment> {
+    /// Reads the offset and the key counts from a single INFO reply, so that they are consistent.
+    pub(crate) async fn moment(&mut self) -> Result<Moment> {
         let moment = match self.ask(&["INFO"]).await? {
             Reply::Bulk(info) => Moment::of(&String::from_utf8_lossy(&info)),
             Reply::Error(line) if line.starts_with("NOAUTH") => {
-                bail!("the source wants a password: give --source-password-file")
+                bail!("the source requires a password: use --source-password-file")
             }
-            Reply::Error(line) => bail!("the source refuses INFO: {line}"),
+            Reply::Error(line) => bail!("the source rejected INFO: {line}"),
             _ => None,
         };
-        moment.context("the source's INFO must have master_repl_offset")
+        moment.context("the source's INFO reply has no master_repl_offset")
     }
 }
 
-/// A command as it is sent.
-pub(super) fn encoded<A: AsRef<[u8]>>(args: &[A]) -> BytesMut {
+/// Encodes a command as RESP.
+pub(crate) fn encoded<A: AsRef<[u8]>>(args: &[A]) -> BytesMut {
     let mut bytes = BytesMut::new();
     encode_command(args, &mut bytes);
     bytes
@@ -168,14 +178,14 @@ mod tests {
 
     #[test]
     fn a_url_names_a_place_and_no_password() {
-        let addr = |text: &str| Source::of(text, None).unwrap().map(|source| source.addr);
+        let addr = |text: &str| Source::parse(text, None).unwrap().map(|source| source.addr);
         assert_eq!(addr("dump.rdb"), None);
         assert_eq!(addr("redis://ann@old:7000/").unwrap(), "old:7000");
         assert_eq!(addr("redis://[::1]").unwrap(), "[::1]:6379");
         for text in
             ["redis://:hush@old", "rediss://old", "redis://old?password=hush", "redis://old:hush", "redis://"]
         {
-            assert!(!Source::of(text, None).err().unwrap().to_string().contains("hush"));
+            assert!(!Source::parse(text, None).err().unwrap().to_string().contains("hush"));
         }
     }
 }

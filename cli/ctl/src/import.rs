@@ -1,0 +1,165 @@
+//! `predis ctl import`: the arguments, signal handling and output of an import. `predis_import` does the work.
+
+use crate::{answer::Answer, bar::Steps, session::Session, target::Target};
+use anyhow::{Context, anyhow};
+use clap::Args;
+use predis_cli_common::{failure::Failure, output, stop::Signals};
+use predis_client::{Config, Credentials};
+use predis_import::{Count, Event, Report, Sink, Source, import_file, import_live};
+use serde_json::json;
+use std::{
+    cell::{Cell, RefCell},
+    fs::File,
+    path::PathBuf,
+};
+
+/// The progress display for phases of known size, and for the others.
+const BAR: &str = "{bar:30} {percent}%, {msg}";
+const MESSAGE: &str = "{msg}";
+
+/// Import keys and functions from a running Redis or Valkey server, or from an RDB file.
+///
+/// The keys go into the tenant of your token. Exits with 1 if data was skipped or the key counts differ.
+#[derive(Debug, Args)]
+pub(crate) struct ImportArgs {
+    #[arg(help = "An RDB file, or redis://[USER@]HOST[:PORT] to replicate a server until SIGINT or SIGTERM")]
+    source: String,
+    /// Read the source server's password from this file.
+    #[arg(long, value_name = "FILE")]
+    source_password_file: Option<PathBuf>,
+}
+
+/// Runs an import. If the cluster differs from the source at the end, the summary is printed before the error.
+pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, Failure> {
+    let source = Source::parse(&args.source, args.source_password_file.as_deref()).map_err(Failure::usage)?;
+    let progress = Progress { quiet: session.json, phase: RefCell::default() };
+    let sink = Sink::new(client_config(&session.target), move |event| progress.show(event));
+    let counts = match source {
+        Some(source) => from_server(&source, &sink).await,
+        None => from_file(&args.source, &sink).await,
+    };
+    let counts = counts.map_err(|error| {
+        let state = if sink.has_written() { "the import is incomplete" } else { "nothing was imported" };
+        Failure::failed(anyhow!("{error:#}; {state}"))
+    })?;
+    let report = sink.report();
+    let differences = report.differences(&counts);
+    let answer = summary(&report, &counts, differences.is_empty());
+    if differences.is_empty() {
+        return Ok(answer);
+    }
+    crate::show(&answer, session.json)?;
+    Err(Failure::failed(anyhow!("the cluster differs from the source: {}", differences.join("; "))))
+}
+
+fn client_config(target: &Target) -> Config {
+    let mut config = Config::new([target.addr.as_str()]);
+    config.tls = target.tls.clone();
+    if let Some(token) = &target.token {
+        config.credentials = Credentials::Token { user: None, token: token.clone() };
+    }
+    config
+}
+
+/// Imports a file. A signal aborts the import.
+async fn from_file(path: &str, sink: &Sink) -> anyhow::Result<Vec<Count>> {
+    let file = File::open(path).with_context(|| format!("cannot open {path}"))?;
+    let mut signals = Signals::install()?;
+    tokio::select! {
+        counts = import_file(&file, path, sink) => counts,
+        signal = signals.next() => Err(anyhow!("{signal}")),
+    }
+}
+
+/// Imports from a server. The first signal finishes the import, and a second one aborts it.
+async fn from_server(source: &Source, sink: &Sink) -> anyhow::Result<Vec<Count>> {
+    let mut signals = Signals::install()?;
+    let stopping = Cell::new(false);
+    let second_signal = async {
+        let signal = signals.next().await;
+        output::say(format!("{signal}: catching up with the source; send another signal to abort"));
+        stopping.set(true);
+        signals.next().await
+    };
+    tokio::select! {
+        counts = Box::pin(import_live(source, sink, &stopping)) => counts,
+        signal = second_signal => Err(anyhow!("{signal}")),
+    }
+}
+
+/// Prints an import's events to standard error.
+struct Progress {
+    quiet: bool,
+    /// The display of the current phase, created by the phase's first event.
+    phase: RefCell<Option<Steps>>,
+}
+
+impl Progress {
+    fn show(&self, event: Event<'_>) {
+        match event {
+            Event::Downloading { bytes } => {
+                self.update(MESSAGE, 0, 0, format!("received {} MiB", bytes >> 20))
+            }
+            Event::Verifying { position, size } => {
+                self.update(
+                    BAR,
+                    position,
+                    size,
+                    format!("verifying, {} of {} MiB", position >> 20, size >> 20),
+                );
+            }
+            Event::Copying { position, size, keys } => {
+                self.update(BAR, position, size, format!("copying, {keys} keys"))
+            }
+            Event::Following { addr, keys } => {
+                output::say(format!(
+                    "copied {keys} keys, following {addr}: stop its writers, then press Ctrl-C"
+                ));
+            }
+            Event::Replaying { commands, bytes_behind } => {
+                self.update(
+                    MESSAGE,
+                    0,
+                    0,
+                    format!("replayed {commands} commands, {bytes_behind} bytes behind"),
+                );
+            }
+            Event::PhaseEnded => {
+                if let Some(steps) = self.phase.take() {
+                    steps.end();
+                }
+            }
+            Event::Skipped(message) => output::say(format!("skipped: {message}")),
+            Event::Note(message) => output::say(format!("note: {message}")),
+        }
+    }
+
+    fn update(&self, template: &str, position: u64, size: u64, message: String) {
+        let mut phase = self.phase.borrow_mut();
+        phase.get_or_insert_with(|| Steps::new(size, template, self.quiet)).show(position, message);
+    }
+}
+
+fn summary(report: &Report, counts: &[Count], verified: bool) -> Answer {
+    let Report { keys, expired, libraries, replayed, copied_again, skipped, notes } = report;
+    let mut lines =
+        vec![format!("imported {keys} keys and {libraries} libraries; {expired} keys had expired")];
+    if replayed + copied_again > 0 {
+        lines.push(format!("replayed {replayed} commands, copied {copied_again} keys again"));
+    }
+    lines.extend(counts.iter().map(Count::to_string));
+    lines.extend((notes.more > 0).then(|| format!("{} more notes were not shown", notes.more)));
+    lines.extend(verified.then(|| "counts verified".to_owned()));
+    let json = json!({
+        "keys": keys,
+        "expired": expired,
+        "libraries": libraries,
+        "replayed": replayed,
+        "copied_again": copied_again,
+        "databases": counts,
+        "skipped": skipped,
+        "notes": notes,
+        "verified": verified,
+    });
+    Answer::new(lines.join("\n"), json)
+}
