@@ -1,11 +1,11 @@
-//! Reading a partition for a backup while it is being changed: its pages, then every change since the first of them.
+//! Reads a partition for a backup while clients keep writing to it.
 //!
 //! ```text
-//! begin: a tap on the stream --> pages, one at a time under the lock --> with the last one: the tap's changes, the cut
-//!                                                                        '--> until the cut is committed --> given out
+//! start buffering changes --> read pages, locking once per page --> with the last page, stop buffering: this is the cut
+//!                         --> wait until the cut is committed --> return the buffered changes --> return the cut
 //! ```
-//! Effects are absolute, so pages and changes together are the partition as of the cut, whenever each page was read
-//! (ADR 20). A reading ends with its epoch. Does not know where it goes.
+//! Effects are absolute, so applying the pages and then the changes yields the partition as of the cut, no matter when each
+//! page was read. A read fails if the partition's epoch changes. The caller decides where the data is sent.
 
 use super::{
     partitions::{LockedPartition, Partitions, TAP_BYTES, Tap},
@@ -18,276 +18,299 @@ use predis_shard::{Effect, Unread};
 use predis_types::{Epoch, NodeId, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
-/// How many bytes of changes are given out at a time, about.
-const PIECE_BYTES: usize = 64 << 10;
+/// The approximate size of one chunk of buffered changes, in bytes.
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// How long a cut may take to be committed: longer than a replica that does not answer stays in sync.
-const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+/// The limit on the changes that are buffered while the pages are read, in bytes.
+const MAX_BUFFER_BYTES: usize = TAP_BYTES;
 
-/// The moment that a backup of a partition shows.
+/// How long a reader waits for its cut to be committed. This is longer than an unresponsive replica stays in the in-sync
+/// set.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The position in a partition's replication stream that a backup represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The partition's epoch.
+    /// The partition's epoch during the read.
     pub epoch: Epoch,
-    /// The last change in it.
+    /// The sequence number of the last change that the backup includes.
     pub sequence: Sequence,
 }
 
-/// A piece of what a partition holds. Pages and changes are encoded changes.
+/// One chunk of a partition's backup. A reader returns all pages, then the changes, then the cut.
 #[derive(Debug)]
+#[deprecated = "BackupChunk"]
 pub enum Piece {
-    /// Keys, in hash order, as changes that set them.
+    /// A page of keys in hash order, encoded as one change that sets them.
     Page(Bytes),
-    /// What was done while the pages were read, in order.
+    /// Encoded changes that were made while the pages were being read, oldest first.
     Changes(Vec<Bytes>),
-    /// All of it is out, and this is what it shows.
+    /// The final chunk: the stream position that the pages and changes together represent.
     Cut(Cut),
 }
 
-/// Why a partition cannot be read, here and now.
+/// The reason why this node cannot read a partition at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The cluster does not have it.
+    /// The partition ID is out of range. The value is the cluster's partition count.
     #[error("there is no such partition: the cluster has {0}")]
     NoPartition(u16),
-    /// Another node serves it.
-    #[error("node {0} serves it")]
+    /// The given node is the partition's primary.
+    #[error("node {0} is the partition's primary")]
     Moved(NodeId),
-    /// Nobody does, or this node has no lease.
-    #[error("nobody serves it at this moment")]
+    /// The partition has no primary, this node has no valid lease, or reading from the device failed.
+    #[error("the partition is currently unavailable")]
+    #[deprecated = "Unavailable"]
     Unserved,
-    /// It is changing hands.
-    #[error("it is changing hands")]
+    /// The partition is moving to another primary.
+    #[error("the partition is moving to another primary")]
     Moving,
-    /// Somebody reads it already.
-    #[error("it is being read for a backup already")]
+    /// Another reader is still reading the partition's pages.
+    #[error("another backup is already reading the partition")]
+    #[deprecated = "AlreadyReading"]
     Taken,
-    /// Its primary changed, or its epoch.
-    #[error("its primary changed while it was read")]
+    /// The partition's primary or epoch changed during the read.
+    #[error("the primary changed while the partition was being read")]
+    #[deprecated = "PrimaryChanged"]
     Changed,
-    /// It changed by more than is kept meanwhile.
-    #[error("more than {TAP_BYTES} bytes of changes were made while it was read")]
+    /// The changes that were made during the read did not fit into the buffer.
+    #[error("more than {MAX_BUFFER_BYTES} bytes of changes were made while the partition was being read")]
+    #[deprecated = "BufferOverflow"]
     Overrun,
-    /// Copies in sync did not confirm what was read.
-    #[error("what was read was not confirmed by the copies in sync within {COMMIT_LIMIT:?}")]
+    /// The in-sync replicas did not acknowledge the cut in time.
+    #[error("the in-sync replicas did not acknowledge the data that was read within {COMMIT_TIMEOUT:?}")]
     Uncommitted,
 }
 
-/// How many keys a tenant has in a partition, those included whose time has come and that nobody has met yet.
+/// The number of keys that a tenant has in a partition, including expired keys that have not been removed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyCount {
-    /// Which partition.
+    /// The partition that stores the keys.
     pub partition: PartitionId,
-    /// Whose.
+    /// The tenant that owns the keys.
     pub tenant: TenantId,
-    /// How many; at least one.
+    /// The number of keys, which is at least one.
     pub keys: u64,
 }
 
-/// How far a reading is.
-enum Stage {
-    /// Pages are read from here on; the tap is in place.
-    Pages(Cursor),
-    /// All pages are out; the changes wait for the cut to be committed.
-    Cutting(Changes, Cut),
-    /// The changes go out.
-    Changes(Changes, Cut),
-    Over,
+/// The entry point for reading whole partitions.
+pub struct Backup {
+    partitions: Arc<Partitions>,
+    /// The approximate size of a page, in bytes.
+    page_bytes: u64,
 }
 
-/// What one partition holds, read piece by piece. Dropping it ends it.
+impl Backup {
+    /// Creates the entry point. Backups use the same page size as full syncs.
+    pub(super) fn new(partitions: Arc<Partitions>, replication: &Replication) -> Backup {
+        Backup { partitions, page_bytes: replication.config.page_bytes }
+    }
+
+    /// Starts reading a partition of which this node is the primary. A partition has at most one reader at a time.
+    ///
+    /// # Errors
+    /// Fails if this node does not serve the partition, or if the partition already has a reader.
+    pub fn read_partition(&self, id: PartitionId) -> Result<Reading, ReadError> {
+        self.read_within(id, MAX_BUFFER_BYTES)
+    }
+
+    /// Works like [`Backup::read_partition`], but buffers at most `buffer_bytes` of concurrent changes.
+    #[deprecated = "read_with_buffer_limit"]
+    pub(super) fn read_within(&self, id: PartitionId, buffer_bytes: usize) -> Result<Reading, ReadError> {
+        let partition =
+            self.partitions.get(id).ok_or(ReadError::NoPartition(self.partitions.count().get()))?;
+        let mut locked = partition.lock();
+        let epoch = match self.partitions.decide(&locked) {
+            Decision::Serve { epoch } => epoch,
+            Decision::Moved(node) => return Err(ReadError::Moved(node)),
+            Decision::ClusterDown => return Err(ReadError::Unserved),
+            // A script or a long command occupies the partition. The reader waits for it before reading a page.
+            Decision::Wait if locked.switchover.is_none() => locked.owner.epoch,
+            Decision::Wait | Decision::TryAgain => return Err(ReadError::Moving),
+        };
+        let primary = locked.leading_in(epoch).ok_or(ReadError::Moving)?;
+        if primary.tap.is_some() {
+            return Err(ReadError::Taken);
+        }
+        primary.tap = Some(Tap::new(buffer_bytes));
+        Ok(Reading {
+            partitions: self.partitions.clone(),
+            page_bytes: self.page_bytes,
+            id,
+            epoch,
+            stage: Stage::Pages(Cursor::default()),
+            partial_page: Vec::new(),
+            unread: Vec::new(),
+        })
+    }
+
+    /// Returns the partitions that this node serves, and the number of keys that each tenant has in each of them.
+    pub fn key_counts(&self) -> (Vec<PartitionId>, Vec<KeyCount>) {
+        let mut served = Vec::new();
+        let mut counts = Vec::new();
+        for partition in self.partitions.all() {
+            let locked = partition.lock();
+            // A partition that runs a long command counts as served, with its statistics from before the command.
+            if locked.busy.is_none() && !matches!(self.partitions.decide(&locked), Decision::Serve { .. }) {
+                continue;
+            }
+            served.push(partition.id);
+            let count_keys =
+                |tenant| KeyCount { partition: partition.id, tenant, keys: locked.stats(tenant).keys };
+            counts.extend(locked.tenants().into_iter().map(count_keys).filter(|count| count.keys > 0));
+        }
+        (served, counts)
+    }
+}
+
+/// The progress of a [`PartitionReader`].
+enum Stage {
+    /// The next page starts at this cursor. The primary is buffering its changes for the reader.
+    Pages(Cursor),
+    /// All pages have been read. The buffered changes are held back until the cut is committed.
+    AwaitingCommit { changes: Changes, cut: Cut },
+    /// The cut is committed, and the remaining changes are being returned.
+    Changes { changes: Changes, cut: Cut },
+    /// The reader has returned the cut or an error.
+    Finished,
+}
+
+/// Reads one partition chunk by chunk. Dropping the reader cancels the read.
+#[deprecated = "PartitionReader"]
 pub struct Reading {
     partitions: Arc<Partitions>,
     page_bytes: u64,
     id: PartitionId,
     epoch: Epoch,
     stage: Stage,
-    /// A page with large collections as far as it is read, and what it lacks.
-    begun: Vec<Effect>,
+    /// The effects read so far for a page whose large collections take several reads.
+    partial_page: Vec<Effect>,
+    /// The parts of those collections that remain to be read.
     unread: Vec<Unread>,
 }
 
-/// Reads partitions whole.
-pub struct Backup {
-    partitions: Arc<Partitions>,
-    /// How many bytes of keys a page has, about.
-    page_bytes: u64,
-}
-
-impl Backup {
-    pub(super) fn new(partitions: Arc<Partitions>, replication: &Replication) -> Backup {
-        Backup { partitions, page_bytes: replication.config.page_bytes }
-    }
-
-    /// Begins to read a partition whose primary this node is; one reads it at a time.
-    ///
-    /// # Errors
-    /// See [`ReadError`].
-    pub fn read_partition(&self, id: PartitionId) -> Result<Reading, ReadError> {
-        self.read_within(id, TAP_BYTES)
-    }
-
-    /// The same with another bound on the changes made meanwhile, in bytes.
-    pub(super) fn read_within(&self, id: PartitionId, tap_bytes: usize) -> Result<Reading, ReadError> {
-        let partition =
-            self.partitions.get(id).ok_or(ReadError::NoPartition(self.partitions.count().get()))?;
-        let mut guarded = partition.lock();
-        let epoch = match self.partitions.decide(&guarded) {
-            Decision::Serve { epoch } => epoch,
-            Decision::Moved(node) => return Err(ReadError::Moved(node)),
-            Decision::ClusterDown => return Err(ReadError::Unserved),
-            // Pages are read once the script or the long command has finished.
-            Decision::Wait if guarded.switchover.is_none() => guarded.owner.epoch,
-            Decision::Wait | Decision::TryAgain => return Err(ReadError::Moving),
-        };
-        let leading = guarded.leading_in(epoch).ok_or(ReadError::Moving)?;
-        if leading.tap.is_some() {
-            return Err(ReadError::Taken);
-        }
-        leading.tap = Some(Tap::new(tap_bytes));
-        let Backup { partitions, page_bytes } = self;
-        let stage = Stage::Pages(Cursor::default());
-        Ok(Reading {
-            partitions: partitions.clone(),
-            page_bytes: *page_bytes,
-            id,
-            epoch,
-            stage,
-            begun: Vec::new(),
-            unread: Vec::new(),
-        })
-    }
-
-    /// How many keys each tenant has, in each of the partitions that this node serves.
-    pub fn key_counts(&self) -> (Vec<PartitionId>, Vec<KeyCount>) {
-        let (mut served, mut counts) = (Vec::new(), Vec::new());
-        for partition in self.partitions.all() {
-            let guarded = partition.lock();
-            if guarded.busy.is_none() && !matches!(self.partitions.decide(&guarded), Decision::Serve { .. }) {
-                continue;
-            }
-            served.push(partition.id);
-            let of = |tenant| KeyCount { partition: partition.id, tenant, keys: guarded.stats(tenant).keys };
-            counts.extend(guarded.tenants().into_iter().map(of).filter(|count| count.keys > 0));
-        }
-        (served, counts)
-    }
-}
-
 impl Reading {
-    /// The next piece; after an error, and after the cut, there is none.
+    /// Returns the next chunk, or `None` once the cut or an error has been returned.
     pub async fn next(&mut self) -> Option<Result<Piece, ReadError>> {
         loop {
-            match std::mem::replace(&mut self.stage, Stage::Over) {
-                Stage::Pages(from) => match self.page(from) {
-                    Ok(page) if page.is_empty() => self.until_unoccupied().await,
-                    read => return Some(read.map(|page| Piece::Page(self.by_the_wall_clock(page)))),
+            // The stage remains `Finished` unless an arm sets another one, so every error ends the read.
+            match std::mem::replace(&mut self.stage, Stage::Finished) {
+                Stage::Pages(from) => match self.read_page(from) {
+                    Ok(page) if page.is_empty() => self.wait_until_unoccupied().await,
+                    result => return Some(result.map(|page| Piece::Page(self.with_wall_clock_expiry(page)))),
                 },
-                Stage::Cutting(changes, cut) => {
-                    let waited = self.until_committed(cut);
-                    match tokio::time::timeout(COMMIT_LIMIT, waited)
+                Stage::AwaitingCommit { changes, cut } => {
+                    let committed = self.wait_until_committed(cut);
+                    match tokio::time::timeout(COMMIT_TIMEOUT, committed)
                         .await
                         .unwrap_or(Err(ReadError::Uncommitted))
                     {
-                        Ok(()) => self.stage = Stage::Changes(changes, cut),
+                        Ok(()) => self.stage = Stage::Changes { changes, cut },
                         Err(error) => return Some(Err(error)),
                     }
                 }
-                Stage::Changes(mut changes, cut) => {
-                    let piece = changes.take(PIECE_BYTES);
-                    if piece.is_empty() {
+                Stage::Changes { mut changes, cut } => {
+                    let chunk = changes.take(CHUNK_BYTES);
+                    if chunk.is_empty() {
                         return Some(Ok(Piece::Cut(cut)));
                     }
-                    self.stage = Stage::Changes(changes, cut);
-                    let piece = piece.into_iter().map(|change| self.by_the_wall_clock(change)).collect();
-                    return Some(Ok(Piece::Changes(piece)));
+                    self.stage = Stage::Changes { changes, cut };
+                    let chunk = chunk.into_iter().map(|change| self.with_wall_clock_expiry(change)).collect();
+                    return Some(Ok(Piece::Changes(chunk)));
                 }
-                Stage::Over => return None,
+                Stage::Finished => return None,
             }
         }
     }
 
-    /// Yields, and waits for a script or a long command to finish if one occupies the partition.
-    async fn until_unoccupied(&self) {
+    /// Yields to other tasks, and then waits for the script or long command that occupies the partition, if there is one.
+    async fn wait_until_unoccupied(&self) {
         tokio::task::yield_now().await;
         let Some(partition) = self.partitions.get(self.id) else { return };
         let mut released = std::pin::pin!(partition.released.notified());
+        // Register before checking, so that a release between the check and the wait is not missed.
         released.as_mut().enable();
         if partition.lock().is_occupied() {
             released.await;
         }
     }
 
-    /// Whether everybody in sync has a change of this epoch; `None` when this node cannot know any more.
-    fn is_committed(&self, guarded: &LockedPartition, cut: Cut) -> Option<bool> {
-        if !may_reply(&self.partitions.look(guarded), &guarded.owner, cut.epoch) {
+    /// Returns whether every in-sync replica has the changes up to `cut`, or `None` if this node no longer serves the
+    /// partition in the cut's epoch and therefore cannot know.
+    fn is_committed(&self, locked: &LockedPartition, cut: Cut) -> Option<bool> {
+        if !may_reply(&self.partitions.look(locked), &locked.owner, cut.epoch) {
             return None;
         }
-        let lead = &guarded.primary()?.lead;
-        (lead.epoch() == cut.epoch).then(|| lead.committed() >= cut.sequence)
+        let stream = &locked.primary()?.lead;
+        (stream.epoch() == cut.epoch).then(|| stream.committed() >= cut.sequence)
     }
 
-    async fn until_committed(&self, cut: Cut) -> Result<(), ReadError> {
+    /// Waits until `cut` is committed. Fails if this node stops serving the partition in the cut's epoch.
+    async fn wait_until_committed(&self, cut: Cut) -> Result<(), ReadError> {
         let partition = self.partitions.get(self.id).ok_or(ReadError::Changed)?;
-        let settled = |guarded: &LockedPartition| match self.is_committed(guarded, cut) {
+        let outcome = |locked: &LockedPartition| match self.is_committed(locked, cut) {
             Some(true) => Some(Ok(())),
             Some(false) => None,
             None => Some(Err(ReadError::Changed)),
         };
-        self.partitions.with_each_commit(partition, settled).await
+        self.partitions.with_each_commit(partition, outcome).await
     }
 
-    /// A change as it is told beyond the cluster, where there is only the wall clock to say when keys expire.
-    fn by_the_wall_clock(&self, change: Bytes) -> Bytes {
+    /// Converts the expiry times in an encoded change from the cluster's steady time to wall-clock time, which is the only
+    /// time that has a meaning outside the cluster.
+    fn with_wall_clock_expiry(&self, change: Bytes) -> Bytes {
         later(change, self.partitions.now().told.wall_ahead_ms)
     }
 
-    /// Reads a page, an encoded change; empty when there is nothing on it. With the last one, the tap ends at this very
-    /// moment.
-    fn page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
+    /// Reads the page at `from` as an encoded change, and advances the stage. The result is empty if the page has no keys,
+    /// if it is not complete yet, or if the partition is occupied.
+    fn read_page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
         let partition = self.partitions.get(self.id).ok_or(ReadError::Changed)?;
-        let mut guarded = partition.lock();
-        if guarded.is_occupied() {
+        let mut locked = partition.lock();
+        if locked.is_occupied() {
             self.stage = Stage::Pages(from);
             return Ok(Bytes::new());
         }
-        let leading = guarded.leading_in(self.epoch).ok_or(ReadError::Changed)?;
-        let tap = leading.tap.take().ok_or(ReadError::Changed)?;
-        if tap.is_over() {
+        let primary = locked.leading_in(self.epoch).ok_or(ReadError::Changed)?;
+        // The change buffer is put back only if more pages follow, so an error also stops the buffering.
+        let buffer = primary.tap.take().ok_or(ReadError::Changed)?;
+        if buffer.is_over() {
             return Err(ReadError::Overrun);
         }
-        let copy = guarded.replica.as_mut().ok_or(ReadError::Changed)?;
+        let replica = locked.replica.as_mut().ok_or(ReadError::Changed)?;
         let (tenant, effects, next) =
-            page(&copy.shard, from, &mut self.unread, self.page_bytes).map_err(|_| ReadError::Unserved)?;
-        let at_ms = copy.shard.time_ms();
-        let leading = copy.leading_mut().ok_or(ReadError::Changed)?;
+            page(&replica.shard, from, &mut self.unread, self.page_bytes).map_err(|_| ReadError::Unserved)?;
+        let at_ms = replica.shard.time_ms();
+        let primary = replica.leading_mut().ok_or(ReadError::Changed)?;
         self.stage = match next {
             Some(next) => {
-                leading.tap = Some(tap);
+                primary.tap = Some(buffer);
                 Stage::Pages(next)
             }
+            // The cut is taken under the same lock as the last page, so the buffer ends exactly at the cut.
             None => {
-                let cut = Cut { epoch: self.epoch, sequence: leading.lead.last() };
-                Stage::Cutting(tap.into_changes(), cut)
+                let cut = Cut { epoch: self.epoch, sequence: primary.lead.last() };
+                Stage::AwaitingCommit { changes: buffer.into_changes(), cut }
             }
         };
-        drop(guarded);
-        self.begun.extend(effects);
+        drop(locked);
+        self.partial_page.extend(effects);
         if !self.unread.is_empty() {
             return Ok(Bytes::new());
         }
-        // Values share their bytes with the shard: they are copied after the lock is let go.
-        Ok(of_page(tenant, at_ms, &joined(&std::mem::take(&mut self.begun))))
+        // The values share their bytes with the shard. Encoding copies them, so it runs after the lock is released.
+        Ok(of_page(tenant, at_ms, &joined(&std::mem::take(&mut self.partial_page))))
     }
 }
 
 impl Drop for Reading {
+    /// Stops the primary from buffering changes if the read is cancelled before the last page.
     fn drop(&mut self) {
         if let Stage::Pages(_) = self.stage
             && let Some(partition) = self.partitions.get(self.id)
-            && let Some(leading) = partition.lock().leading_in(self.epoch)
+            && let Some(primary) = partition.lock().leading_in(self.epoch)
         {
-            leading.tap = None;
+            primary.tap = None;
         }
     }
 }

@@ -1,8 +1,10 @@
-//! Making room: a tenant over its budget loses the best victims among all its partitions' tails.
+//! Evicts keys from tenants that exceed their budgets.
 //!
-//! One partition is locked at a time, and none while it asks the pool. Does not know how a policy chooses.
+//! Each partition publishes its next eviction candidates to the tenant's pool, and the pool's policy picks the best one
+//! across all partitions. Only one partition is locked at a time, and none while the pool picks. One *step* examines one
+//! candidate, which the policy may evict or keep.
 
-use super::tenancy::Memory;
+use super::Memory;
 use crate::replication::ChangeOrigin;
 use predis_policy::Pool;
 use predis_shard::Evicted;
@@ -16,26 +18,29 @@ use std::sync::{
     atomic::{Ordering, Ordering::Relaxed, fence},
 };
 
-/// How many candidates one call looks at, at the least.
-const STEPS: usize = 16_384;
+/// The step limit after a budget change, and the base of the step limit after a write.
+const BASE_STEP_LIMIT: usize = 16_384;
 
-/// One candidate more for so many bytes that the caller wrote: less than the smallest entry costs.
-const BYTES_PER_STEP: usize = 64;
+/// A write is allowed one extra step per this many bytes written. The value is below the cost of the smallest entry.
+const BYTES_PER_EXTRA_STEP: usize = 64;
 
-/// How many a connection's thread looks at before others on it have their turn: some tenths of a millisecond.
-const AT_ONCE: usize = 128;
+/// The number of steps that a connection runs before it yields to other tasks. They take a few tenths of a millisecond.
+const STEPS_PER_YIELD: usize = 128;
 
-/// How many the housekeeping looks at in one step: some milliseconds.
-const TRIM_STEPS: usize = 1_024;
+/// The number of steps per tenant in one round of background eviction. They take a few milliseconds.
+const BACKGROUND_STEPS: usize = 1_024;
 
-/// How many candidates are looked at for what the caller wrote.
-fn steps_for(written_bytes: usize) -> usize {
-    STEPS + written_bytes / BYTES_PER_STEP
+/// Returns the step limit for the eviction that follows a write of `written_bytes`.
+fn step_limit(written_bytes: usize) -> usize {
+    BASE_STEP_LIMIT + written_bytes / BYTES_PER_EXTRA_STEP
 }
 
-/// Whether room must be made, with all that any thread added before it asked taken into account by one of them
-/// at least: the fence keeps two threads that each charge one class and read the other from both missing it.
+/// Returns true if the pool exceeds its budget. Call it after a write.
+///
+/// Of several threads that write concurrently, at least one sees all of the writes. Without the fence, two threads that each
+/// charge one of the policy's classes and read the other's total could both miss that the budget is exceeded.
 #[inline]
+#[deprecated = "is_over_budget"]
 pub(crate) fn is_over(pool: &Pool) -> bool {
     if pool.budget() == u64::MAX {
         return false;
@@ -44,108 +49,132 @@ pub(crate) fn is_over(pool: &Pool) -> bool {
     pool.over()
 }
 
-/// Room that is still to be made.
+/// Eviction work that a write has started and that [`Memory::finish_eviction`] has to complete.
 #[derive(Clone, Copy, Debug)]
+#[deprecated = "PendingEviction"]
 pub(crate) struct Owed {
     tenant: TenantId,
-    steps: usize,
+    remaining_steps: usize,
 }
 
 impl Memory {
-    /// Evicts until the tenant keeps its budget; what is left of that, if it takes long. The work is bounded by a constant and
-    /// by what was written, which suffices for a tenant that kept its budget before.
+    /// Starts evicting after a write has taken a tenant over its budget. Returns the remaining work if a short burst is not
+    /// enough. The total work is bounded by a constant plus a term for `written_bytes`, which suffices for a tenant that was
+    /// within its budget before the write.
+    #[deprecated = "begin_eviction"]
     pub(crate) fn begin_room(&self, tenant: TenantId, written_bytes: usize, now_us: u64) -> Option<Owed> {
-        self.tenants.load().note_eviction(tenant, now_us);
-        let steps = steps_for(written_bytes) - AT_ONCE;
-        self.evict_some(tenant, AT_ONCE).then_some(Owed { tenant, steps })
+        self.tenants.load().record_eviction(tenant, now_us);
+        let remaining_steps = step_limit(written_bytes) - STEPS_PER_YIELD;
+        self.evict_tenant(tenant, STEPS_PER_YIELD).then_some(Owed { tenant, remaining_steps })
     }
 
-    /// Goes on with it, with pauses in which others have their turn.
-    pub(crate) async fn finish_room(&self, Owed { tenant, mut steps }: Owed) {
-        while steps > 0 {
+    /// Completes the work that [`Memory::begin_eviction`] left, yielding to other tasks between bursts.
+    #[deprecated = "finish_eviction"]
+    pub(crate) async fn finish_room(&self, pending: Owed) {
+        let mut remaining_steps = pending.remaining_steps;
+        while remaining_steps > 0 {
             tokio::task::yield_now().await;
-            if !self.evict_some(tenant, AT_ONCE.min(steps)) {
+            if !self.evict_tenant(pending.tenant, STEPS_PER_YIELD.min(remaining_steps)) {
                 return;
             }
-            steps = steps.saturating_sub(AT_ONCE);
+            remaining_steps = remaining_steps.saturating_sub(STEPS_PER_YIELD);
         }
     }
 
-    /// Looks at so many candidates, or fewer if the tenant keeps its budget before; whether there is more to do.
-    fn evict_some(&self, tenant: TenantId, steps: usize) -> bool {
-        let (mut version, mut tenants) = (self.tenants.version(), self.tenants.load());
-        for _ in 0..steps {
-            self.tenants.refresh(&mut version, &mut tenants);
-            let Some(pool) = tenants.pool(tenant) else { return false };
+    /// Runs up to `max_steps` steps for a tenant. Returns true if it used all of them, so that more work may remain. Returns
+    /// false if the tenant is within its budget or nothing can be evicted right now.
+    fn evict_tenant(&self, tenant: TenantId, max_steps: usize) -> bool {
+        let mut version = self.tenants.version();
+        let mut table = self.tenants.load();
+        for _ in 0..max_steps {
+            // The tenant may get a new pool, or be removed, between two steps.
+            self.tenants.refresh(&mut version, &mut table);
+            let Some(pool) = table.pool(tenant) else { return false };
             if !pool.over() {
                 return false;
             }
-            let Some((index, class)) = pool.victim() else { return false };
-            if !self.judge((tenant, tenants.is_quorum(tenant)), pool, (index, class)) {
+            let Some((partition_index, class)) = pool.victim() else { return false };
+            if !self.evict_candidate(tenant, table.is_quorum(tenant), pool, partition_index, class) {
                 return false;
             }
         }
         true
     }
 
-    /// Makes room for every tenant, after budgets shrank; what that leaves over, [`Memory::trim_on`] does.
-    pub(crate) fn trim(&self) {
-        self.trim_some(STEPS);
+    /// Evicts from every tenant that exceeds its budget. Call it after budgets may have shrunk. The work is bounded, and
+    /// [`Memory::run_background_eviction`] does the rest.
+    pub(super) fn enforce_budgets(&self) {
+        self.evict_all_tenants(BASE_STEP_LIMIT);
     }
 
-    /// Divides the budgets by what is in use now, and begins to evict where one is exceeded. Call it after replicas have grown
-    /// or shrunk, with no partition locked.
+    /// Recomputes the primaries' limits from the current usage, and starts evicting where a limit is exceeded. Call it after
+    /// replicas have grown or shrunk, with no partition locked.
     pub(crate) fn rebalance(&self) {
         self.tenants.rebalance();
         let table = self.tenants.load();
         if table.ids().filter_map(|tenant| table.pool(tenant)).any(|pool| pool.over() && pool.has_victims()) {
-            self.trim_some(AT_ONCE);
+            self.evict_all_tenants(STEPS_PER_YIELD);
         }
     }
 
-    /// Whether more room can be made at once.
-    fn trim_some(&self, steps: usize) -> bool {
-        let (mut beyond, mut goes_on) = (false, false);
+    /// Runs up to `max_steps` steps for each tenant, and records whether any tenant still exceeds its budget. Returns true
+    /// if another call could make progress right away.
+    fn evict_all_tenants(&self, max_steps: usize) -> bool {
+        let mut is_any_over_budget = false;
+        let mut has_more = false;
         for tenant in self.tenants() {
-            goes_on |= self.evict_some(tenant, steps);
-            beyond |= self.tenants.load().pool(tenant).is_some_and(|pool| pool.over());
+            has_more |= self.evict_tenant(tenant, max_steps);
+            is_any_over_budget |= self.tenants.load().pool(tenant).is_some_and(|pool| pool.over());
         }
-        self.beyond.store(beyond, Relaxed);
-        goes_on
+        self.needs_eviction.store(is_any_over_budget, Relaxed);
+        has_more
     }
 
-    /// Goes on where the last trim stopped. Otherwise whoever is beyond a budget is in the middle of a write and makes
-    /// its own room: two who do that at once may evict one key too many. Whether there is more to do at once.
-    pub(crate) fn trim_on(&self) -> bool {
-        self.beyond.load(Relaxed) && self.trim_some(TRIM_STEPS)
+    /// Continues eviction that an earlier call left unfinished. Returns true if another call could make progress right away.
+    ///
+    /// It does nothing otherwise. A tenant that exceeds its budget is then in the middle of a write that does its own
+    /// eviction, and two threads that evict at the same time may remove one key too many.
+    pub(super) fn run_background_eviction(&self) -> bool {
+        self.needs_eviction.load(Relaxed) && self.evict_all_tenants(BACKGROUND_STEPS)
     }
 
-    /// Lets a partition evaluate its next candidate. Returns false if it stays locked. A partition that has to stay as it is,
-    /// or has no keyspace on this pool any more, is taken out of the pool's table, so that others are asked.
-    fn judge(
+    /// Runs one step: a partition examines its next candidate in the policy's `class`. Returns false if the partition's lock
+    /// could not be taken in time.
+    ///
+    /// A partition that is paused, is not a primary, or no longer uses `pool` is withdrawn from the pool instead, so that
+    /// the next step picks another partition.
+    fn evict_candidate(
         &self,
-        (tenant, is_quorum): (TenantId, bool),
+        tenant: TenantId,
+        is_quorum: bool,
         pool: &Arc<Pool>,
-        (index, class): (usize, usize),
+        partition_index: usize,
+        class: usize,
     ) -> bool {
-        let Some(partition) = self.partitions.all().get(index) else { return false };
-        let Some(mut guarded) = partition.lock_unless_busy() else { return false };
-        let (now, rng) = (self.partitions.now(), guarded.random());
-        let backed = |known: &Arc<Pool>| Arc::ptr_eq(known, pool);
-        if guarded.is_stopped() {
-            guarded.is_withdrawn = true;
-            self.beyond.store(true, Relaxed);
-            pool.withdraw(index);
+        let Some(partition) = self.partitions.all().get(partition_index) else { return false };
+        let Some(mut locked) = partition.lock_unless_busy() else { return false };
+        let now = self.partitions.now();
+        let rng = locked.random();
+        let is_same_pool = |other: &Arc<Pool>| Arc::ptr_eq(other, pool);
+        if locked.is_stopped() {
+            // The partition must not change during a switchover, a script or a long command. `republish` undoes the
+            // withdrawal.
+            locked.is_withdrawn = true;
+            self.needs_eviction.store(true, Relaxed);
+            pool.withdraw(partition_index);
             return true;
         }
-        match &mut guarded.replica {
-            Some(copy) if copy.leading().is_some() && copy.pools.get(tenant).is_some_and(backed) => {
-                let mut ledger = self.replication.ledger(copy);
-                let (shard, cx) = copy.on(tenant, pool, now, rng);
-                let evicted = shard.evict(&cx, class, &mut ledger);
+        match &mut locked.replica {
+            Some(replica)
+                if replica.leading().is_some() && replica.pools.get(tenant).is_some_and(is_same_pool) =>
+            {
+                let mut effects = self.replication.ledger(replica);
+                let (shard, cx) = replica.on(tenant, pool, now, rng);
+                let evicted = shard.evict(&cx, class, &mut effects);
+                // Replicas never evict on their own, so the eviction is replicated like a write.
                 if !planted::active(Bug::EvictionUntold) {
-                    let occasion = ChangeOrigin { tenant, is_quorum, at_us: now.mono_us };
-                    self.replication.deliver(partition.id, copy, occasion, &ledger);
+                    let origin = ChangeOrigin { tenant, is_quorum, at_us: now.mono_us };
+                    self.replication.deliver(partition.id, replica, origin, &effects);
                 }
                 if let Evicted::Key { key, .. } = evicted
                     && self.partitions.probe.is_watching()
@@ -153,7 +182,7 @@ impl Memory {
                     self.partitions.probe.event(Event::Evicted { key: key.to_vec() });
                 }
             }
-            _ => pool.withdraw(index),
+            _ => pool.withdraw(partition_index),
         }
         true
     }

@@ -1,91 +1,100 @@
-//! The housekeeping step: keys whose time has come go, though nobody asks for them; budgets that shrank are kept, and policies
-//! that changed are taken up.
+//! The background maintenance step. It removes expired keys that no client accesses, evicts after budgets have shrunk, and
+//! migrates keys after policies have changed.
 //!
-//! Called now and then by a task of the node; does not know how often.
+//! A task of the node calls the step periodically and decides how often.
 
-use super::tenancy::Memory;
+use super::Memory;
 use crate::{
     partitions::{LocalReplica, Partition},
     replication::ChangeOrigin,
 };
 use predis_types::{TenantId, lock};
 
-/// What one step did.
+/// The result of one call of [`Memory::expire`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[deprecated = "ExpiryOutcome"]
 pub struct Expiry {
-    /// How many keys it removed.
+    /// The number of expired keys that were removed.
     pub removed: usize,
-    /// When the next key expires, by the steady time; in the past when work is left.
-    /// `None`: none does.
+    /// When the next key expires, in milliseconds of steady time, or `None` if no key will. The time is in the past if work
+    /// remains.
     pub next_due_ms: Option<u64>,
 }
 
+impl Expiry {
+    /// Lowers `next_due_ms` to `due_ms`, unless it is already earlier.
+    fn record_due(&mut self, due_ms: u64) {
+        self.next_due_ms = Some(self.next_due_ms.map_or(due_ms, |earliest| earliest.min(due_ms)));
+    }
+}
+
 impl Memory {
-    /// Has [`Memory::expire`] pass these tenants over, and no others.
+    /// Sets the tenants whose expired keys [`Memory::expire`] does not remove, replacing the previous set.
     pub fn pause_expiry(&self, tenants: impl Iterator<Item = TenantId>) {
-        *lock(&self.paused) = tenants.collect();
+        *lock(&self.expiry_paused) = tenants.collect();
     }
 
-    /// Removes up to `limit_per_shard` expired keys of each tenant in each shard, earliest first, one partition
-    /// locked at a time, none at a limit of 0; then evicts what a budget that shrank has left over. Before that, keys are
-    /// put under policies that were changed.
+    /// Runs one maintenance step, locking one partition at a time:
+    ///
+    /// 1. Migrates keys to the new pools of tenants whose policy has changed.
+    /// 2. Removes up to `limit_per_shard` expired keys per tenant and shard, earliest first. A limit of 0 skips this part.
+    /// 3. Continues evicting from tenants whose budget has shrunk.
     pub fn expire(&self, limit_per_shard: usize) -> Expiry {
-        let mut step = Expiry::default();
-        if self.catch_up() {
-            step.note(0);
+        let mut outcome = Expiry::default();
+        // A due time of 0 is in the past, which asks the caller to run the next step at once.
+        if self.run_migration_step() {
+            outcome.record_due(0);
         }
         if limit_per_shard > 0 {
             for partition in self.partitions.all() {
-                self.expire_in(partition, limit_per_shard, &mut step);
+                self.expire_partition(partition, limit_per_shard, &mut outcome);
             }
         }
-        if self.trim_on() {
-            step.note(0);
+        if self.run_background_eviction() {
+            outcome.record_due(0);
         }
-        step
+        outcome
     }
 
-    fn expire_in(&self, partition: &Partition, limit: usize, step: &mut Expiry) {
-        let Some(mut guarded) = partition.lock_unless_busy() else { return };
-        self.republish(&mut guarded);
-        let Some(first_ms) = guarded.own().and_then(|copy| copy.shard.first_expiry_ms()) else { return };
+    /// Removes up to `limit` expired keys per tenant from a partition, if this node is its primary and it is not paused.
+    fn expire_partition(&self, partition: &Partition, limit: usize, outcome: &mut Expiry) {
+        let Some(mut locked) = partition.lock_unless_busy() else { return };
+        self.republish(&mut locked);
+        // The shard caches a lower bound for its next expiry, so a partition with nothing due is skipped cheaply.
+        let Some(first_ms) = locked.own().and_then(|replica| replica.shard.first_expiry_ms()) else { return };
         if first_ms >= self.partitions.now().told.steady_ms {
-            step.note(first_ms);
+            outcome.record_due(first_ms);
             return;
         }
-        let rng = guarded.random();
-        let Some(copy) = guarded.own() else { return };
-        let tenants = self.tenants.load();
-        for (tenant, due_ms) in due(copy) {
+        let rng = locked.random();
+        let Some(replica) = locked.own() else { return };
+        let table = self.tenants.load();
+        for (tenant, due_ms) in next_expiry_by_tenant(replica) {
             let now = self.partitions.now();
-            let Some(pool) = tenants.pool(tenant).filter(|_| !lock(&self.paused).contains(&tenant)) else {
+            let Some(pool) = table.pool(tenant).filter(|_| !lock(&self.expiry_paused).contains(&tenant))
+            else {
                 continue;
             };
             if due_ms >= now.told.steady_ms {
-                step.note(due_ms);
+                outcome.record_due(due_ms);
                 continue;
             }
-            let mut ledger = self.replication.ledger(copy);
-            let (shard, cx) = copy.on(tenant, pool, now, rng);
-            step.removed += shard.expire(&cx, limit, &mut ledger);
-            if let Some(next) = shard.next_expiry_ms(tenant) {
-                step.note(next);
+            let mut effects = self.replication.ledger(replica);
+            let (shard, cx) = replica.on(tenant, pool, now, rng);
+            outcome.removed += shard.expire(&cx, limit, &mut effects);
+            if let Some(next_ms) = shard.next_expiry_ms(tenant) {
+                outcome.record_due(next_ms);
             }
-            let occasion = ChangeOrigin { tenant, is_quorum: tenants.is_quorum(tenant), at_us: now.mono_us };
-            self.replication.deliver(partition.id, copy, occasion, &ledger);
+            let origin = ChangeOrigin { tenant, is_quorum: table.is_quorum(tenant), at_us: now.mono_us };
+            self.replication.deliver(partition.id, replica, origin, &effects);
         }
-        copy.shard.look_for_expiries();
+        // Recompute the cached lower bound, now that the earliest keys are gone.
+        replica.shard.look_for_expiries();
     }
 }
 
-impl Expiry {
-    fn note(&mut self, due_ms: u64) {
-        self.next_due_ms = Some(self.next_due_ms.map_or(due_ms, |before| before.min(due_ms)));
-    }
-}
-
-/// When each tenant's next key expires.
-fn due(copy: &LocalReplica) -> Vec<(TenantId, u64)> {
-    let shard = &copy.shard;
+/// Returns the time at which each tenant's next key in `replica` expires, in milliseconds of steady time.
+fn next_expiry_by_tenant(replica: &LocalReplica) -> Vec<(TenantId, u64)> {
+    let shard = &replica.shard;
     shard.tenants().filter_map(|tenant| Some((tenant, shard.next_expiry_ms(tenant)?))).collect()
 }

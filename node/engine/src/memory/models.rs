@@ -1,17 +1,19 @@
-//! Which models decide for a tenant, and how its pool takes up others.
+//! Describes the models that a tenant's `learned` policy uses, and switches the tenant's pool from one set of models to
+//! another.
 //!
-//! Does not know where models come from, nor whether they are any good.
+//! The caller fetches, verifies and evaluates the models.
 
 use predis_policy::{Model, Pool};
 use predis_types::planted::{self, Bug};
 use std::sync::Arc;
 
-/// A model by its id.
+/// An eviction model and its ID. Two values are equal if their IDs are equal.
 #[derive(Clone, Debug)]
+#[deprecated = "NamedModel"]
 pub struct Known {
-    /// Its id.
+    /// The ID of the model.
     pub id: String,
-    /// What it says.
+    /// The model's parameters.
     pub model: Arc<Model>,
 }
 
@@ -21,60 +23,71 @@ impl PartialEq for Known {
     }
 }
 
-/// A model that decides for some keys.
+/// An experiment in which a model makes the eviction decisions for a share of a tenant's keys, the treatment arm.
 #[derive(Clone, Debug, PartialEq)]
+#[deprecated = "ModelExperiment"]
 pub struct Tried {
-    /// Which one.
+    /// The model under test.
+    #[deprecated = "treatment"]
     pub known: Known,
-    /// For how many of 10,000 keys.
+    /// The share of the keys that are in the treatment arm, out of 10,000.
     pub share: u16,
-    /// By what they are drawn.
+    /// The salt of the hash that assigns keys to the treatment arm.
     pub salt: u64,
 }
 
 /// The models of a tenant whose policy is `learned`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Models {
-    /// With which one it begins, unless with the one that all begin with.
+    /// The model that the policy starts from, or `None` for the built-in initial model.
     pub production: Option<Known>,
-    /// Whether that one is the default tenant's, and was never tried on this one's traffic.
+    /// Whether the production model is inherited from the default tenant and has never been tested on this tenant's traffic.
     pub is_shared: bool,
-    /// Which one is tried on some of its keys.
+    /// The experiment that is running on some of the tenant's keys, if any.
+    #[deprecated = "experiment"]
     pub trial: Option<Tried>,
-    /// Which one is tried in shadows alone.
+    /// The model that is evaluated only in a shadow cache, if any.
     pub candidate: Option<Known>,
 }
 
 impl Models {
-    /// The one that shadows try.
-    pub(super) fn in_shadows(&self) -> Option<&Known> {
-        self.trial.as_ref().map(|tried| &tried.known).or(self.candidate.as_ref())
+    /// Returns the model that a shadow cache evaluates: the experiment's model if there is one, and otherwise the candidate.
+    pub(super) fn shadow_candidate(&self) -> Option<&Known> {
+        self.trial.as_ref().map(|running| &running.known).or(self.candidate.as_ref())
     }
 
-    /// Gives a pool the next model in production. What the tenant has counted is given up for a model of its own only.
+    /// Switches `pool` from this production model to the one in `next`. The statistics that the pool has learned are
+    /// discarded only if the old or the new model is the tenant's own.
     pub(super) fn replace_production(&self, next: &Models, pool: &Pool) {
-        let model = next.production.as_ref().map_or_else(Model::start, |known| known.model.clone());
-        let has_own = |models: &Models| models.production.is_some() && !models.is_shared;
-        if has_own(self) || has_own(next) { pool.begin_with(model, false) } else { pool.lean_on(model) }
+        let model = next.production.as_ref().map_or_else(Model::start, |named| named.model.clone());
+        let has_own_model = |models: &Models| models.production.is_some() && !models.is_shared;
+        if has_own_model(self) || has_own_model(next) {
+            pool.begin_with(model, false)
+        } else {
+            pool.lean_on(model)
+        }
     }
 
-    /// Has a pool go on from these models with others.
-    pub(super) fn become_in(&self, next: &Models, pool: &Pool) {
-        let tried = |models: &Models| models.trial.as_ref().map(|tried| tried.known.clone());
-        let (before, after) = (tried(self), tried(next));
-        let is_promoted = before.is_some() && before == next.production && self.production != next.production;
-        if before.is_some() && before != after {
+    /// Switches `pool`, which uses these models, to the models in `next`.
+    pub(super) fn transition_to(&self, next: &Models, pool: &Pool) {
+        let treatment_of = |models: &Models| models.trial.as_ref().map(|running| running.known.clone());
+        let old_treatment = treatment_of(self);
+        let new_treatment = treatment_of(next);
+        let is_promoted =
+            old_treatment.is_some() && old_treatment == next.production && self.production != next.production;
+        if old_treatment.is_some() && old_treatment != new_treatment {
             pool.end_trial(is_promoted);
         }
+        // Ending an experiment with a promotion already makes its model the pool's production model.
         if self.production != next.production && !is_promoted {
             self.replace_production(next, pool);
         }
         match &next.trial {
-            Some(Tried { known, share, salt }) if before != after => {
-                pool.begin_trial(known.model.clone(), *share, *salt)
+            Some(running) if old_treatment != new_treatment => {
+                pool.begin_trial(running.known.model.clone(), running.share, running.salt)
             }
             Some(_) if planted::active(Bug::ShareNotFollowed) => {}
-            Some(Tried { share, salt, .. }) => pool.set_share(*share, *salt),
+            Some(running) => pool.set_share(running.share, running.salt),
             None => {}
         }
     }

@@ -1,243 +1,280 @@
-//! What other policies would have scored on the traffic of tenants with a budget, and who stands in where learning does not pay.
+//! Runs shadow caches, which estimate the hit ratio that other policies would achieve on the traffic of tenants with a
+//! budget. When a conventional policy beats `learned`, the tenant is switched to that policy as a fallback.
 //!
 //! ```text
-//!   Pool --what was seen of a share of the keys--> Shadows --is a plain policy better?--> Tenants: another pool
+//! pool --accesses to a sample of the keys--> shadow caches --a conventional policy is better--> new pools for the tenant
 //! ```
-//! Does not know how they judge.
+//! `predis_model` simulates the caches and compares the policies.
 
-use super::{models::Models, table::Table, tenancy::Memory};
+use super::{Memory, models::Models, table::Table};
 use predis_model::{
     drift::{Scores, Thresholds},
     shadows::{Score, Shadows},
 };
-use predis_policy::{Lesson, PolicyKind, Pool};
+use predis_policy::{Lesson, PolicyKind};
 use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::Ordering::{Relaxed, Release},
     },
 };
 
-/// So many tenants have shadows at most: each takes some megabytes.
-const MOST: usize = 16;
+/// The maximum number of tenants that have shadow caches. The caches of one tenant use a few megabytes.
+const MAX_SHADOWED_TENANTS: usize = 16;
 
-/// So many requests go through shadows for each call of [`Memory::learn`], of all tenants together.
-const ALLOWANCE: usize = 256;
+/// The average number of requests that one call of [`Memory::learn`] replays in the shadow caches of all tenants together.
+const REQUESTS_PER_CALL: usize = 256;
 
-/// The shadows of a tenant, and by which models they go.
-struct Of {
-    shadows: Shadows,
+/// The shadow caches of one tenant, and the models that they use.
+pub(super) struct TenantShadows {
+    caches: Shadows,
     models: Arc<Models>,
 }
 
-impl Of {
-    /// Goes by these models from now on.
-    fn take_up(&mut self, models: &Arc<Models>) {
-        let before = std::mem::replace(&mut self.models, models.clone());
-        let is_replaced = before.production != models.production;
-        if is_replaced && before.in_shadows().is_some() && before.in_shadows() == models.production.as_ref() {
-            self.shadows.promote_candidate();
-        } else if is_replaced {
-            before.replace_production(models, self.shadows.pool());
+impl TenantShadows {
+    /// Switches the shadow caches to `models`.
+    fn set_models(&mut self, models: &Arc<Models>) {
+        let previous = std::mem::replace(&mut self.models, models.clone());
+        let is_production_replaced = previous.production != models.production;
+        let previous_candidate = previous.shadow_candidate();
+        if is_production_replaced
+            && previous_candidate.is_some()
+            && previous_candidate == models.production.as_ref()
+        {
+            self.caches.promote_candidate();
+        } else if is_production_replaced {
+            previous.replace_production(models, self.caches.pool());
         }
-        if is_replaced || before.in_shadows() != models.in_shadows() {
-            self.shadows.set_candidate(models.in_shadows().map(|known| &known.model));
-        }
-    }
-}
-
-/// The shadows by tenant.
-#[derive(Default)]
-pub(super) struct Watched(Mutex<BTreeMap<TenantId, Of>>);
-
-impl Watched {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TenantId, Of>> {
-        lock(&self.0)
-    }
-
-    /// The tenant's hits and misses are counted anew.
-    pub(super) fn reset_counters(&self, tenant: TenantId) {
-        if let Some(of) = self.lock().get_mut(&tenant) {
-            of.shadows.reset_more_hits();
+        if is_production_replaced || previous_candidate != models.shadow_candidate() {
+            self.caches.set_candidate(models.shadow_candidate().map(|named| &named.model));
         }
     }
 }
 
-/// What the shadows of a tenant say.
+/// The results of a tenant's shadow caches.
 #[derive(Clone, Debug)]
+#[deprecated = "ShadowReport"]
 pub struct Judged {
-    /// The hit ratio of the tenant's own cache.
+    /// The hit ratio of the tenant's real cache.
     pub hit_ratio: f64,
-    /// Each policy with the hit ratio that it would have had.
+    /// The score of each simulated policy, and the hit ratio that the real cache would have had with that policy.
     pub scores: Vec<(Score, f64)>,
-    /// The model whose shadow is the candidate.
+    /// The ID of the candidate model that a shadow cache evaluates, if any.
     pub candidate: Option<String>,
-    /// Who stands in for the policy that the tenant has, if somebody does.
+    /// The fallback policy that replaces the tenant's configured policy, if any.
+    #[deprecated = "fallback"]
     pub stand_in: Option<PolicyKind>,
-    /// What the tests of drift say, and how often the traffic has changed.
+    /// The latest scores of the drift tests, and the number of times that they have detected a change in the traffic.
     pub drift: (Scores, u64),
-    /// Which share of the keys is looked at.
+    /// The fraction of the keys that is sampled.
     pub share: f64,
-    /// How many entries a miniature holds.
+    /// The number of entries in one shadow cache.
     pub entries: usize,
-    /// How much was not seen of what should have been.
+    /// The number of sampled accesses that were dropped before the shadow caches could replay them.
     pub dropped: u64,
 }
 
-/// What decides for a tenant whose policy is `learned`.
+/// The models and the policy that are in effect for a tenant whose configured policy is `learned`.
 #[derive(Clone, Debug)]
+#[deprecated = "ActiveModels"]
 pub struct InForce {
-    /// Its models, all verified.
+    /// The tenant's models, all of which have been verified.
     pub models: Arc<Models>,
-    /// The share and salt by which its pool draws keys for a trial.
+    /// The share (out of 10,000) and the salt with which the pool assigns keys to the treatment arm, if an experiment is
+    /// running.
     pub split: Option<(u16, u64)>,
-    /// How it evicts at this moment.
+    /// The policy that currently evicts: `learned`, the fallback policy, or LRU while models are suspended.
     pub policy: PolicyKind,
 }
 
 impl Memory {
-    /// Has [`Memory::learn`] called by whoever calls this, and not by the node: for runs that are to be the same again.
+    /// Makes the caller, instead of the node's background task, responsible for calling [`Memory::learn`], so that runs are
+    /// reproducible. It also resumes suspended models and discards the shadow caches.
+    #[deprecated = "enable_manual_learning"]
     pub fn drive_learning(&self) {
-        self.driven.store(true, Relaxed);
+        self.is_learning_manual.store(true, Relaxed);
         self.suspend_models(false);
-        self.watched.lock().clear();
+        lock(&self.shadows).clear();
     }
 
-    /// Whether somebody else than the node says when to learn.
+    /// Returns true if [`Memory::enable_manual_learning`] has been called.
+    #[deprecated = "is_learning_manual"]
     pub fn is_learning_driven(&self) -> bool {
-        self.driven.load(Relaxed)
+        self.is_learning_manual.load(Relaxed)
     }
 
-    /// Has the policies that learn draw conclusions, where it is time to, and shadows see what was asked for. To be called ten
-    /// times a second.
+    /// Lets the `learned` policies train if they are due, replays sampled requests in the shadow caches, and sets or clears
+    /// fallback policies according to the results. `thresholds` configures drift detection. Call it ten times a second.
     pub fn learn(&self, thresholds: Thresholds) {
-        let tenants = self.tenants.load();
+        let table = self.tenants.load();
         let now_ms = self.partitions.now().told.steady_ms;
-        let mut watched = self.watched.lock();
-        choose(&mut watched, &tenants);
-        let allowance = ALLOWANCE / watched.len().max(1);
-        let mut changed = Vec::new();
-        for id in tenants.ids() {
-            let Some((pool, (policy, stand_in))) = tenants.pool(id).zip(tenants.terms(id)) else { continue };
-            let Some(of) = watched.get_mut(&id) else {
+        let mut shadows = lock(&self.shadows);
+        assign_shadows(&mut shadows, &table);
+        let requests_per_tenant = REQUESTS_PER_CALL / shadows.len().max(1);
+        let mut fallback_changes = Vec::new();
+        for (&id, tenant) in &table.tenants {
+            let pool = &tenant.primary_pool;
+            let Some(tenant_shadows) = shadows.get_mut(&id) else {
+                // Without shadow caches, the pool need not sample, and nothing could ever end a fallback, so it ends now.
                 pool.ask_to_see(0.0);
                 pool.learn();
-                changed.extend(stand_in.map(|_| (id, None)));
+                if tenant.fallback.is_some() {
+                    fallback_changes.push((id, None));
+                }
                 continue;
             };
-            if let Some(models) = tenants.models(id).filter(|_| policy == PolicyKind::Learned) {
-                of.take_up(models);
+            if tenant.policy == PolicyKind::Learned {
+                tenant_shadows.set_models(&tenant.models);
             }
-            let (drifts, shadows) = (of.shadows.drift().1, &mut of.shadows);
-            shadows.set_thresholds(thresholds);
-            shadows.follow(pool, allowance, now_ms);
-            if shadows.drift().1 != drifts {
-                tracing::debug!(tenant = %id, scores = ?shadows.drift().0, "the traffic has changed");
+            let caches = &mut tenant_shadows.caches;
+            let (_, drifts_before) = caches.drift();
+            caches.set_thresholds(thresholds);
+            caches.follow(pool, requests_per_tenant, now_ms);
+            let (scores, drifts) = caches.drift();
+            if drifts != drifts_before {
+                tracing::debug!(tenant = %id, ?scores, "detected drift in the tenant's traffic");
             }
-            if stand_in != shadows.stand_in() {
-                changed.push((id, shadows.stand_in()));
+            if tenant.fallback != caches.stand_in() {
+                fallback_changes.push((id, caches.stand_in()));
             }
         }
-        drop(watched);
-        changed.into_iter().for_each(|(id, stand_in)| self.stand_in(id, stand_in));
+        // `set_fallback` may lock the shadow caches again.
+        drop(shadows);
+        for (id, fallback) in fallback_changes {
+            self.set_fallback(id, fallback);
+        }
     }
 
-    /// Has another policy stand in for the one that a tenant has, or nobody any more.
-    fn stand_in(&self, tenant: TenantId, stand_in: Option<PolicyKind>) {
-        let learned = self.lesson(tenant).model;
-        let _changing = self.tenants.change();
-        if self.tenants.set_stand_in(tenant, stand_in) {
-            if let Some((pool, model)) = self.tenants.load().pool(tenant).zip(learned) {
+    /// Sets a tenant's fallback policy; `None` switches back to `learned`.
+    fn set_fallback(&self, tenant: TenantId, fallback: Option<PolicyKind>) {
+        // The switch replaces the tenant's pools, so the model that has been learned so far is carried over.
+        let learned_model = self.lesson(tenant).model;
+        let _update_guard = self.tenants.lock_for_update();
+        if self.tenants.set_fallback(tenant, fallback) {
+            if let Some((pool, model)) = self.tenants.load().pool(tenant).zip(learned_model) {
                 pool.lean_on(Arc::new(model));
             }
-            let now = stand_in.unwrap_or(PolicyKind::Learned).name();
-            tracing::info!(%tenant, policy = now, "another policy does better on this traffic, and takes over");
-            // The housekeeping puts the keys under it.
-            self.behind.store(true, Release);
+            let policy = fallback.unwrap_or(PolicyKind::Learned).name();
+            tracing::info!(%tenant, policy, "switched to an eviction policy that performs better on the tenant's traffic");
+            // `Memory::expire` migrates the keys to the new pools in the background.
+            self.needs_migration.store(true, Release);
         }
     }
 
-    /// Has other models decide for a tenant, if its policy learns.
+    /// Sets a tenant's models. They take effect only if the tenant's policy is `learned`.
     pub fn set_models(&self, tenant: TenantId, models: Models) {
-        let _changing = self.tenants.change();
+        let _update_guard = self.tenants.lock_for_update();
         self.tenants.set_models(tenant, models);
     }
 
-    /// Has no model decide for any tenant, or models again.
+    /// Suspends or resumes the models of all tenants. While they are suspended, the `learned` policy evicts in LRU order.
     pub fn suspend_models(&self, is_suspended: bool) {
-        let tenants = self.tenants.load();
-        tenants.ids().filter_map(|id| tenants.pool(id)).for_each(|pool| pool.suspend_models(is_suspended));
+        let table = self.tenants.load();
+        table.ids().filter_map(|id| table.pool(id)).for_each(|pool| pool.suspend_models(is_suspended));
     }
 
-    /// What decides for a tenant; `None` unless its policy is `learned`.
+    /// Returns the models and the policy that are in effect for a tenant, or `None` unless its configured policy is
+    /// `learned`.
+    #[deprecated = "active_models"]
     pub fn in_force(&self, tenant: TenantId) -> Option<InForce> {
-        let tenants = self.tenants.load();
-        let (_, stand_in) = tenants.terms(tenant).filter(|(policy, _)| *policy == PolicyKind::Learned)?;
-        let pool = tenants.pool(tenant)?;
-        let policy =
-            if pool.goes_by_models() { PolicyKind::Learned } else { stand_in.unwrap_or(PolicyKind::Lru) };
-        Some(InForce { models: tenants.models(tenant)?.clone(), split: pool.split(), policy })
+        let table = self.tenants.load();
+        let tenant = table.tenants.get(&tenant).filter(|tenant| tenant.policy == PolicyKind::Learned)?;
+        let pool = &tenant.primary_pool;
+        let policy = if pool.goes_by_models() {
+            PolicyKind::Learned
+        } else {
+            tenant.fallback.unwrap_or(PolicyKind::Lru)
+        };
+        Some(InForce { models: tenant.models.clone(), split: pool.split(), policy })
     }
 
-    /// Whether a model on trial decides for the tenant's key with this hash.
+    /// Returns true if the tenant's key with this hash is in the treatment arm of an experiment.
+    #[deprecated = "is_in_treatment"]
     pub fn is_on_trial(&self, tenant: TenantId, hash: u64) -> bool {
         self.tenants.load().pool(tenant).is_some_and(|pool| pool.is_on_trial(hash))
     }
 
-    /// What a tenant's traffic has taught here. While a plain policy stands in, only the shadow of `learned` learns.
+    /// Returns the training statistics that this node has gathered from a tenant's traffic. While another policy evicts,
+    /// they come from the shadow cache of `learned`.
+    #[deprecated = "training_stats"]
     pub fn lesson(&self, tenant: TenantId) -> Lesson {
         match self.tenants.load().pool(tenant).filter(|pool| pool.kind() == PolicyKind::Learned) {
             Some(pool) => pool.lesson(),
-            None => self.watched.lock().get(&tenant).map(|of| of.shadows.pool().lesson()).unwrap_or_default(),
+            None => lock(&self.shadows)
+                .get(&tenant)
+                .map(|shadows| shadows.caches.pool().lesson())
+                .unwrap_or_default(),
         }
     }
 
-    /// What the shadows of a tenant say; `None`: it has none.
+    /// Returns the results of a tenant's shadow caches, or `None` if the tenant has none.
+    #[deprecated = "shadow_report"]
     pub fn judged(&self, tenant: TenantId) -> Option<Judged> {
         let dropped = self.tenants.load().pool(tenant)?.dropped();
-        if !self.watched.lock().contains_key(&tenant) {
+        // Summing the counters locks every partition, so it is skipped for tenants without shadow caches.
+        if !lock(&self.shadows).contains_key(&tenant) {
             return None;
         }
         let counters = self.stats(tenant).counters;
-        let ratio = |more: f64| {
-            ((counters.hits as f64 + more) / (counters.hits + counters.misses).max(1) as f64).clamp(0.0, 1.0)
+        // A shadow cache's score is the number of hits that it estimates beyond those of the real cache.
+        let hit_ratio_with = |extra_hits: f64| {
+            let lookups = (counters.hits + counters.misses).max(1);
+            ((counters.hits as f64 + extra_hits) / lookups as f64).clamp(0.0, 1.0)
         };
-        let watched = self.watched.lock();
-        let Of { shadows, models } = watched.get(&tenant)?;
+        let shadows = lock(&self.shadows);
+        let TenantShadows { caches, models } = shadows.get(&tenant)?;
         Some(Judged {
-            hit_ratio: ratio(0.0),
-            scores: shadows.scores().into_iter().map(|score| (score, ratio(score.more_hits))).collect(),
-            candidate: models.in_shadows().map(|known| known.id.clone()),
-            stand_in: shadows.stand_in(),
-            drift: shadows.drift(),
-            share: shadows.share(),
-            entries: shadows.entries(),
+            hit_ratio: hit_ratio_with(0.0),
+            scores: caches
+                .scores()
+                .into_iter()
+                .map(|score| (score, hit_ratio_with(score.more_hits)))
+                .collect(),
+            candidate: models.shadow_candidate().map(|named| named.id.clone()),
+            stand_in: caches.stand_in(),
+            drift: caches.drift(),
+            share: caches.share(),
+            entries: caches.entries(),
             dropped,
         })
     }
+
+    /// Resets the hit counts of a tenant's shadow caches, which are relative to the counters of the real cache.
+    pub(super) fn reset_shadow_counters(&self, tenant: TenantId) {
+        if let Some(shadows) = lock(&self.shadows).get_mut(&tenant) {
+            shadows.caches.reset_more_hits();
+        }
+    }
 }
 
-/// Gives shadows to tenants that have a budget and may lose any key. Where there are too many, the full ones come first.
-fn choose(watched: &mut BTreeMap<TenantId, Of>, tenants: &Table) {
-    let worth_it = |id: TenantId| -> Option<(&Pool, PolicyKind)> {
-        let (pool, (policy, _)) = tenants.pool(id).zip(tenants.terms(id))?;
-        (pool.budget() != u64::MAX && PolicyKind::ALL.contains(&policy)).then_some((pool, policy))
+/// Gives shadow caches to the tenants that have a budget and a policy that may evict any key, and removes the caches of all
+/// other tenants. If too many tenants qualify, those that use at least 90 % of their budget take priority.
+fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &Table) {
+    let eligible = |id: TenantId| {
+        table.tenants.get(&id).filter(|tenant| {
+            tenant.primary_pool.budget() != u64::MAX && PolicyKind::ALL.contains(&tenant.policy)
+        })
     };
-    watched.retain(|id, of| worth_it(*id).is_some_and(|(_, policy)| policy == of.shadows.policy()));
-    for id in tenants.ids() {
-        let Some((pool, policy)) = worth_it(id).filter(|_| !watched.contains_key(&id)) else { continue };
-        let has_room =
-            |id: &TenantId| worth_it(*id).is_some_and(|(pool, _)| pool.used() < pool.budget() / 10 * 9);
-        if watched.len() == MOST
-            && !has_room(&id)
-            && let Some(other) = watched.keys().copied().find(has_room)
+    let has_free_memory = |id: &TenantId| {
+        let pool = eligible(*id).map(|tenant| &tenant.primary_pool);
+        pool.is_some_and(|pool| pool.used() < pool.budget() / 10 * 9)
+    };
+    // A tenant whose policy has changed loses its caches here and gets new ones below.
+    shadows
+        .retain(|id, existing| eligible(*id).is_some_and(|tenant| tenant.policy == existing.caches.policy()));
+    for id in table.ids() {
+        let Some(tenant) = eligible(id).filter(|_| !shadows.contains_key(&id)) else { continue };
+        if shadows.len() == MAX_SHADOWED_TENANTS
+            && !has_free_memory(&id)
+            && let Some(displaced) = shadows.keys().copied().find(has_free_memory)
         {
-            watched.remove(&other);
+            shadows.remove(&displaced);
         }
-        if watched.len() < MOST {
-            watched.insert(id, Of { shadows: Shadows::new(policy, pool), models: Arc::default() });
+        if shadows.len() < MAX_SHADOWED_TENANTS {
+            let caches = Shadows::new(tenant.policy, &tenant.primary_pool);
+            shadows.insert(id, TenantShadows { caches, models: Arc::default() });
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The tenants of this node at one moment, and how the node's memory is divided between them.
+//! A snapshot of this node's tenants, and the rule that divides the node's memory between them.
 
-use super::{models::Models, share::Share};
+use super::{budget_split::BudgetSplit, models::Models};
 use predis_policy::{PolicyKind, Pool};
 use predis_types::TenantId;
 use std::{
@@ -11,184 +11,191 @@ use std::{
     },
 };
 
-/// All of a part, in thousandths.
-pub(super) const WHOLE: u32 = 1_000;
+/// 100 %, in thousandths.
+pub(super) const FULL_PERMILLE: u32 = 1_000;
 
-/// No budget, as a pool writes it.
-pub(super) const UNBOUNDED: u64 = u64::MAX;
+/// The budget of a pool that has no limit.
+pub(super) const UNLIMITED: u64 = u64::MAX;
 
+/// The settings and pools of one tenant on this node.
 #[derive(Clone)]
 pub(super) struct Tenant {
-    /// The eviction policy, and the fallback policy that currently replaces it, if any.
+    /// The configured eviction policy.
     pub(super) policy: PolicyKind,
-    pub(super) stand_in: Option<PolicyKind>,
-    /// By which models, if that learns.
+    /// The fallback policy that currently replaces the `learned` policy, if any.
+    pub(super) fallback: Option<PolicyKind>,
+    /// The models that the `learned` policy uses.
     pub(super) models: Arc<Models>,
-    /// What it has where this node is the primary.
-    pub(super) pool: Arc<Pool>,
-    /// What it has in copies for other primaries: only those evict from them.
-    pub(super) replicas: Arc<Pool>,
-    /// Whether its replies wait until what they saw is committed.
+    /// The pool for the tenant's keys in partitions of which this node is the primary.
+    pub(super) primary_pool: Arc<Pool>,
+    /// The pool for the tenant's keys in all other partitions. Only their primaries decide to evict those keys.
+    pub(super) replica_pool: Arc<Pool>,
+    /// Whether the tenant's replies wait until every write that they observed is committed.
     pub(super) quorum: bool,
-    /// The most that its primaries may use, in thousandths of `total_bytes`, because their replicas elsewhere are full.
-    pub(super) room: u32,
-    /// Its budget on this node, for primaries and replicas together.
+    /// The most that the primaries may use, in thousandths of `total_bytes`. It is lowered while their replicas on other
+    /// nodes are short of memory.
+    pub(super) primary_cap: u32,
+    /// The tenant's budget on this node, for primaries and replicas together.
     pub(super) total_bytes: u64,
-    /// The primaries' part of that by the number of partitions.
+    /// The primaries' fair share of `total_bytes`, in proportion to the number of partitions.
     pub(super) fair_bytes: u64,
-    /// When a write last caused an eviction, in microseconds; 0: never.
-    pub(super) evicted_us: Arc<AtomicU64>,
-    /// What it was promised; `None`: it shares what the node has left.
+    /// When a write last caused an eviction, in microseconds rounded up to the next second, or 0 if none has.
+    pub(super) last_eviction_us: Arc<AtomicU64>,
+    /// The configured budget, or `None` if the tenant shares the node's remaining memory.
     pub(super) memory_bytes: Option<u64>,
 }
 
 impl Tenant {
-    /// `None` if it has no budget.
-    pub(super) fn share(&self) -> Option<Share> {
-        (self.total_bytes != UNBOUNDED).then(|| Share {
+    /// Returns how the tenant's budget is currently used, or `None` if the budget is unlimited.
+    pub(super) fn budget_split(&self) -> Option<BudgetSplit> {
+        (self.total_bytes != UNLIMITED).then(|| BudgetSplit {
             total: self.total_bytes,
             fair: self.fair_bytes,
-            primaries: self.pool.used(),
-            replicas: self.replicas.used(),
+            primaries: self.primary_pool.used(),
+            replicas: self.replica_pool.used(),
         })
     }
 
-    /// Sets the primaries' limit by what is in use now.
+    /// Recomputes the limit of the primary pool from the current usage and the cap.
     pub(super) fn rebalance(&self) {
-        let Some(share) = self.share() else { return self.pool.set_budget(UNBOUNDED) };
-        let limit = share.primary_limit(self.pool.budget(), self.policy != PolicyKind::Noeviction);
-        self.pool.set_budget(limit.min(part_of(share.total, self.room, WHOLE)));
+        let Some(split) = self.budget_split() else { return self.primary_pool.set_budget(UNLIMITED) };
+        let limit = split.primary_limit(self.primary_pool.budget(), self.policy != PolicyKind::Noeviction);
+        self.primary_pool.set_budget(limit.min(fraction_of(split.total, self.primary_cap, FULL_PERMILLE)));
     }
 }
 
-/// The tenants at one moment.
+/// The number of partitions that this node stores.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PartitionCounts {
+    /// The partitions of which this node is the primary.
+    pub(crate) primaries: u32,
+    /// All partitions that this node stores, as the primary or as a replica.
+    pub(crate) total: u32,
+}
+
+/// A snapshot of this node's tenants. Successive snapshots share the pools, so memory usage is always current.
 #[derive(Clone, Default)]
+#[deprecated = "TenantTable"]
 pub(crate) struct Table {
+    /// The memory limit for all shards together, in bytes, or `None` if there is no limit.
     pub(super) node_bytes: Option<u64>,
-    /// How many partitions this node is the primary of, and how many it has a copy of.
-    pub(super) led: u32,
-    pub(super) held: u32,
+    pub(super) partition_counts: PartitionCounts,
     pub(super) tenants: BTreeMap<TenantId, Tenant>,
 }
 
 impl Table {
-    /// The tenant's pool; `None`: there is no such tenant here.
+    /// Returns the tenant's primary pool, or `None` if the tenant does not exist.
     pub(crate) fn pool(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
-        self.tenants.get(&tenant).map(|tenant| &tenant.pool)
+        self.tenants.get(&tenant).map(|tenant| &tenant.primary_pool)
     }
 
-    /// The models that decide for a tenant, if it learns.
+    /// Returns the tenant's replica pool, or `None` if the tenant does not exist.
+    pub(super) fn replica_pool(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
+        self.tenants.get(&tenant).map(|tenant| &tenant.replica_pool)
+    }
+
+    /// Returns the models that the tenant uses if its policy is `learned`, or `None` if the tenant does not exist.
     pub(super) fn models(&self, tenant: TenantId) -> Option<&Arc<Models>> {
         self.tenants.get(&tenant).map(|tenant| &tenant.models)
     }
 
-    /// The policy that the tenant has, and who stands in for it.
-    pub(super) fn terms(&self, tenant: TenantId) -> Option<(PolicyKind, Option<PolicyKind>)> {
-        self.tenants.get(&tenant).map(|tenant| (tenant.policy, tenant.stand_in))
-    }
-
-    /// The tenant's pool for copies of what other nodes are the primaries of.
-    pub(crate) fn replicas(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
-        self.tenants.get(&tenant).map(|tenant| &tenant.replicas)
-    }
-
-    /// Whether the tenant's replies wait until what they saw is committed.
+    /// Returns true if the tenant's replies wait until every write that they observed is committed.
     pub(crate) fn is_quorum(&self, tenant: TenantId) -> bool {
         self.tenants.get(&tenant).is_some_and(|tenant| tenant.quorum)
     }
 
-    /// How full the tenant's part for copies is, in thousandths, a hundred times too full at most.
-    pub(crate) fn copies_full(&self, tenant: TenantId) -> u32 {
-        let Some(share) = self.share(tenant) else { return 0 };
-        let full = u128::from(share.replicas) * 1_000 / u128::from(share.replica_limit().max(1));
-        u32::try_from(full).unwrap_or(u32::MAX).min(100_000)
+    /// Returns the memory that the tenant's replicas use, in thousandths of their limit and capped at 100 times the limit.
+    /// Returns 0 if the budget is unlimited.
+    pub(super) fn replica_utilization(&self, tenant: TenantId) -> u32 {
+        let Some(split) = self.budget_split(tenant) else { return 0 };
+        let utilization = u128::from(split.replicas) * 1_000 / u128::from(split.replica_limit().max(1));
+        u32::try_from(utilization).unwrap_or(u32::MAX).min(100_000)
     }
 
-    /// How the tenant's budget is used; `None` if it has none.
-    pub(super) fn share(&self, tenant: TenantId) -> Option<Share> {
-        self.tenants.get(&tenant)?.share()
+    /// Returns how the tenant's budget is currently used, or `None` if the budget is unlimited or the tenant does not exist.
+    pub(super) fn budget_split(&self, tenant: TenantId) -> Option<BudgetSplit> {
+        self.tenants.get(&tenant)?.budget_split()
     }
 
-    /// When a write of the tenant last caused an eviction, in microseconds; 0: never.
-    pub(super) fn evicted_us(&self, tenant: TenantId) -> u64 {
-        self.tenants.get(&tenant).map_or(0, |tenant| tenant.evicted_us.load(Relaxed))
+    /// Returns when one of the tenant's writes last caused an eviction, in microseconds, or 0 if none has.
+    pub(super) fn last_eviction_us(&self, tenant: TenantId) -> u64 {
+        self.tenants.get(&tenant).map_or(0, |tenant| tenant.last_eviction_us.load(Relaxed))
     }
 
-    /// Notes that a write of the tenant causes an eviction now.
-    pub(super) fn note_eviction(&self, tenant: TenantId, now_us: u64) {
-        // Most writes to a full cache come here, so the word is written only once a second.
-        if let Some(Tenant { evicted_us, .. }) = self.tenants.get(&tenant)
-            && evicted_us.load(Relaxed) / 1_000_000 <= now_us / 1_000_000
+    /// Records that one of the tenant's writes is causing an eviction.
+    pub(super) fn record_eviction(&self, tenant: TenantId, now_us: u64) {
+        // Most writes to a full cache reach this point. Rounding the time up to the next second means that the shared atomic
+        // is written only once a second.
+        if let Some(Tenant { last_eviction_us, .. }) = self.tenants.get(&tenant)
+            && last_eviction_us.load(Relaxed) / 1_000_000 <= now_us / 1_000_000
         {
-            evicted_us.store((now_us / 1_000_000 + 1) * 1_000_000, Relaxed);
+            last_eviction_us.store((now_us / 1_000_000 + 1) * 1_000_000, Relaxed);
         }
     }
 
-    /// The tenant's budget and what it uses of it; `None`: there is no such tenant here.
-    pub(crate) fn budget(&self, tenant: TenantId) -> Option<Budget> {
-        let tenant @ Tenant { policy, pool, replicas, .. } = self.tenants.get(&tenant)?;
-        let bound = |bytes: u64| Some(bytes).filter(|bytes| *bytes != UNBOUNDED);
+    /// Returns the tenant's policy, limits and memory usage, or `None` if the tenant does not exist.
+    pub(super) fn budget(&self, tenant: TenantId) -> Option<Budget> {
+        let tenant = self.tenants.get(&tenant)?;
         Some(Budget {
-            policy: *policy,
-            limit_bytes: bound(pool.budget()),
-            used_bytes: pool.used(),
-            replica_bytes: replicas.used(),
-            replica_limit_bytes: tenant.share().map(Share::replica_limit),
+            policy: tenant.policy,
+            limit_bytes: Some(tenant.primary_pool.budget()).filter(|bytes| *bytes != UNLIMITED),
+            used_bytes: tenant.primary_pool.used(),
+            replica_bytes: tenant.replica_pool.used(),
+            replica_limit_bytes: tenant.budget_split().map(BudgetSplit::replica_limit),
         })
     }
 
-    /// All tenants, ascending.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = TenantId> + '_ {
+    /// Returns the IDs of all tenants, in ascending order.
+    pub(super) fn ids(&self) -> impl Iterator<Item = TenantId> + '_ {
         self.tenants.keys().copied()
     }
 
-    /// What the node's shards may take.
-    pub(crate) fn node_bytes(&self) -> Option<u64> {
-        self.node_bytes
-    }
-
-    /// Gives every tenant its budget. The node's bound holds whatever tenants were promised: promises that exceed it
-    /// together are cut in proportion, and tenants without one of their own have equal parts of what is left.
-    pub(super) fn share_out(&mut self) {
-        let promised: u128 = self.tenants.values().filter_map(|t| t.memory_bytes).map(u128::from).sum();
-        let sharing = self.tenants.values().filter(|tenant| tenant.memory_bytes.is_none()).count() as u64;
-        let (led, held) = (self.led, self.held);
+    /// Computes every tenant's budget. The node's limit always holds: if the configured budgets exceed it in total, they are
+    /// scaled down proportionally. Tenants without a configured budget get equal shares of the remainder.
+    pub(super) fn assign_budgets(&mut self) {
+        let configured_total: u128 =
+            self.tenants.values().filter_map(|tenant| tenant.memory_bytes).map(u128::from).sum();
+        let sharing_tenants =
+            self.tenants.values().filter(|tenant| tenant.memory_bytes.is_none()).count() as u64;
+        let PartitionCounts { primaries, total } = self.partition_counts;
         for tenant in self.tenants.values_mut() {
             let budget = match (self.node_bytes, tenant.memory_bytes) {
-                (None, own) => own.unwrap_or(UNBOUNDED),
+                (None, configured) => configured.unwrap_or(UNLIMITED),
                 (Some(node_bytes), None) => {
-                    let left = u128::from(node_bytes).saturating_sub(promised);
-                    u64::try_from(left).unwrap_or(node_bytes).checked_div(sharing).unwrap_or(0)
+                    let remainder = u128::from(node_bytes).saturating_sub(configured_total);
+                    u64::try_from(remainder).unwrap_or(node_bytes).checked_div(sharing_tenants).unwrap_or(0)
                 }
-                (Some(node_bytes), Some(bytes)) if promised <= u128::from(node_bytes) => bytes,
+                (Some(node_bytes), Some(bytes)) if configured_total <= u128::from(node_bytes) => bytes,
                 (Some(node_bytes), Some(bytes)) => {
-                    let cut = u128::from(bytes) * u128::from(node_bytes) / promised;
-                    u64::try_from(cut).unwrap_or(bytes)
+                    let scaled = u128::from(bytes) * u128::from(node_bytes) / configured_total;
+                    u64::try_from(scaled).unwrap_or(bytes)
                 }
             };
             tenant.total_bytes = budget;
-            tenant.fair_bytes = if led == held { budget } else { part_of(budget, led, held) };
+            tenant.fair_bytes =
+                if primaries == total { budget } else { fraction_of(budget, primaries, total) };
         }
     }
 }
 
-/// So much of a budget as `some` are of `all`.
-fn part_of(budget: u64, some: u32, all: u32) -> u64 {
-    let part = u128::from(budget) * u128::from(some) / u128::from(all.max(1));
-    u64::try_from(part).unwrap_or(budget).min(budget)
+/// Returns `budget * numerator / denominator`, but no more than `budget`.
+fn fraction_of(budget: u64, numerator: u32, denominator: u32) -> u64 {
+    let fraction = u128::from(budget) * u128::from(numerator) / u128::from(denominator.max(1));
+    u64::try_from(fraction).unwrap_or(budget).min(budget)
 }
 
-/// A tenant's budget and what it uses of it.
+/// A tenant's eviction policy, memory limits and memory usage on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// The policy that it has, whoever stands in for that.
+    /// The configured eviction policy, even while a fallback policy replaces it.
     pub policy: PolicyKind,
-    /// The most its keys may take on this node, in bytes; `None`: no bound.
+    /// The most memory that the tenant's keys in this node's primaries may use, in bytes, or `None` if there is no limit.
     pub limit_bytes: Option<u64>,
-    /// What they take now, in bytes.
+    /// The memory that the tenant's keys in this node's primaries use, in bytes.
     pub used_bytes: u64,
-    /// What copies for other primaries take, in bytes; not within the limit, which is smaller for it.
+    /// The memory that the tenant's keys in this node's replicas use, in bytes. It is not part of `used_bytes`, but it
+    /// reduces `limit_bytes`.
     pub replica_bytes: u64,
-    /// What they should take at most; `None`: no bound.
+    /// The target maximum for `replica_bytes`, or `None` if there is no limit.
     pub replica_limit_bytes: Option<u64>,
 }

@@ -1,11 +1,12 @@
-//! Which tenants there are on this node, each with its budget and policy: a pool over all partitions.
+//! The registry of this node's tenants, each with its budget, eviction policy and pools.
 //!
-//! Read without a lock; changed by one caller at a time. Does not know partitions or keys.
+//! Readers load an immutable table without locking. Writers take turns, and publish a modified copy of the table. The
+//! registry never touches partitions or keys.
 
 use super::{
+    budget_split::BudgetSplit,
     models::Models,
-    share::Share,
-    table::{Table, Tenant, WHOLE},
+    table::{FULL_PERMILLE, PartitionCounts, Table, Tenant},
 };
 use arc_swap::{ArcSwap, Guard};
 use predis_policy::{PolicyKind, Pool};
@@ -18,249 +19,295 @@ use std::sync::{
     },
 };
 
-/// What setting a tenant changed.
+/// The result of [`TenantRegistry::upsert`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Put {
+pub(super) enum TenantChange {
+    /// The tenant already had these settings.
     Unchanged,
-    /// Budgets, its own and perhaps those of others.
-    Budget,
-    /// It has a new pool, which every partition has to take up.
-    Pool,
+    /// The tenant's budget or quorum setting changed. Other tenants' budgets may have changed as a result.
+    Settings,
+    /// The tenant is new or has a new policy, so it has new pools to which every partition must migrate its keys.
+    NewPools,
 }
 
-/// All tenants.
-pub(crate) struct Tenants {
-    partitions: usize,
+/// The input from which the next cap on a tenant's primaries is computed. Both values are thousandths of the tenant's
+/// budget.
+#[derive(Clone, Copy)]
+pub(super) struct PrimaryUsage {
+    /// The current cap.
+    pub(super) cap: u32,
+    /// The memory that the primaries use.
+    pub(super) used: u32,
+}
+
+/// The tenants of this node.
+pub(crate) struct TenantRegistry {
+    partition_count: usize,
     table: ArcSwap<Table>,
-    /// How often the table was changed.
+    /// The number of times that the table has been replaced.
     version: AtomicU64,
-    changing: Mutex<()>,
-    /// Held while limits are computed, and while keys move between pools, when the pools' sums are not to be trusted.
-    balancing: Mutex<()>,
+    /// Serializes writers; see [`TenantRegistry::lock_for_update`].
+    update_lock: Mutex<()>,
+    /// Held while limits are computed and while keys move between pools, because the pools' totals are unreliable during a
+    /// move.
+    rebalance_lock: Mutex<()>,
 }
 
-impl Tenants {
-    /// None yet.
-    pub(crate) fn new(partitions: usize, node_bytes: Option<u64>) -> Tenants {
+impl TenantRegistry {
+    /// Creates a registry without tenants. `node_bytes` is the node's memory limit, where `None` means unlimited.
+    pub(super) fn new(partition_count: usize, node_bytes: Option<u64>) -> TenantRegistry {
         let table = Table { node_bytes, ..Table::default() };
-        Tenants {
-            partitions,
+        TenantRegistry {
+            partition_count,
             table: ArcSwap::from_pointee(table),
             version: AtomicU64::new(0),
-            changing: Mutex::new(()),
-            balancing: Mutex::new(()),
+            update_lock: Mutex::new(()),
+            rebalance_lock: Mutex::new(()),
         }
     }
 
-    /// As they are now.
+    /// Returns the current table.
     pub(crate) fn load(&self) -> Guard<Arc<Table>> {
         self.table.load()
     }
 
-    /// Grows with every change: whoever read this before the table may keep that until it has grown.
+    /// Returns a counter that increases with every change. A caller that reads the version before loading the table may keep
+    /// using that table until the version changes.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Acquire)
     }
 
-    /// Loads a table anew, with its version, if tenants were changed since that version.
+    /// Reloads `table` and updates `version` if the tenants have changed since `version` was read.
     #[inline]
     pub(crate) fn refresh(&self, version: &mut u64, table: &mut Guard<Arc<Table>>) {
-        let now = self.version();
-        if *version != now {
-            (*version, *table) = (now, self.load());
+        let current = self.version();
+        if *version != current {
+            *version = current;
+            *table = self.load();
         }
     }
 
-    fn store(&self, table: Table) {
-        let _balancing = lock(&self.balancing);
+    /// Recomputes the limits of the primary pools, and makes `table` the current table.
+    fn publish(&self, table: Table) {
+        let _rebalance_guard = lock(&self.rebalance_lock);
         table.tenants.values().for_each(Tenant::rebalance);
         self.table.store(Arc::new(table));
         self.version.fetch_add(1, Release);
     }
 
-    /// Sets the primaries' limits by what is in use now, unless another thread is about to.
+    /// Recomputes the limits of the primary pools from the current usage. Does nothing if another thread is already doing so
+    /// or is moving keys between pools.
     pub(super) fn rebalance(&self) {
-        if let Ok(_balancing) = self.balancing.try_lock() {
+        if let Ok(_rebalance_guard) = self.rebalance_lock.try_lock() {
             self.load().tenants.values().for_each(Tenant::rebalance);
         }
     }
 
-    /// Runs `transfer`, which moves a partition's keys between pools. `promoted` are the bytes by tenant that primaries gain.
-    /// Their limits rise first, so that a concurrent write does not evict for keys that were here all along.
-    pub(super) fn transfer<T>(&self, promoted: &[(TenantId, u64)], transfer: impl FnOnce(&Table) -> T) -> T {
-        let (_balancing, table) = (lock(&self.balancing), self.load());
-        for (pool, bytes) in
-            promoted.iter().filter_map(|(tenant, bytes)| Some((table.pool(*tenant)?, *bytes)))
-        {
-            pool.set_budget(pool.budget().saturating_add(bytes));
+    /// Runs `move_keys`, which moves a partition's keys between pools, while no limits are being computed.
+    ///
+    /// `promoted_bytes` is the memory that each tenant's primary pool gains. The pools' limits are raised by that much
+    /// first, so that a concurrent write does not evict because of keys that were on this node all along.
+    pub(super) fn transfer<T>(
+        &self,
+        promoted_bytes: &[(TenantId, u64)],
+        move_keys: impl FnOnce(&Table) -> T,
+    ) -> T {
+        let _rebalance_guard = lock(&self.rebalance_lock);
+        let table = self.load();
+        for &(tenant, bytes) in promoted_bytes {
+            if let Some(pool) = table.pool(tenant) {
+                pool.set_budget(pool.budget().saturating_add(bytes));
+            }
         }
-        transfer(&table)
+        move_keys(&table)
     }
 
-    /// To be held by whoever changes them, until the change has reached the partitions.
-    pub(crate) fn change(&self) -> MutexGuard<'_, ()> {
-        lock(&self.changing)
+    /// Locks out other writers. Hold the guard while changing the registry, and until the change has reached the partitions.
+    pub(super) fn lock_for_update(&self) -> MutexGuard<'_, ()> {
+        lock(&self.update_lock)
     }
 
-    /// Adds a tenant or changes it.
-    pub(crate) fn put(&self, id: TenantId, kind: PolicyKind, memory_bytes: Option<u64>, quorum: bool) -> Put {
-        let is_same = |tenant: &Tenant| {
-            (tenant.policy, tenant.memory_bytes, tenant.quorum) == (kind, memory_bytes, quorum)
+    /// Adds a tenant or updates its settings, and recomputes all budgets.
+    pub(super) fn upsert(
+        &self,
+        id: TenantId,
+        policy: PolicyKind,
+        memory_bytes: Option<u64>,
+        quorum: bool,
+    ) -> TenantChange {
+        let is_unchanged = |tenant: &Tenant| {
+            tenant.policy == policy && tenant.memory_bytes == memory_bytes && tenant.quorum == quorum
         };
-        if self.load().tenants.get(&id).is_some_and(is_same) {
-            return Put::Unchanged;
+        if self.load().tenants.get(&id).is_some_and(is_unchanged) {
+            return TenantChange::Unchanged;
         }
         let mut table = Table::clone(&self.load());
-        let before = table.tenants.get(&id);
-        let kept = before.filter(|tenant| tenant.policy == kind);
-        let put = if kept.is_some() { Put::Budget } else { Put::Pool };
-        let room = before.map_or(WHOLE, |tenant| tenant.room);
-        let (pool, replicas) = kept.map_or_else(
-            || self.pools(kind, before),
-            |tenant| (tenant.pool.clone(), tenant.replicas.clone()),
+        let previous = table.tenants.get(&id);
+        // The pools and the fallback policy carry over only if the policy stays the same.
+        let same_policy = previous.filter(|tenant| tenant.policy == policy);
+        let change = if same_policy.is_some() { TenantChange::Settings } else { TenantChange::NewPools };
+        let TenantPools { primary, replica } = same_policy.map_or_else(
+            || self.new_pools(policy, previous),
+            |tenant| TenantPools {
+                primary: tenant.primary_pool.clone(),
+                replica: tenant.replica_pool.clone(),
+            },
         );
         let tenant = Tenant {
-            policy: kind,
-            stand_in: kept.and_then(|tenant| tenant.stand_in),
-            models: before.map(|tenant| tenant.models.clone()).unwrap_or_default(),
-            pool,
-            replicas,
+            policy,
+            fallback: same_policy.and_then(|tenant| tenant.fallback),
+            models: previous.map(|tenant| tenant.models.clone()).unwrap_or_default(),
+            primary_pool: primary,
+            replica_pool: replica,
             quorum,
-            room,
+            primary_cap: previous.map_or(FULL_PERMILLE, |tenant| tenant.primary_cap),
+            // `assign_budgets` computes these two below.
             total_bytes: 0,
             fair_bytes: 0,
-            evicted_us: before.map(|tenant| tenant.evicted_us.clone()).unwrap_or_default(),
+            last_eviction_us: previous.map(|tenant| tenant.last_eviction_us.clone()).unwrap_or_default(),
             memory_bytes,
         };
-        if put == Put::Pool {
-            Models::default().become_in(&tenant.models, &tenant.pool);
+        if change == TenantChange::NewPools {
+            Models::default().transition_to(&tenant.models, &tenant.primary_pool);
         }
         table.tenants.insert(id, tenant);
-        table.share_out();
-        self.store(table);
-        put
+        table.assign_budgets();
+        self.publish(table);
+        change
     }
 
-    /// Empty pools for a policy. They count the keys of the pools that they replace until those have moved over.
-    fn pools(&self, kind: PolicyKind, before: Option<&Tenant>) -> (Arc<Pool>, Arc<Pool>) {
-        let (primaries, replicas) = before
-            .map(|tenant| (Arc::downgrade(&tenant.pool), Arc::downgrade(&tenant.replicas)))
-            .unwrap_or_default();
-        let limit = before.map_or(0, |tenant| tenant.pool.budget());
-        let pool = Pool::new(kind, self.partitions, limit).replacing(primaries);
-        let replicas = pool.for_copies().replacing(replicas);
-        (Arc::new(pool), Arc::new(replicas))
+    /// Creates empty pools for a policy. Their usage includes the keys in the `previous` pools until those keys have
+    /// migrated.
+    fn new_pools(&self, policy: PolicyKind, previous: Option<&Tenant>) -> TenantPools {
+        let old_primary = previous.map(|tenant| Arc::downgrade(&tenant.primary_pool)).unwrap_or_default();
+        let old_replica = previous.map(|tenant| Arc::downgrade(&tenant.replica_pool)).unwrap_or_default();
+        let limit = previous.map_or(0, |tenant| tenant.primary_pool.budget());
+        let primary = Pool::new(policy, self.partition_count, limit).replacing(old_primary);
+        let replica = primary.for_copies().replacing(old_replica);
+        TenantPools { primary: Arc::new(primary), replica: Arc::new(replica) }
     }
 
-    /// Has another policy stand in for the one that a tenant has, or nobody any more; whether that is new.
-    pub(super) fn set_stand_in(&self, id: TenantId, stand_in: Option<PolicyKind>) -> bool {
+    /// Sets the fallback policy of a tenant whose policy is `learned`; `None` clears it. Returns true if it changed, in
+    /// which case the tenant has new pools.
+    pub(super) fn set_fallback(&self, id: TenantId, fallback: Option<PolicyKind>) -> bool {
         let mut table = Table::clone(&self.load());
         let Some(tenant) = table
             .tenants
             .get_mut(&id)
-            .filter(|tenant| tenant.policy == PolicyKind::Learned && tenant.stand_in != stand_in)
+            .filter(|tenant| tenant.policy == PolicyKind::Learned && tenant.fallback != fallback)
         else {
             return false;
         };
-        tenant.stand_in = stand_in;
-        (tenant.pool, tenant.replicas) = self.pools(stand_in.unwrap_or(tenant.policy), Some(tenant));
-        Models::default().become_in(&tenant.models, &tenant.pool);
-        table.share_out();
-        self.store(table);
+        tenant.fallback = fallback;
+        let pools = self.new_pools(fallback.unwrap_or(tenant.policy), Some(tenant));
+        tenant.primary_pool = pools.primary;
+        tenant.replica_pool = pools.replica;
+        Models::default().transition_to(&tenant.models, &tenant.primary_pool);
+        table.assign_budgets();
+        self.publish(table);
         true
     }
 
-    /// Has other models decide for a tenant. Costs nothing when they are the same.
+    /// Sets a tenant's models. The call is cheap if they are unchanged.
     pub(super) fn set_models(&self, id: TenantId, models: Models) {
-        if self.load().models(id).is_none_or(|now| **now == models) {
+        if self.load().models(id).is_none_or(|current| **current == models) {
             return;
         }
         let mut table = Table::clone(&self.load());
         let Some(tenant) = table.tenants.get_mut(&id) else { return };
-        tenant.models.become_in(&models, &tenant.pool);
+        tenant.models.transition_to(&models, &tenant.primary_pool);
         tenant.models = Arc::new(models);
-        self.store(table);
+        self.publish(table);
     }
 
-    /// Takes a tenant out; whether it was there.
-    pub(crate) fn remove(&self, id: TenantId) -> bool {
+    /// Removes a tenant and recomputes the budgets of the others. Returns true if the tenant existed.
+    pub(super) fn remove(&self, id: TenantId) -> bool {
         let mut table = Table::clone(&self.load());
-        let was_there = table.tenants.remove(&id).is_some();
-        table.share_out();
-        self.store(table);
-        was_there
+        let existed = table.tenants.remove(&id).is_some();
+        table.assign_budgets();
+        self.publish(table);
+        existed
     }
 
-    /// Takes note of how many partitions this node is the primary of, of those that it has a copy of; whether that
-    /// is new.
-    pub(crate) fn set_copies(&self, led: u32, held: u32) -> bool {
+    /// Records how many partitions this node stores, and recomputes the budgets. Returns true if the counts changed.
+    pub(super) fn set_partition_counts(&self, counts: PartitionCounts) -> bool {
         let mut table = Table::clone(&self.load());
-        let changed = (table.led, table.held) != (led, held);
+        let changed = table.partition_counts != counts;
         if changed {
-            (table.led, table.held) = (led, held);
-            table.share_out();
-            self.store(table);
+            table.partition_counts = counts;
+            table.assign_budgets();
+            self.publish(table);
         }
         changed
     }
 
-    /// Changes the cap on each tenant's primaries. `next` gets the cap and what they use, and all three are in thousandths of
-    /// the tenant's budget.
-    pub(crate) fn set_rooms(&self, next: impl Fn(TenantId, u32, u32) -> u32) {
+    /// Sets the cap on each tenant's primaries to the result of `next_cap`, in thousandths of the tenant's budget. Tenants
+    /// with an unlimited budget are skipped.
+    pub(super) fn update_primary_caps(&self, next_cap: impl Fn(TenantId, PrimaryUsage) -> u32) {
         let mut table = Table::clone(&self.load());
         let mut changed = false;
         for (id, tenant) in &mut table.tenants {
-            let Some(Share { total, primaries, .. }) = tenant.share() else { continue };
-            let used = (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(WHOLE.into());
-            let room = next(*id, tenant.room, used as u32);
-            changed |= room != tenant.room;
-            tenant.room = room;
+            let Some(BudgetSplit { total, primaries, .. }) = tenant.budget_split() else { continue };
+            let used =
+                (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(FULL_PERMILLE.into());
+            let cap = next_cap(*id, PrimaryUsage { cap: tenant.primary_cap, used: used as u32 });
+            changed |= cap != tenant.primary_cap;
+            tenant.primary_cap = cap;
         }
         if changed {
-            self.store(table);
+            self.publish(table);
         }
     }
 
-    /// Changes what the node's shards may take, and with it the tenants' budgets.
-    pub(crate) fn set_node_bytes(&self, node_bytes: Option<u64>) {
+    /// Sets the node's memory limit, where `None` means unlimited, and recomputes all budgets.
+    pub(super) fn set_node_bytes(&self, node_bytes: Option<u64>) {
         let mut table = Table::clone(&self.load());
         table.node_bytes = node_bytes;
-        table.share_out();
-        self.store(table);
+        table.assign_budgets();
+        self.publish(table);
     }
+}
+
+/// The two pools of a tenant.
+struct TenantPools {
+    primary: Arc<Pool>,
+    replica: Arc<Pool>,
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::table::UNBOUNDED, *};
+    use super::{super::table::UNLIMITED, *};
 
-    fn budgets(tenants: &Tenants) -> Vec<u64> {
-        tenants.load().tenants.values().map(|tenant| tenant.pool.budget()).collect()
+    /// Returns the limits of the primary pools, ordered by tenant.
+    fn budgets(registry: &TenantRegistry) -> Vec<u64> {
+        registry.load().tenants.values().map(|tenant| tenant.primary_pool.budget()).collect()
     }
 
     #[test]
-    fn a_node_shares_out_what_it_has_and_no_more() {
-        let tenants = Tenants::new(4, Some(1_000));
-        let put = |id: u32, bytes| tenants.put(TenantId(id), PolicyKind::Lru, bytes, false);
-        put(0, None);
-        assert_eq!(budgets(&tenants), [1_000]);
-        put(1, None);
-        put(2, Some(400));
-        assert_eq!(budgets(&tenants), [300, 300, 400]);
-        // More is promised than there is: the promises are cut, and nothing is left to share.
-        put(3, Some(1_600));
-        assert_eq!(budgets(&tenants), [0, 0, 200, 800]);
-        tenants.remove(TenantId(3));
-        tenants.set_node_bytes(Some(2_000));
-        assert_eq!(budgets(&tenants), [800, 800, 400]);
-        // Three of four partitions here are replicas, which count by their bytes.
-        assert!(tenants.set_copies(1, 4) && !tenants.set_copies(1, 4));
-        assert_eq!(budgets(&tenants), [800, 800, 400]);
-        tenants.load().replicas(TenantId(1)).unwrap().hold(500);
-        tenants.rebalance();
-        assert_eq!(budgets(&tenants), [800, 300, 400]);
-        tenants.set_copies(4, 4);
-        tenants.set_node_bytes(None);
-        assert_eq!(budgets(&tenants), [UNBOUNDED, UNBOUNDED, 400]);
+    fn budgets_never_exceed_the_node_limit() {
+        let registry = TenantRegistry::new(4, Some(1_000));
+        let add = |id: u32, bytes| registry.upsert(TenantId(id), PolicyKind::Lru, bytes, false);
+        add(0, None);
+        assert_eq!(budgets(&registry), [1_000]);
+        add(1, None);
+        add(2, Some(400));
+        assert_eq!(budgets(&registry), [300, 300, 400]);
+        // The configured budgets exceed the limit, so they are scaled down and nothing is left for the other tenants.
+        add(3, Some(1_600));
+        assert_eq!(budgets(&registry), [0, 0, 200, 800]);
+        registry.remove(TenantId(3));
+        registry.set_node_bytes(Some(2_000));
+        assert_eq!(budgets(&registry), [800, 800, 400]);
+        // Three of the four partitions are replicas. They reduce the primaries' limit only by the bytes that they use.
+        let one_primary = PartitionCounts { primaries: 1, total: 4 };
+        assert!(registry.set_partition_counts(one_primary));
+        assert!(!registry.set_partition_counts(one_primary));
+        assert_eq!(budgets(&registry), [800, 800, 400]);
+        registry.load().replica_pool(TenantId(1)).unwrap().hold(500);
+        registry.rebalance();
+        assert_eq!(budgets(&registry), [800, 300, 400]);
+        registry.set_partition_counts(PartitionCounts { primaries: 4, total: 4 });
+        registry.set_node_bytes(None);
+        assert_eq!(budgets(&registry), [UNLIMITED, UNLIMITED, 400]);
     }
 }

@@ -1,12 +1,14 @@
-//! Which strings lie on the device when not all fit: those that their tenant's policy would keep longest.
+//! Decides which strings are stored in device memory when not all of them fit: those that their tenant's eviction policy
+//! would keep longest, called the warmest.
 //!
 //! ```text
-//! a sample of several partitions --> warmest first: onto the device --no room--> as many bytes of the coldest: to the host
+//! sample several partitions --> promote the warmest to the device --device full--> demote as many bytes of the coldest
 //! ```
-//! Keys are spread by hash, so every sample looks like the whole. Policies cannot be compared, so tenants meet by where a
-//! string stands among its tenant's. Copies for other primaries give way first.
+//! Keys are distributed by hash, so every sample is representative. The scores of different policies are not comparable, so
+//! strings are compared by their percentile within their own tenant. Strings in replicas rank below all strings in
+//! primaries.
 
-use super::tenancy::Memory;
+use super::Memory;
 use bytes::Bytes;
 use predis_shard::{Context, Met, Shard};
 use predis_types::{PartitionId, TenantId, lock};
@@ -18,177 +20,240 @@ use std::{
     },
 };
 
-/// How many strings a step compares, about; how many keys of a keyspace, and how many partitions, it looks at for that.
-const SAMPLE: usize = 1024;
-const KEYS: usize = 64;
-const PARTITIONS: usize = 256;
+/// The approximate number of strings that one sweep compares.
+const SAMPLE_SIZE: usize = 1024;
 
-/// How many bytes a step moves in either direction, about.
-const STEP_BYTES: usize = 4 << 20;
+/// The approximate number of keys that one sweep visits per tenant and partition.
+const KEYS_PER_KEYSPACE: usize = 64;
 
-/// So many of those who found no room wait for so many steps: the room may be another sample's.
-const WAITING: usize = 256;
-const STEPS: u32 = 16;
+/// The maximum number of partitions that one sweep samples.
+const MAX_SAMPLED_PARTITIONS: usize = 256;
 
-/// Whether one standing is clearly below another, so that equals do not change places for ever: a third more stand above it.
-fn is_colder(one: f64, other: f64) -> bool {
-    1.0 - one > (1.0 - other) * 1.3 + 0.01
+/// The approximate number of bytes that one sweep moves in each direction.
+const BYTES_PER_SWEEP: usize = 4 << 20;
+
+/// The maximum number of strings that did not fit and are carried over to the next sweep, whose sample may contain colder
+/// strings to displace.
+const MAX_WAITING: usize = 256;
+
+/// The maximum number of sweeps for which a string is carried over.
+const MAX_WAITING_SWEEPS: u32 = 16;
+
+/// The percentile of a string in a replica. It is below that of every string in a primary.
+const REPLICA_PERCENTILE: f64 = -1.0;
+
+/// Returns true if `percentile` is clearly colder than `other`, which means that about a third more strings rank above it.
+/// The margin keeps similar strings from swapping places forever.
+fn is_clearly_colder(percentile: f64, other: f64) -> bool {
+    1.0 - percentile > (1.0 - other) * 1.3 + 0.01
 }
 
-/// Moves strings between the device and the host.
+/// Moves strings between device memory and host memory.
 pub struct Tiers {
     memory: Arc<Memory>,
-    /// The partition that is swept next.
-    hand: AtomicUsize,
+    /// The index of the next partition to sample, modulo the partition count.
+    next_partition: AtomicUsize,
+    /// The strings that did not fit on the device in the last sweep, warmest first.
     waiting: Mutex<Vec<Candidate>>,
-    /// Strings that went to the device after they were written.
+    /// The number of strings that sweeps have moved from the host to the device.
     pub promotions: AtomicU64,
-    /// Strings that gave way.
+    /// The number of strings that sweeps have moved from the device to the host.
     pub demotions: AtomicU64,
 }
 
+/// Identifies one tenant's keys in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyspaceId {
+    partition: PartitionId,
+    tenant: TenantId,
+}
+
+/// A sampled string that may be promoted or demoted.
 struct Candidate {
-    keyspace: (PartitionId, TenantId),
-    is_served: bool,
-    /// The share of its tenant's sample that is colder; -1 for a copy's.
-    standing: f64,
-    met: Met,
-    /// For how many steps it has waited.
-    steps: u32,
+    keyspace: KeyspaceId,
+    /// Whether this node is the primary of the string's partition.
+    is_primary: bool,
+    /// The fraction of the tenant's sampled strings that are colder, or [`REPLICA_PERCENTILE`].
+    percentile: f64,
+    string: Met,
+    /// The number of sweeps for which the string has been carried over.
+    sweeps_waited: u32,
 }
 
-/// Says where each stands.
-fn rank(sample: &mut [Candidate]) {
-    let pool = |one: &Candidate| (one.keyspace.1, one.is_served);
-    sample.sort_by_key(|one| (pool(one), one.met.warmth));
-    for tenant in sample.chunk_by_mut(|one, other| pool(one) == pool(other)).filter(|pool| pool[0].is_served)
-    {
-        let (mut colder, count) = (0, tenant.len() as f64);
-        for equals in tenant.chunk_by_mut(|one, other| one.met.warmth == other.met.warmth) {
-            let standing = (colder as f64 + equals.len() as f64 / 2.0) / count;
-            equals.iter_mut().for_each(|one| one.standing = standing);
-            colder += equals.len();
+/// Sets the percentile of each string in a primary, relative to the other such strings of its tenant. Reorders the sample.
+fn assign_percentiles(sample: &mut [Candidate]) {
+    let pool_of = |candidate: &Candidate| (candidate.keyspace.tenant, candidate.is_primary);
+    sample.sort_by_key(|candidate| (pool_of(candidate), candidate.string.warmth));
+    for group in sample.chunk_by_mut(|a, b| pool_of(a) == pool_of(b)).filter(|group| group[0].is_primary) {
+        let count = group.len() as f64;
+        let mut colder = 0;
+        // Equally warm strings share the midpoint of their range.
+        for ties in group.chunk_by_mut(|a, b| a.string.warmth == b.string.warmth) {
+            let percentile = (colder as f64 + ties.len() as f64 / 2.0) / count;
+            ties.iter_mut().for_each(|candidate| candidate.percentile = percentile);
+            colder += ties.len();
         }
     }
 }
 
-/// The residents that give way to those who wait; both are warmest first.
-fn displaced<'c>(waiting: &[Candidate], residents: &'c [Candidate]) -> &'c [Candidate] {
-    let (mut kept, mut wanted, mut freed) = (residents.len(), 0, 0);
-    for one in waiting {
-        wanted += one.met.value_bytes;
-        while freed < wanted && kept > 0 && is_colder(residents[kept - 1].standing, one.standing) {
+/// Returns the coldest strings `on_device` that should be demoted to free memory for the `waiting` strings. Both slices must
+/// be sorted warmest first.
+fn select_demotions<'c>(waiting: &[Candidate], on_device: &'c [Candidate]) -> &'c [Candidate] {
+    let mut kept = on_device.len();
+    let mut needed_bytes = 0;
+    let mut freed_bytes = 0;
+    for candidate in waiting {
+        needed_bytes += candidate.string.value_bytes;
+        while freed_bytes < needed_bytes
+            && kept > 0
+            && is_clearly_colder(on_device[kept - 1].percentile, candidate.percentile)
+        {
             kept -= 1;
-            freed += residents[kept].met.value_bytes;
+            freed_bytes += on_device[kept].string.value_bytes;
         }
     }
-    &residents[kept..]
+    &on_device[kept..]
 }
 
 impl Tiers {
+    /// Creates the tier manager. It does nothing on a node without a device.
     pub(crate) fn new(memory: Arc<Memory>) -> Tiers {
         Tiers {
             memory,
-            hand: AtomicUsize::new(0),
+            next_partition: AtomicUsize::new(0),
             waiting: Mutex::default(),
             promotions: AtomicU64::new(0),
             demotions: AtomicU64::new(0),
         }
     }
 
-    /// Does a bounded step, one partition locked at a time; whether it found free room to fill, so that the next should
-    /// follow soon.
+    /// Samples some strings and moves a bounded amount between the tiers, locking one partition at a time. Returns true if
+    /// the sweep found free device memory to fill, in which case the next sweep should follow soon.
     pub fn sweep(&self) -> bool {
         let partitions = &self.memory.partitions;
         let Some(device) = partitions.device() else { return false };
-        if !partitions
+        let may_have_misplaced_strings = partitions
             .all()
             .iter()
-            .filter_map(|one| one.lock_unless_busy())
-            .any(|one| one.replica.as_ref().is_some_and(|copy| copy.shard.is_unsettled()))
-        {
+            .filter_map(|partition| partition.lock_unless_busy())
+            .any(|locked| locked.replica.as_ref().is_some_and(|replica| replica.shard.is_unsettled()));
+        if !may_have_misplaced_strings {
             return false;
         }
         let mut sample = self.sample(device.is_fragmented());
-        rank(&mut sample);
-        let (mut waiting, mut seen) = (lock(&self.waiting), BTreeSet::new());
-        sample.extend(waiting.drain(..).take(WAITING).map(|one| Candidate { steps: one.steps + 1, ..one }));
-        sample.retain(|one| one.steps <= STEPS && seen.insert((one.keyspace, one.met.key.clone())));
-        sample.sort_by(|one, other| other.standing.total_cmp(&one.standing));
-        let (residents, on_host): (Vec<_>, Vec<_>) = sample.into_iter().partition(|one| one.met.is_resident);
+        assign_percentiles(&mut sample);
+
+        // Strings from earlier sweeps compete again. If one has been sampled again too, the new entry comes first and wins.
+        let mut waiting = lock(&self.waiting);
+        sample.extend(
+            waiting
+                .drain(..)
+                .take(MAX_WAITING)
+                .map(|candidate| Candidate { sweeps_waited: candidate.sweeps_waited + 1, ..candidate }),
+        );
+        let mut seen = BTreeSet::new();
+        sample.retain(|candidate| {
+            candidate.sweeps_waited <= MAX_WAITING_SWEEPS
+                && seen.insert((candidate.keyspace, candidate.string.key.clone()))
+        });
+        sample.sort_by(|a, b| b.percentile.total_cmp(&a.percentile));
+        let (on_device, on_host): (Vec<_>, Vec<_>) =
+            sample.into_iter().partition(|candidate| candidate.string.is_resident);
         let mut bytes = 0;
-        waiting.extend(on_host.into_iter().take_while(|one| {
-            bytes += one.met.value_bytes;
-            bytes <= STEP_BYTES
+        waiting.extend(on_host.into_iter().take_while(|candidate| {
+            bytes += candidate.string.value_bytes;
+            bytes <= BYTES_PER_SWEEP
         }));
+
+        // Free device memory is used first. Strings are demoted only for the candidates that still do not fit.
         device.reclaim();
         self.promote(&mut waiting);
         if waiting.is_empty() {
             return bytes > 0;
         }
-        self.demote(displaced(&waiting, &residents));
+        self.demote(select_demotions(&waiting, &on_device));
         device.reclaim();
         self.promote(&mut waiting);
         false
     }
 
-    fn sample(&self, compacts: bool) -> Vec<Candidate> {
-        let (all, mut sample) = (self.memory.partitions.all(), Vec::new());
-        for _ in 0..all.len().min(PARTITIONS) {
-            let partition = &all[self.hand.fetch_add(1, Relaxed) % all.len()];
-            let held = partition.lock_unless_busy().and_then(|guarded| {
-                guarded.replica.as_ref().map(|copy| (copy.pools.tenants(), copy.leading().is_some()))
+    /// Samples strings from the next partitions in round-robin order. If `compact` is true, the shards also relocate the
+    /// strings that they visit within the device, to reduce fragmentation.
+    fn sample(&self, compact: bool) -> Vec<Candidate> {
+        let partitions = self.memory.partitions.all();
+        let mut sample = Vec::new();
+        for _ in 0..partitions.len().min(MAX_SAMPLED_PARTITIONS) {
+            let partition = &partitions[self.next_partition.fetch_add(1, Relaxed) % partitions.len()];
+            let contents = partition.lock_unless_busy().and_then(|locked| {
+                locked.replica.as_ref().map(|replica| (replica.pools.tenants(), replica.leading().is_some()))
             });
-            let (tenants, is_served) = held.unwrap_or_default();
-            for keyspace in tenants.into_iter().map(|tenant| (partition.id, tenant)) {
-                let met = self.on(keyspace, |shard, cx| shard.sweep(cx, KEYS, compacts)).unwrap_or_default();
-                sample.extend(met.into_iter().map(|met| Candidate {
+            let (tenants, is_primary) = contents.unwrap_or_default();
+            for tenant in tenants {
+                let keyspace = KeyspaceId { partition: partition.id, tenant };
+                let strings = self
+                    .with_keyspace(keyspace, |shard, cx| shard.sweep(cx, KEYS_PER_KEYSPACE, compact))
+                    .unwrap_or_default();
+                sample.extend(strings.into_iter().map(|string| Candidate {
                     keyspace,
-                    is_served,
-                    standing: -1.0,
-                    steps: 0,
-                    met,
+                    is_primary,
+                    // `assign_percentiles` overwrites this for primaries.
+                    percentile: REPLICA_PERCENTILE,
+                    sweeps_waited: 0,
+                    string,
                 }));
             }
-            if sample.len() >= SAMPLE {
+            if sample.len() >= SAMPLE_SIZE {
                 break;
             }
         }
         sample
     }
 
-    /// Leaves those who find no room. Much colder ones than these take none: it may come to a page for them.
+    /// Moves the `waiting` strings to the device, warmest first, and leaves those that do not fit in the list.
+    ///
+    /// Once a string has not fit, clearly colder strings are not tried. The free memory that they would take may yet add up
+    /// to a page for the warmer string.
     fn promote(&self, waiting: &mut Vec<Candidate>) {
-        let mut refused = -1.0;
-        waiting.retain(|one| {
-            let promote = || self.on(one.keyspace, |shard, cx| shard.promote(cx, &one.met.key)) == Some(true);
-            let is_promoted = !is_colder(one.standing, refused) && promote();
+        // Nothing is colder than a string in a replica, so at first no candidate is skipped.
+        let mut warmest_rejected = REPLICA_PERCENTILE;
+        waiting.retain(|candidate| {
+            let try_promote = || {
+                self.with_keyspace(candidate.keyspace, |shard, cx| shard.promote(cx, &candidate.string.key))
+                    == Some(true)
+            };
+            let is_promoted = !is_clearly_colder(candidate.percentile, warmest_rejected) && try_promote();
             if is_promoted {
                 self.promotions.fetch_add(1, Relaxed);
             } else {
-                refused = refused.max(one.standing);
+                warmest_rejected = warmest_rejected.max(candidate.percentile);
             }
             !is_promoted
         });
     }
 
-    fn demote(&self, residents: &[Candidate]) {
-        let mut keys: BTreeMap<_, Vec<Bytes>> = BTreeMap::new();
-        residents.iter().for_each(|one| keys.entry(one.keyspace).or_default().push(one.met.key.clone()));
-        for (keyspace, keys) in keys {
-            self.on(keyspace, |shard, cx| shard.demote(cx, &keys));
+    /// Moves strings from the device to the host, in one device batch per keyspace.
+    fn demote(&self, candidates: &[Candidate]) {
+        let mut keys_by_keyspace: BTreeMap<KeyspaceId, Vec<Bytes>> = BTreeMap::new();
+        for candidate in candidates {
+            keys_by_keyspace.entry(candidate.keyspace).or_default().push(candidate.string.key.clone());
         }
-        self.demotions.fetch_add(residents.len() as u64, Relaxed);
+        for (keyspace, keys) in keys_by_keyspace {
+            self.with_keyspace(keyspace, |shard, cx| shard.demote(cx, &keys));
+        }
+        self.demotions.fetch_add(candidates.len() as u64, Relaxed);
     }
 
-    /// Works on a keyspace, if it is still here.
-    fn on<R>(
+    /// Runs `operation` on a keyspace under its partition's lock. Returns `None` if the keyspace is no longer on this node,
+    /// or if the lock could not be taken in time.
+    fn with_keyspace<R>(
         &self,
-        (id, tenant): (PartitionId, TenantId),
-        work: impl FnOnce(&mut Shard, &Context<'_>) -> R,
+        keyspace: KeyspaceId,
+        operation: impl FnOnce(&mut Shard, &Context<'_>) -> R,
     ) -> Option<R> {
-        let mut guarded = self.memory.partitions.get(id)?.lock_unless_busy()?;
-        let copy = guarded.replica.as_mut()?;
-        Some(work(&mut copy.shard, &self.memory.partitions.now().context(tenant, 0, copy.pools.get(tenant)?)))
+        let mut locked = self.memory.partitions.get(keyspace.partition)?.lock_unless_busy()?;
+        let replica = locked.replica.as_mut()?;
+        let now = self.memory.partitions.now();
+        let cx = now.context(keyspace.tenant, 0, replica.pools.get(keyspace.tenant)?);
+        Some(operation(&mut replica.shard, &cx))
     }
 }

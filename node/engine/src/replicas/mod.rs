@@ -1,18 +1,106 @@
-//! Which copies of partitions this node has, and what becomes of them: with the applied state, by hand-overs, and by what
-//! their primaries tell.
+//! Manages the lifecycle of this node's replicas, whether they are primaries or not.
 //!
-//! A copy that goes is taken out of its partition under the lock and emptied after it: its memory may take a
-//! while to free, and the tenants' pools have to learn that it is gone before another shard publishes its tails
-//! in the same place. What a copy becomes, `predis_replica` decides.
+//! | file | job |
+//! |---|---|
+//! | `update.rs` | creates, promotes, demotes and drops replicas when the cluster metadata changes |
+//! | `receive.rs` | applies the replication messages that primaries send |
+//! | `switchover.rs` | transfers the primary role to another node |
+//! | `retained.rs` | keeps replicas across incarnations |
+//! | `persistence.rs` | saves and loads retained replicas |
+//!
+//! `predis_replica` makes the decisions, and this module executes them under the partition locks.
+//!
+//! A replica that is dropped is removed from its partition under the lock and cleared after the lock is released, because
+//! freeing its memory can take a while. It must be cleared before its successor is installed: the tenants' pools have to
+//! forget its eviction candidates before another shard publishes candidates for the same partition.
 
-mod hand_over;
+mod persistence;
 mod receive;
 mod retained;
-mod saved;
-mod survey;
+mod switchover;
 mod update;
 
-pub use hand_over::HandOverAction;
 pub use retained::Saved;
-pub use survey::Extent;
-pub use update::Replicas;
+pub use switchover::HandOverAction;
+
+use crate::{
+    memory::Memory,
+    partitions::{Following, Partitions, PrimaryState, Stream},
+    replication::Replication,
+};
+use predis_replica::HandOverConfig;
+use predis_types::{Epoch, PartitionId, Sequence};
+use retained::Retained;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, atomic::AtomicU64},
+};
+use tokio::sync::watch;
+
+/// Manages the replicas on this node.
+pub struct Replicas {
+    partitions: Arc<Partitions>,
+    replication: Arc<Replication>,
+    memory: Arc<Memory>,
+    /// The timeouts of switchovers.
+    switchover_config: HandOverConfig,
+    /// The index of the newest cluster metadata that this node has started to apply. No state here reflects a later index.
+    applying_index: AtomicU64,
+    /// The index of the newest cluster metadata that has been applied completely.
+    metadata_index: watch::Sender<u64>,
+    /// Serializes metadata updates.
+    update_lock: Mutex<()>,
+    /// The retained replicas, which all incarnations share. Take this lock after a partition's lock, never before.
+    retained: Arc<Mutex<BTreeMap<PartitionId, Retained>>>,
+}
+
+/// The position of a complete replica in its partition's replication stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated = "ReplicaPosition"]
+pub struct Extent {
+    /// The sequence number of the replica's last entry.
+    pub last: Sequence,
+    /// The epoch of the replica's last entry.
+    pub last_epoch: Epoch,
+    /// The sequence number of the last entry that the replica's primary is known to have had.
+    #[deprecated = "primary_last"]
+    pub known: Sequence,
+}
+
+impl Replicas {
+    /// Creates a manager that has no replicas, except those that the `previous` incarnation retained.
+    pub(crate) fn new(
+        partitions: Arc<Partitions>,
+        replication: Arc<Replication>,
+        memory: Arc<Memory>,
+        switchover_config: HandOverConfig,
+        previous: Option<&Replicas>,
+    ) -> Replicas {
+        Replicas {
+            partitions,
+            replication,
+            memory,
+            switchover_config,
+            applying_index: AtomicU64::new(0),
+            metadata_index: watch::Sender::default(),
+            update_lock: Mutex::new(()),
+            retained: previous.map(|previous| previous.retained.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the position of this node's replica of a partition, or `None` if the node has no complete replica. Failover
+    /// compares these positions to choose the new primary.
+    #[deprecated = "position"]
+    pub fn survey(&self, id: PartitionId) -> Option<Extent> {
+        let locked = self.partitions.get(id)?.lock();
+        Some(match &locked.replica.as_ref()?.stream {
+            Stream::Follow(Following { follow, .. }) if follow.is_whole() => {
+                Extent { last: follow.last(), last_epoch: follow.last_epoch(), known: follow.known() }
+            }
+            Stream::Follow(_) => return None,
+            Stream::Lead(PrimaryState { lead, .. }) => {
+                Extent { last: lead.last(), last_epoch: lead.last_epoch(), known: lead.last() }
+            }
+        })
+    }
+}

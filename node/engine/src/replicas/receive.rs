@@ -1,8 +1,9 @@
-//! Replication as replicas' partitions have it: what their primaries tell them is taken in, under each partition's lock.
+//! The receiving side of replication: applies the messages of primaries to this node's replicas, under each partition's
+//! lock.
 //!
-//! What is to be applied, and when, `predis_replica` says. Does not know how anything travels.
+//! `predis_replica` decides which changes to apply and when. The caller handles the transport.
 
-use super::update::Replicas;
+use super::Replicas;
 use crate::{
     memory::Memory,
     partitions::{Admission, Following, LocalReplica, Moment, Stream},
@@ -19,144 +20,176 @@ use predis_types::{
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Replicas {
-    /// Takes in what another node tells as the primary of partitions, in a message that it made after a time, in
-    /// microseconds of this node's clock; an answer to each. A copy that cannot take in what it is told is made anew.
+    /// Applies a replication message from the primary `from`, and returns one reply for each of its per-partition `updates`.
+    /// A replica that cannot apply its update requests a full sync.
+    ///
+    /// `created_after_us` is a time on this node's clock, in microseconds, after which the message is known to have been
+    /// created. It bounds how stale the replicas are.
     pub fn receive(
         &self,
         from: Replica,
-        told: impl IntoIterator<Item = Outgoing>,
-        made_after: Option<u64>,
+        updates: impl IntoIterator<Item = Outgoing>,
+        created_after_us: Option<u64>,
     ) -> Vec<Heard> {
         let now = self.partitions.now();
-        let heard = told.into_iter().map(|told| self.receive_part(from, told, made_after, now)).collect();
+        let replies = updates
+            .into_iter()
+            .map(|update| self.receive_update(from, update, created_after_us, now))
+            .collect();
+        // The replicas may have grown or shrunk, which changes how much memory is left for this node's primaries.
         self.memory.rebalance();
-        heard
+        replies
     }
 
-    fn receive_part(&self, from: Replica, told: Outgoing, made_after: Option<u64>, now: Moment) -> Heard {
-        let Outgoing { partition: id, part, page, vouched, sizes, .. } = told;
+    /// Applies the update for one partition and returns the reply to it.
+    fn receive_update(
+        &self,
+        from: Replica,
+        update: Outgoing,
+        created_after_us: Option<u64>,
+        now: Moment,
+    ) -> Heard {
+        let Outgoing { partition: id, part, page, vouched: primary_was_serving, sizes, .. } = update;
         let Some(partition) = self.partitions.get(id) else { return Heard::OtherEpoch(Epoch(0)) };
-        let mut guarded = partition.lock();
-        let (owner, rng) = (guarded.owner, guarded.random());
-        let speaks = may_tell(&owner, from, part.epoch);
-        let Some(copy) = guarded.replica.as_mut().filter(|_| speaks) else {
+        let mut locked = partition.lock();
+        let owner = locked.owner;
+        let rng = locked.random();
+        let is_from_current_primary = may_tell(&owner, from, part.epoch);
+        let Some(replica) = locked.replica.as_mut().filter(|_| is_from_current_primary) else {
             return Heard::OtherEpoch(owner.epoch);
         };
-        if !self.admit(id, copy, &part, &sizes) {
+        if !self.admit(id, replica, &part, &sizes) {
             return Heard::NoRoom;
         }
-        let Some(following) = copy.following_mut() else { return Heard::OtherEpoch(owner.epoch) };
-        let received = following.follow.receive(&part);
-        let mut garbage = if received.begin_empty { self.begin_copy(copy) } else { Vec::new() };
-        let cursor = copy.following_mut().and_then(|following| following.cursor);
+        let Some(state) = replica.following_mut() else { return Heard::OtherEpoch(owner.epoch) };
+        let received = state.follow.receive(&part);
+        let mut garbage = if received.begin_empty { self.begin_full_sync(replica) } else { Vec::new() };
+
+        // During a full sync, the changes apply only to the keys of earlier pages, so the cursor is read before it advances.
+        let cursor = replica.following_mut().and_then(|state| state.cursor);
         self.replication.counts.applied.fetch_add(received.apply.len() as u64, Relaxed);
-        let mut unread = None;
+        let mut last_error = None;
         for change in received.apply.iter() {
-            unread = self.apply(copy, &change, cursor, (now, rng)).err().or(unread);
+            last_error = self.apply(replica, &change, cursor, now, rng).err().or(last_error);
         }
-        if let (true, Some(head), Some(page)) = (received.page, part.page, page) {
+        if received.page
+            && let Some(header) = part.page
+            && let Some(page) = page
+        {
             if !page.change.is_empty() {
-                // It lies in the memory of a message: what it sets is copied out of there.
-                unread = self.apply(copy, &Laid::Among(&page.change), None, (now, rng)).err().or(unread);
+                // The page is stored in the message's buffer, so its values must be copied rather than shared.
+                let change = Laid::Among(&page.change);
+                last_error = self.apply(replica, &change, None, now, rng).err().or(last_error);
             }
-            if let Some(following) = copy.following_mut() {
-                following.follow.took(head, page.next.is_none());
-                following.cursor = page.next;
+            if let Some(state) = replica.following_mut() {
+                state.follow.took(header, page.next.is_none());
+                state.cursor = page.next;
             }
         }
-        let Some(Following { follow, fresh, .. }) = copy.following_mut() else {
+
+        let Some(Following { follow, fresh: freshness, .. }) = replica.following_mut() else {
             return Heard::OtherEpoch(owner.epoch);
         };
-        if let Some(error) = unread {
-            tracing::error!(partition = id.0, %error, "a copy is made anew: it cannot take in what it is told");
+        if let Some(error) = last_error {
+            tracing::error!(partition = id.0, %error, "a replica cannot apply a change from its primary and needs a full sync");
             self.replication.counts.spoiled.fetch_add(1, Relaxed);
             follow.spoil();
         }
-        fresh.heard(&part, follow, made_after.filter(|_| vouched));
+        // A primary that was not serving may already have been replaced, so its message proves nothing about staleness.
+        freshness.heard(&part, follow, created_after_us.filter(|_| primary_was_serving));
         let ack = follow.ack();
-        garbage.extend(self.track_first_sync(id, copy, &part));
-        drop(guarded);
+        garbage.extend(self.track_first_sync(id, replica, &part));
+        // Freeing the discarded keys can take a while, so it happens after the lock is released.
+        drop(locked);
         drop(garbage);
         Heard::Ack(ack)
     }
 
-    /// Decides how a new replica gets its data: it adopts a retained one, or reserves memory for a full sync. Returns false if
-    /// that does not fit.
+    /// Decides how a new replica gets its data: it adopts a retained replica, or reserves memory for a full sync of `sizes`
+    /// bytes per tenant. Returns false if the full sync does not fit. A replica that has already been admitted is left
+    /// alone.
     fn admit(
         &self,
         id: PartitionId,
-        copy: &mut LocalReplica,
+        replica: &mut LocalReplica,
         probe: &Part<Changes>,
         sizes: &[(TenantId, u64)],
     ) -> bool {
-        let Some(following) = copy.following_mut().filter(|following| following.is_pending()) else {
+        let Some(state) = replica.following_mut().filter(|state| state.is_pending()) else {
             return true;
         };
-        if let Some(retained) = self.adopt(id, following.lost, probe) {
-            self.memory.retire(&mut std::mem::replace(copy, retained));
+        if let Some(retained) = self.adopt_retained(id, state.lost, probe) {
+            self.memory.clear_replica(&mut std::mem::replace(replica, retained));
         } else if self.memory.reserve(id, sizes, |tenant| self.retained_bytes(id, tenant)) {
-            following.admission = Admission::Reserved;
+            state.admission = Admission::Reserved;
         } else {
             return false;
         }
         true
     }
 
-    /// Keeps the reservation of a first sync up to date. The retained replica is freed once that sync supersedes it.
+    /// Keeps the memory reservation of a replica's first sync up to date, and discards the partition's retained replica once
+    /// the sync supersedes it. Returns the discarded keys, which the caller drops after unlocking the partition.
     fn track_first_sync(
         &self,
         id: PartitionId,
-        copy: &mut LocalReplica,
+        replica: &mut LocalReplica,
         part: &Part<Changes>,
     ) -> Vec<Discarded> {
-        let Stream::Follow(following) = &mut copy.stream else { return Vec::new() };
-        if following.admission != Admission::Reserved {
+        let Stream::Follow(state) = &mut replica.stream else { return Vec::new() };
+        if state.admission != Admission::Reserved {
             return Vec::new();
         }
-        let is_done = following.follow.is_whole() && following.follow.last() >= part.last;
+        let is_done = state.follow.is_whole() && state.follow.last() >= part.last;
         if is_done {
-            following.admission = Admission::Done;
+            state.admission = Admission::Done;
             self.memory.release(id);
         } else {
-            self.memory.note_arrived(id, &copy.shard);
+            self.memory.record_sync_progress(id, &replica.shard);
         }
-        if is_done || !following.is_blank() { self.discard_retained(id) } else { Vec::new() }
+        if is_done || !state.is_blank() { self.discard_retained(id) } else { Vec::new() }
     }
 
-    /// Empties a replica's copy, to make it anew.
-    fn begin_copy(&self, copy: &mut LocalReplica) -> Vec<Discarded> {
-        if let Some(following) = copy.following_mut() {
-            following.cursor = Some(Cursor::default());
+    /// Clears a replica at the start of a full sync. Returns its keys, which the caller drops after unlocking the partition.
+    fn begin_full_sync(&self, replica: &mut LocalReplica) -> Vec<Discarded> {
+        if let Some(state) = replica.following_mut() {
+            state.cursor = Some(Cursor::default());
         }
-        self.memory.retire(copy)
+        self.memory.clear_replica(replica)
     }
 
-    /// Applies a change; of a copy in the making, what a page is still to bring is left out.
+    /// Applies one encoded change to a replica. During a full sync, effects on keys at or after `sync_cursor` are skipped,
+    /// because a later page will bring those keys.
     pub(super) fn apply(
         &self,
-        copy: &mut LocalReplica,
-        laid: &Laid<'_>,
-        cursor: Option<Cursor>,
-        (now, rng): (Moment, u64),
+        replica: &mut LocalReplica,
+        encoded: &Laid<'_>,
+        sync_cursor: Option<Cursor>,
+        now: Moment,
+        rng: u64,
     ) -> Result<(), ChangeError> {
-        let change = read(laid, now.told.steady_ms)?;
+        let change = read(encoded, now.told.steady_ms)?;
         let table = self.memory.tenants.load();
-        // This node has applied what the primary had: a tenant that is not here was removed.
-        let Some(pool) = Memory::pool_of(copy, &table, change.tenant) else { return Ok(()) };
+        // This node's metadata is at least as new as the primary's, so an unknown tenant must have been removed.
+        let Some(pool) = Memory::pool_of(replica, &table, change.tenant) else { return Ok(()) };
+        // The change is applied as of its own timestamp, so that keys count as expired exactly as they did on the primary.
         let now = Moment { told: Told { steady_ms: change.at_ms, ..now.told }, ..now };
-        let (shard, cx) = copy.on(change.tenant, pool, now, rng);
-        let torn = planted::active(Bug::ChangeTorn);
-        for (at, effect) in change.effects.iter().enumerate().take(if torn { 1 } else { usize::MAX }) {
-            let later = |cursor: Cursor| {
+        let (shard, cx) = replica.on(change.tenant, pool, now, rng);
+        let max_effects = if planted::active(Bug::ChangeTorn) { 1 } else { usize::MAX };
+        for (index, effect) in change.effects.iter().enumerate().take(max_effects) {
+            let is_in_later_page = |cursor: Cursor| {
                 let position = effect.key().map(|key| shard.position(key).bits());
                 position.is_some_and(|position| Cursor { tenant: change.tenant, position } >= cursor)
             };
-            if !cursor.is_some_and(later) && !shard.apply_renaming(&cx, &change.effects[at..]) {
-                let owned = match effect {
-                    Effect::Set { value: Value::String(value), .. } => laid.keep(value),
+            if !sync_cursor.is_some_and(is_in_later_page)
+                && !shard.apply_renaming(&cx, &change.effects[index..])
+            {
+                // A long string shares the buffer of the change where possible, instead of being copied.
+                let shared_value = match effect {
+                    Effect::Set { value: Value::String(value), .. } => encoded.keep(value),
                     _ => None,
                 };
-                shard.apply(&cx, effect, owned.as_ref());
+                shard.apply(&cx, effect, shared_value.as_ref());
             }
         }
         Ok(())

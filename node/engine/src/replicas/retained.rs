@@ -1,14 +1,14 @@
-//! Retained replicas: those that an ended incarnation left behind, and those that were loaded from disk.
+//! Manages retained replicas: those that a previous incarnation left in memory, and those that were loaded from disk.
 //!
 //! ```text
-//! incarnation ends --> retained <--> disk (saved.rs)
-//!                         |-- the partition resumes or restarts here --> its primary
-//!                         |-- a primary's first message ---------------> a replica that catches up
+//! incarnation ends --> retained <--> disk (persistence.rs)
+//!                         |-- the partition resumes or restarts here --> becomes the primary
+//!                         |-- a primary's first message ---------------> becomes a replica that catches up
 //!                         '-- no longer needed ------------------------> freed
 //! ```
-//! They are stored beside their partitions, where no client reads them, and count against the memory budget.
+//! Retained replicas are stored outside their partitions, so no client can read them. They count against the memory budget.
 
-use super::update::Replicas;
+use super::Replicas;
 use crate::partitions::{Admission, Following, LocalReplica, LockedPartition, PrimaryState, Stream};
 use predis_changes::Changes;
 use predis_replica::{Freshness, Lead, Members, Ownership, Part};
@@ -20,52 +20,68 @@ use predis_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How many incarnations a replica remembers.
+/// The maximum length of [`Saved::incarnations`].
 const MAX_INCARNATIONS: usize = 16;
 
-/// Describes a retained or saved replica; see `SavedCopy` in `replica.proto`. Older releases wrote the first five fields.
+/// Describes a retained or saved replica. It corresponds to `SavedCopy` in `replica.proto`.
+///
+/// This type is stored on disk, so its field names must not change. Older releases wrote only the first five fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
+    /// The last epoch in which the replica was known to be valid.
     pub epoch: Epoch,
+    /// The sequence number of the replica's last change.
     pub last: Sequence,
+    /// How many times the partition had been lost and restarted. Each restart begins a new history.
     pub lost: u64,
+    /// Whether the replica was a primary without any other replica that could have taken over.
     pub was_alone: bool,
+    /// Whether the replica may lack later writes, because the node has run since saving it or because it was not in sync.
     #[serde(rename = "is_snapshot")]
     pub may_be_outdated: bool,
+    /// The epoch of the replica's last change, or `None` for a snapshot or a replica that an older release saved.
     #[serde(default)]
     pub last_epoch: Option<Epoch>,
-    /// The last change that is known to be committed.
+    /// The sequence number of the last change that is known to be committed.
     #[serde(default)]
     pub committed: Sequence,
+    /// The incarnations that had exactly this replica when they ended.
     #[serde(default)]
     pub incarnations: Vec<Incarnation>,
-    /// The tenants that have keys in it; `None`: unknown.
+    /// The tenants that have keys in the replica, or `None` if they are unknown.
     #[serde(default)]
     pub tenants: Option<Vec<TenantId>>,
 }
 
 impl Saved {
-    /// Whether it was written while its partition was served, rather than after an incarnation had ended.
+    /// Returns true if the replica was saved while its partition was being served, rather than after an incarnation had
+    /// ended.
     pub fn is_snapshot(&self) -> bool {
         self.incarnations.is_empty()
     }
 
-    /// Orders replicas of one partition from the least to the most advanced.
+    /// Returns a key that sorts the replicas of one partition from the least to the most advanced.
     pub fn rank(&self) -> (u64, Epoch, Sequence) {
-        (self.lost, self.last_epoch.unwrap_or(self.epoch), self.last)
+        (self.lost, self.epoch_of_last_change(), self.last)
     }
 
-    /// Whether the partition can continue this replica's log.
-    fn continues(&self, lost: u64) -> bool {
+    /// Returns `last_epoch`, or `epoch` if `last_epoch` was not recorded.
+    pub(super) fn epoch_of_last_change(&self) -> Epoch {
+        self.last_epoch.unwrap_or(self.epoch)
+    }
+
+    /// Returns true if a partition that has been lost `lost` times can continue this replica's log.
+    fn can_continue_log(&self, lost: u64) -> bool {
         self.lost == lost && self.last_epoch.is_some() && !self.is_snapshot()
     }
 
-    /// Notes that an incarnation has ended without using the replica.
-    fn outlive(&mut self, incarnation: Incarnation) {
+    /// Records that `incarnation` has ended without using the replica.
+    fn record_ended_incarnation(&mut self, incarnation: Incarnation) {
         if self.is_snapshot() || self.incarnations.contains(&incarnation) {
             return;
         }
-        // The first one is the likeliest to be a last holder, and after it the latest ones.
+        // The first incarnation is the most likely to be recorded as a last holder of the partition, followed by the latest
+        // ones. A full list therefore drops its second entry.
         if self.incarnations.len() == MAX_INCARNATIONS {
             self.incarnations.remove(1);
         }
@@ -73,219 +89,248 @@ impl Saved {
     }
 }
 
-/// One retained replica.
+/// A retained replica and its description.
 pub(super) struct Retained {
     pub(super) saved: Saved,
-    /// Always follows, so that it counts as a replica's memory.
-    pub(super) copy: LocalReplica,
-    /// False while it is being read from disk.
+    /// The data. It is never in the primary role, so its memory is charged to the tenants' replica pools.
+    pub(super) replica: LocalReplica,
+    /// False while the replica is being read from disk.
     pub(super) is_loaded: bool,
 }
 
 impl Replicas {
-    /// Describes the copy in a partition; `None` if it is incomplete, or is a replica that has not heard from a primary.
-    pub(super) fn describe(&self, guarded: &LockedPartition) -> Option<Saved> {
-        let held = guarded.held().filter(|held| held.whole)?;
-        let (last, last_epoch, committed, was_alone) = match &guarded.replica.as_ref()?.stream {
-            Stream::Lead(PrimaryState { lead, .. }) => {
-                (lead.last(), lead.last_epoch(), lead.committed(), !lead.has_followers())
-            }
-            Stream::Follow(following) if following.is_blank() && following.admission != Admission::Done => {
-                return None;
-            }
-            Stream::Follow(Following { follow, fresh, .. }) => {
-                (follow.last(), follow.last_epoch(), fresh.committed(), false)
-            }
+    /// Describes a partition's current replica. Returns `None` if there is no replica, if it is incomplete, or if it is a
+    /// new replica that has not received anything from a primary.
+    fn describe(&self, locked: &LockedPartition) -> Option<Saved> {
+        let current = locked.held().filter(|current| current.whole)?;
+        let common = Saved { epoch: current.epoch, lost: current.lost, ..Saved::default() };
+        let mut saved = match &locked.replica.as_ref()?.stream {
+            Stream::Lead(PrimaryState { lead, .. }) => Saved {
+                last: lead.last(),
+                last_epoch: Some(lead.last_epoch()),
+                committed: lead.committed(),
+                was_alone: !lead.has_followers(),
+                ..common
+            },
+            Stream::Follow(state) if state.is_blank() && state.admission != Admission::Done => return None,
+            Stream::Follow(state) => Saved {
+                last: state.follow.last(),
+                last_epoch: Some(state.follow.last_epoch()),
+                committed: state.fresh.committed(),
+                ..common
+            },
         };
-        let has_unapplied = guarded.primary().is_none() && committed < last;
-        Some(Saved {
-            epoch: held.epoch,
-            last,
-            lost: held.lost,
-            was_alone,
-            may_be_outdated: false,
-            last_epoch: Some(last_epoch),
-            committed,
-            incarnations: vec![self.partitions.identity.incarnation],
-            tenants: (!has_unapplied)
-                .then(|| guarded.sizes().into_iter().map(|(tenant, _)| tenant).collect()),
-        })
+        saved.incarnations = vec![self.partitions.identity.incarnation];
+        // Changes that are not applied yet may create keys for any tenant, so the shard's list of tenants may be incomplete.
+        let may_have_unapplied = locked.primary().is_none() && saved.committed < saved.last;
+        saved.tenants =
+            (!may_have_unapplied).then(|| locked.sizes().into_iter().map(|(tenant, _)| tenant).collect());
+        Some(saved)
     }
 
-    /// Retains every complete copy and frees the others, once this incarnation serves nothing any more. Returns false if a
-    /// script or a long command still occupies a partition; call it again then.
+    /// Retains every complete replica and frees the others. Call it once this incarnation has stopped serving. Returns false
+    /// if a script or a long command still occupies a partition, in which case the caller must call it again.
     pub fn retain_all(&self) -> bool {
-        let _updating = lock(&self.updating);
+        let _update_guard = lock(&self.update_lock);
         let incarnation = self.partitions.identity.incarnation;
-        lock(&self.retained).values_mut().for_each(|retained| retained.saved.outlive(incarnation));
+        for retained in lock(&self.retained).values_mut() {
+            retained.saved.record_ended_incarnation(incarnation);
+        }
         let mut is_done = true;
         for partition in self.partitions.all() {
-            let mut guarded = partition.lock();
-            if guarded.is_occupied() {
+            let mut locked = partition.lock();
+            if locked.is_occupied() {
                 is_done = false;
                 continue;
             }
-            let garbage = self.retain(partition.id, &mut guarded);
-            drop(guarded);
+            let garbage = self.retain(partition.id, &mut locked);
+            drop(locked);
             drop(garbage);
         }
         is_done
     }
 
-    /// Takes the copy out of a partition, and retains it unless a more advanced one is retained already.
-    pub(super) fn retain(&self, id: PartitionId, guarded: &mut LockedPartition) -> Vec<Discarded> {
-        let saved = self.describe(guarded).filter(|_| !planted::active(Bug::ReplicasDiscarded));
-        let Some(mut copy) = guarded.replica.take() else { return Vec::new() };
-        let mut all = lock(&self.retained);
+    /// Removes the replica from a partition and retains it, unless it is incomplete or a more advanced one is already
+    /// retained. Returns the keys of the replica that is not kept, which the caller drops after unlocking the partition.
+    pub(super) fn retain(&self, id: PartitionId, locked: &mut LockedPartition) -> Vec<Discarded> {
+        let saved = self.describe(locked).filter(|_| !planted::active(Bug::ReplicasDiscarded));
+        let Some(mut replica) = locked.replica.take() else { return Vec::new() };
+        let mut retained = lock(&self.retained);
         let is_outranked = |saved: &Saved| {
-            all.get(&id).is_some_and(|known| known.is_loaded && known.saved.rank() > saved.rank())
+            retained
+                .get(&id)
+                .is_some_and(|existing| existing.is_loaded && existing.saved.rank() > saved.rank())
         };
         let Some(saved) = saved.filter(|saved| !is_outranked(saved)) else {
-            return self.memory.retire(&mut copy);
+            return self.memory.clear_replica(&mut replica);
         };
-        if let Stream::Lead(PrimaryState { lead, .. }) = copy.stream {
-            let fresh = Freshness::committed_up_to(saved.committed);
-            copy.stream = Stream::Follow(Following::complete(lead.retire(saved.epoch), fresh, saved.lost));
+        // A primary is demoted, so that its keys move to the replica pools.
+        if let Stream::Lead(PrimaryState { lead, .. }) = replica.stream {
+            let freshness = Freshness::committed_up_to(saved.committed);
+            replica.stream =
+                Stream::Follow(Following::complete(lead.retire(saved.epoch), freshness, saved.lost));
         }
-        self.memory.take_up_pools(&mut copy, guarded.random());
-        let replaced = all.insert(id, Retained { saved, copy, is_loaded: true });
-        replaced.map_or_else(Vec::new, |mut replaced| self.memory.retire(&mut replaced.copy))
+        self.memory.migrate_pools(&mut replica, locked.random());
+        let replaced = retained.insert(id, Retained { saved, replica, is_loaded: true });
+        replaced.map_or_else(Vec::new, |mut replaced| self.memory.clear_replica(&mut replaced.replica))
     }
 
-    /// Frees a partition's retained replica, if it has one.
+    /// Removes a partition's retained replica, if it has one. Returns the keys, which the caller drops after unlocking the
+    /// partition.
     pub(super) fn discard_retained(&self, id: PartitionId) -> Vec<Discarded> {
         let retained = lock(&self.retained).remove(&id);
-        retained.map_or_else(Vec::new, |mut retained| self.memory.retire(&mut retained.copy))
+        retained.map_or_else(Vec::new, |mut retained| self.memory.clear_replica(&mut retained.replica))
     }
 
-    /// Frees the retained replicas that `is_needed` rejects, and applies changes of tenants to the others.
+    /// Frees the retained replicas for which `is_needed` returns false, and applies tenant changes to the others.
     pub fn prune_retained(&self, is_needed: impl Fn(PartitionId, &Saved) -> bool) {
         let mut garbage = Vec::new();
-        lock(&self.retained).retain(|id, Retained { saved, copy, .. }| {
-            let stays = is_needed(*id, saved);
-            garbage.extend(if stays { self.memory.reconcile(copy, 0) } else { self.memory.retire(copy) });
-            stays
+        lock(&self.retained).retain(|id, Retained { saved, replica, .. }| {
+            let keep = is_needed(*id, saved);
+            garbage.extend(if keep {
+                self.memory.reconcile_tenants(replica, 0)
+            } else {
+                self.memory.clear_replica(replica)
+            });
+            keep
         });
         drop(garbage);
         self.memory.rebalance();
     }
 
-    /// Whether this node has just become the only holder of a partition, and has a better replica retained than in it.
+    /// Returns true if this node is becoming a partition's primary with no other in-sync replica, and its retained replica
+    /// is more advanced than its current one.
     pub(super) fn prefers_retained(
         &self,
         id: PartitionId,
-        guarded: &LockedPartition,
+        locked: &LockedPartition,
         owner: &Ownership,
         members: &Members,
     ) -> bool {
         if owner.primary != Some(self.partitions.identity)
             || members.in_sync.len() > 1
-            || guarded.primary().is_some()
+            || locked.primary().is_some()
         {
             return false;
         }
-        let live = self.describe(guarded).map(|saved| saved.rank());
+        let current_rank = self.describe(locked).map(|saved| saved.rank());
         lock(&self.retained)
             .get(&id)
-            .is_some_and(|retained| retained.is_loaded && Some(retained.saved.rank()) > live)
+            .is_some_and(|retained| retained.is_loaded && Some(retained.saved.rank()) > current_rank)
     }
 
-    /// Makes a retained replica the partition's primary. Returns false if there is none.
-    pub(super) fn lead_from_retained(
+    /// Makes a partition's retained replica its primary. Returns false if there is no retained replica, or if it is still
+    /// being loaded, in which case it is freed.
+    pub(super) fn start_from_retained(
         &self,
         id: PartitionId,
-        guarded: &mut LockedPartition,
+        locked: &mut LockedPartition,
         epoch: Epoch,
         members: &Members,
     ) -> bool {
-        let Some(Retained { saved, mut copy, is_loaded }) = lock(&self.retained).remove(&id) else {
+        let Some(Retained { saved, mut replica, is_loaded }) = lock(&self.retained).remove(&id) else {
             return false;
         };
         if !is_loaded {
-            self.memory.retire(&mut copy);
+            self.memory.clear_replica(&mut replica);
             return false;
         }
-        self.memory.reconcile(&mut copy, guarded.random());
-        if saved.continues(members.lost) {
-            guarded.replica = Some(copy);
-            self.lead_on(id, guarded, epoch, members.clone());
+        self.memory.reconcile_tenants(&mut replica, locked.random());
+        if saved.can_continue_log(members.lost) {
+            locked.replica = Some(replica);
+            self.continue_as_primary(id, locked, epoch, members.clone());
             return true;
         }
-        let mut copy = self.apply_unconfirmed(id, copy);
+
+        // The data is usable but the log is not, so a new log starts and every other replica needs a full sync.
+        let mut replica = self.apply_uncommitted(id, replica);
         if saved.lost != members.lost && !members.recovered {
             // The replica may lack acknowledged writes, and only an operator may accept that for a quorum tenant.
-            self.memory.retire_tenants(&mut copy, |table, tenant| table.is_quorum(tenant));
+            self.memory.clear_tenants(&mut replica, |table, tenant| table.is_quorum(tenant));
             self.partitions.probe.event(Event::Restored { partition: id, epoch });
         }
-        let (identity, now_us) = (self.partitions.identity, self.partitions.clock.mono_us());
-        let mut leading = PrimaryState::new(Lead::resume(
-            identity,
+        let mut primary = PrimaryState::new(Lead::resume(
+            self.partitions.identity,
             epoch,
             saved.last,
             members.clone(),
-            now_us,
+            self.partitions.clock.mono_us(),
             self.replication.config,
         ));
-        self.replication.tell_all(id, &mut leading);
-        copy.stream = Stream::Lead(leading);
-        self.memory.take_up_pools(&mut copy, guarded.random());
-        guarded.replica = Some(copy);
+        self.replication.tell_all(id, &mut primary);
+        replica.stream = Stream::Lead(primary);
+        self.memory.migrate_pools(&mut replica, locked.random());
+        locked.replica = Some(replica);
         true
     }
 
-    /// Applies the changes that a replica has received and does not know to be committed.
-    pub(super) fn apply_unconfirmed(&self, id: PartitionId, mut copy: LocalReplica) -> LocalReplica {
-        let Stream::Follow(Following { follow, fresh, lost, .. }) = copy.stream else { return copy };
+    /// Applies the changes that a replica has received but held back because they are not known to be committed.
+    pub(super) fn apply_uncommitted(&self, id: PartitionId, mut replica: LocalReplica) -> LocalReplica {
+        let Stream::Follow(Following { follow, fresh: freshness, lost, .. }) = replica.stream else {
+            return replica;
+        };
+        // Promoting the stream releases the changes that it held back. It is demoted again right away.
         let epoch = follow.epoch();
-        let (lead, unconfirmed, _) = follow.promote(self.partitions.identity, epoch, Members::default(), 0);
-        copy.stream = Stream::Follow(Following::complete(lead.retire(epoch), fresh, lost));
-        self.apply_all(id, &mut copy, &unconfirmed, 0);
-        copy
+        let (promoted, uncommitted, _) =
+            follow.promote(self.partitions.identity, epoch, Members::default(), 0);
+        replica.stream = Stream::Follow(Following::complete(promoted.retire(epoch), freshness, lost));
+        self.apply_all(id, &mut replica, &uncommitted, 0);
+        replica
     }
 
-    /// Takes the retained replica that can catch up from the primary that sent `probe`, if there is one.
-    pub(super) fn adopt(&self, id: PartitionId, lost: u64, probe: &Part<Changes>) -> Option<LocalReplica> {
-        let mut all = lock(&self.retained);
-        let Retained { saved, copy, is_loaded } = all.get(&id)?;
-        let Stream::Follow(Following { follow, fresh, .. }) = &copy.stream else { return None };
-        if !(*is_loaded && saved.continues(lost) && fresh.may_follow(follow, probe)) {
+    /// Removes and returns a partition's retained replica if it can catch up from the primary whose first message is
+    /// `probe`. `lost` is the number of times that the partition has been lost.
+    pub(super) fn adopt_retained(
+        &self,
+        id: PartitionId,
+        lost: u64,
+        probe: &Part<Changes>,
+    ) -> Option<LocalReplica> {
+        let mut retained = lock(&self.retained);
+        let Retained { saved, replica, is_loaded } = retained.get(&id)?;
+        let state = replica.following()?;
+        if !(*is_loaded && saved.can_continue_log(lost) && state.fresh.may_follow(&state.follow, probe)) {
             return None;
         }
-        let mut copy = all.remove(&id)?.copy;
-        if let Stream::Follow(Following { follow, fresh, .. }) = copy.stream {
-            let fresh = Freshness::committed_up_to(fresh.committed().min(follow.applied()));
-            copy.stream = Stream::Follow(Following::complete(follow.again(probe.epoch), fresh, lost));
+        let mut replica = retained.remove(&id)?.replica;
+        if let Stream::Follow(Following { follow, fresh: freshness, .. }) = replica.stream {
+            let freshness = Freshness::committed_up_to(freshness.committed().min(follow.applied()));
+            replica.stream = Stream::Follow(Following::complete(follow.again(probe.epoch), freshness, lost));
         }
-        self.memory.reconcile(&mut copy, 0);
-        Some(copy)
+        self.memory.reconcile_tenants(&mut replica, 0);
+        Some(replica)
     }
 
-    /// What a tenant's keys take in a partition's retained replica, in bytes.
+    /// Returns the memory that a tenant's keys use in a partition's retained replica, in bytes.
     pub(super) fn retained_bytes(&self, id: PartitionId, tenant: TenantId) -> u64 {
-        lock(&self.retained).get(&id).map_or(0, |retained| retained.copy.shard.stats(tenant).cost)
+        lock(&self.retained).get(&id).map_or(0, |retained| retained.replica.shard.stats(tenant).cost)
     }
 
-    /// The retained replicas that are complete, ordered by partition.
+    /// Describes the retained replicas that are fully loaded, ordered by partition.
     pub fn retained(&self) -> Vec<(PartitionId, Saved)> {
-        let all = lock(&self.retained);
-        all.iter()
+        lock(&self.retained)
+            .iter()
             .filter(|(_, retained)| retained.is_loaded)
             .map(|(id, retained)| (*id, retained.saved.clone()))
             .collect()
     }
 
-    /// Describes the complete replica that this incarnation has of a partition without being in sync.
+    /// Describes this incarnation's replica of a partition as possibly outdated. Use it for a replica that is not in the
+    /// in-sync set. Returns `None` if there is no complete replica.
+    #[deprecated = "describe_lagging"]
     pub fn lagging(&self, id: PartitionId) -> Option<Saved> {
         let saved = self.describe(&self.partitions.get(id)?.lock())?;
         Some(Saved { may_be_outdated: true, was_alone: false, ..saved })
     }
 
-    /// Whether this node is the primary of a partition that has keys, and no replica in sync that stays.
+    /// Returns true if this node is the primary of a non-empty partition that no other node could take over, because there
+    /// is no other in-sync replica or all of them are shutting down.
+    #[deprecated = "has_last_replicas"]
     pub fn has_last_copies(&self) -> bool {
         self.partitions.all().iter().any(|partition| {
-            let guarded = partition.lock();
-            guarded.primary().is_some_and(|leading| leading.heirs().next().is_none())
-                && !guarded.sizes().is_empty()
+            let locked = partition.lock();
+            locked.primary().is_some_and(|primary| primary.heirs().next().is_none())
+                && !locked.sizes().is_empty()
         })
     }
 }

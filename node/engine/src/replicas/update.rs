@@ -1,278 +1,254 @@
-//! The copies of a node, and what becomes of each when another state is applied.
+//! Applies a new version of the cluster metadata to this node's replicas.
 //!
-//! `predis_replica` decides what a copy becomes.
+//! For each partition, `predis_replica` decides whether the local replica is kept, created, promoted, demoted or dropped.
 
-use super::retained::Retained;
+use super::Replicas;
 use crate::{
-    memory::Memory,
+    memory::PartitionCounts,
     partitions::{
         Admission, Following, LocalReplica, LockedPartition, Partition, Partitions, PrimaryState, Stream,
     },
-    replication::Replication,
 };
 use predis_changes::Changes;
-use predis_replica::{CopyStep, Follow, Freshness, HandOverConfig, Lead, Members, Ownership, copy_step};
+use predis_replica::{CopyStep, Follow, Freshness, Lead, Members, Ownership, copy_step};
 use predis_types::{
     Epoch, PartitionId, lock, mix64,
     planted::{self, Bug},
     probe::Event,
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc, Mutex,
-        atomic::{
-            AtomicU64,
-            Ordering::{AcqRel, Acquire, Relaxed},
-        },
-    },
+    collections::BTreeSet,
+    sync::atomic::Ordering::{AcqRel, Acquire, Relaxed},
 };
 use tokio::sync::watch;
 
-/// The copies of a node.
-pub struct Replicas {
-    pub(super) partitions: Arc<Partitions>,
-    pub(super) replication: Arc<Replication>,
-    pub(super) memory: Arc<Memory>,
-    /// How patient hand-overs are.
-    pub(super) hand_over: HandOverConfig,
-    /// The index of the state that is taken note of, or was last: nothing here is of a later one.
-    pub(super) begun_index: AtomicU64,
-    /// The index of the state that was taken note of last.
-    pub(super) metadata_index: watch::Sender<u64>,
-    /// One applied state at a time.
-    pub(super) updating: Mutex<()>,
-    /// Shared by all incarnations. Locked after a partition, never before.
-    pub(super) retained: Arc<Mutex<BTreeMap<PartitionId, Retained>>>,
-}
-
 impl Replicas {
-    /// None yet, besides those that the `previous` incarnation has retained.
-    pub(crate) fn new(
-        partitions: Arc<Partitions>,
-        replication: Arc<Replication>,
-        memory: Arc<Memory>,
-        hand_over: HandOverConfig,
-        previous: Option<&Replicas>,
-    ) -> Replicas {
-        Replicas {
-            partitions,
-            replication,
-            memory,
-            hand_over,
-            begun_index: AtomicU64::new(0),
-            metadata_index: watch::Sender::default(),
-            updating: Mutex::new(()),
-            retained: previous.map(|previous| previous.retained.clone()).unwrap_or_default(),
-        }
-    }
-
-    /// From now on tenants and partitions may be those of the state at this index, never an older one than before.
+    /// Records that tenants and partitions may reflect the cluster metadata at `index` from now on. The recorded index never
+    /// decreases.
     pub fn begin_update(&self, index: u64) {
-        self.begun_index.fetch_max(index, AcqRel);
+        self.applying_index.fetch_max(index, AcqRel);
     }
 
-    /// The index of the state that is taken note of, or was last. Whoever is told what this node does has to know as
-    /// much: by what it knew before it may have lost a seat, or lack a tenant.
+    /// Returns the index of the newest cluster metadata that this node has started to apply.
+    ///
+    /// A node that receives replication messages from this one must have applied at least this index. According to older
+    /// metadata, the receiver might not be an assigned replica, or might lack a tenant.
+    #[deprecated = "applying_index"]
     pub fn begun_index(&self) -> u64 {
-        self.begun_index.load(Acquire)
+        self.applying_index.load(Acquire)
     }
 
-    /// Takes note of who holds what by the state applied at this index: makes the copies that should be here now,
-    /// carries those on that are good still, and drops the others. Partitions that are not named stay as they are.
-    pub fn update(&self, index: u64, owners: impl Iterator<Item = (PartitionId, Ownership, Members)>) {
-        let _updating = lock(&self.updating);
+    /// Applies the partition assignments of the cluster metadata at `index`: creates the replicas that are newly assigned to
+    /// this node, keeps those that are still valid, and drops the others. Partitions that are not listed stay unchanged.
+    pub fn update(&self, index: u64, assignments: impl Iterator<Item = (PartitionId, Ownership, Members)>) {
+        let _update_guard = lock(&self.update_lock);
         self.begin_update(index);
-        for (id, owner, members) in owners {
+        for (id, owner, members) in assignments {
             if let Some(partition) = self.partitions.get(id) {
-                self.update_one(partition, owner, members);
+                self.update_partition(partition, owner, members);
             }
         }
-        self.settle();
+        self.finish_update();
         self.metadata_index.send_replace(index);
     }
 
-    /// The index of the state that was taken note of last, with every change of it.
+    /// Subscribes to the index of the newest cluster metadata that has been applied completely.
     pub fn watch_metadata_index(&self) -> watch::Receiver<u64> {
         self.metadata_index.subscribe()
     }
 
-    /// Takes note of what this node holds by now: who is told of it, and what memory it is worth.
-    fn settle(&self) {
-        let (mut led, mut held) = (0, 0);
-        let mut told = BTreeSet::new();
+    /// Passes the result of an update to replication and to the memory budgets: the nodes that this node replicates to, and
+    /// the number of partitions that it stores.
+    fn finish_update(&self) {
+        let mut counts = PartitionCounts::default();
+        let mut targets = BTreeSet::new();
         for partition in self.partitions.all() {
-            let guarded = partition.lock();
-            held += u32::from(guarded.replica.is_some());
-            if let Some(leading) = guarded.primary() {
-                led += 1;
-                told.extend(leading.queues.iter().map(|queue| queue.to));
+            let locked = partition.lock();
+            counts.total += u32::from(locked.replica.is_some());
+            if let Some(primary) = locked.primary() {
+                counts.primaries += 1;
+                targets.extend(primary.queues.iter().map(|queue| queue.to));
             }
         }
-        self.replication.settle(&told);
-        self.memory.settle((led, held), &told);
+        self.replication.settle(&targets);
+        self.memory.update_placement(counts, &targets);
     }
 
-    fn update_one(&self, partition: &Partition, owner: Ownership, members: Members) {
-        let mut guarded = partition.lock();
-        let held =
-            guarded.held().filter(|_| !self.prefers_retained(partition.id, &guarded, &owner, &members));
-        let step = copy_step(self.partitions.identity, held.as_ref(), &owner, &members);
-        let steps = guarded.switchover.as_mut().map_or_else(Vec::new, |moving| moving.observed(owner.epoch));
-        if std::mem::replace(&mut guarded.owner, owner) != owner {
-            guarded.waiters.clear();
+    /// Brings the local replica of one partition in line with the partition's new owner and members.
+    fn update_partition(&self, partition: &Partition, owner: Ownership, members: Members) {
+        let mut locked = partition.lock();
+        // If a retained replica is better than the current one, decide as if there were no current one. The partition then
+        // starts from the retained replica.
+        let current =
+            locked.held().filter(|_| !self.prefers_retained(partition.id, &locked, &owner, &members));
+        let transition = copy_step(self.partitions.identity, current.as_ref(), &owner, &members);
+        let switchover_tasks =
+            locked.switchover.as_mut().map_or_else(Vec::new, |switchover| switchover.observed(owner.epoch));
+        if std::mem::replace(&mut locked.owner, owner) != owner {
+            locked.waiters.clear();
         }
-        partition.settle(&mut guarded);
-        // Whether it is emptied, and whether it is the primary's no more, or as one that has nothing of before.
-        let (empty, ends) = match step {
-            CopyStep::None | CopyStep::Keep => (false, false),
-            CopyStep::Discard => (true, true),
-            CopyStep::Lead { empty } => (empty, empty),
-            CopyStep::Follow { empty } => (empty, true),
-        };
-        if ends
-            && guarded.primary().is_some()
+        partition.refresh_switchover(&mut locked);
+
+        let drops_data = matches!(
+            transition,
+            CopyStep::Discard | CopyStep::Lead { empty: true } | CopyStep::Follow { empty: true }
+        );
+        // A primary ends when it is dropped, demoted, or restarted without its data.
+        let ends_primary = drops_data || matches!(transition, CopyStep::Follow { .. });
+        if ends_primary
+            && locked.primary().is_some()
             && let Some(sink) = self.replication.sink()
         {
             sink.gone(partition.id);
         }
-        if ends && guarded.is_occupied() {
-            (guarded.script, guarded.busy) = (None, None);
+        if ends_primary && locked.is_occupied() {
+            // The running script or long command loses the partition, so the requests behind it need not wait any longer.
+            locked.script = None;
+            locked.busy = None;
             partition.released.notify_waiters();
         }
+
         let mut garbage = Vec::new();
-        if step == (CopyStep::Lead { empty: true }) && guarded.primary().is_none() {
-            // An out-of-date replica is better to restart from than nothing.
-            garbage = self.retain(partition.id, &mut guarded);
-        } else if empty && let Some(mut copy) = guarded.replica.take() {
-            drop(guarded);
-            garbage = self.memory.retire(&mut copy);
-            guarded = partition.lock();
+        if transition == (CopyStep::Lead { empty: true }) && locked.primary().is_none() {
+            // Restarting from an out-of-date replica is better than restarting empty.
+            garbage = self.retain(partition.id, &mut locked);
+        } else if drops_data && let Some(mut replica) = locked.replica.take() {
+            // Clearing a replica can take a while, so it happens without the lock.
+            drop(locked);
+            garbage = self.memory.clear_replica(&mut replica);
+            locked = partition.lock();
         }
-        if step != CopyStep::Keep {
+        if transition != CopyStep::Keep {
             self.memory.release(partition.id);
         }
-        match step {
+
+        match transition {
             CopyStep::None | CopyStep::Discard => {}
-            CopyStep::Keep => self.keep(partition.id, &mut guarded, members),
-            CopyStep::Lead { empty: true } => self.start(partition.id, &mut guarded, owner.epoch, members),
+            CopyStep::Keep => self.update_members(partition.id, &mut locked, members),
+            CopyStep::Lead { empty: true } => {
+                self.start_primary(partition.id, &mut locked, owner.epoch, members)
+            }
             CopyStep::Follow { empty: true } => {
-                let follow = Follow::new(owner.epoch, self.replication.config);
-                let fresh = Freshness::default();
-                let following = Following {
-                    follow,
-                    fresh,
+                let state = Following {
+                    follow: Follow::new(owner.epoch, self.replication.config),
+                    fresh: Freshness::default(),
                     cursor: None,
                     lost: members.lost,
                     admission: Admission::Pending,
                 };
                 let shard = self.partitions.empty_shard(partition.id);
-                guarded.replica = Some(LocalReplica::new(shard, Stream::Follow(following)));
+                locked.replica = Some(LocalReplica::new(shard, Stream::Follow(state)));
             }
-            CopyStep::Lead { empty: false } => self.lead_on(partition.id, &mut guarded, owner.epoch, members),
-            CopyStep::Follow { empty: false } => self.follow_on(&mut guarded, owner.epoch, &members),
+            CopyStep::Lead { empty: false } => {
+                self.continue_as_primary(partition.id, &mut locked, owner.epoch, members)
+            }
+            CopyStep::Follow { empty: false } => self.continue_as_replica(&mut locked, owner.epoch, &members),
         }
-        drop(guarded);
-        // Whoever waits for a commitment finds out that it will not come in this epoch.
+        drop(locked);
+        // Replies that wait for a commit must find out if their epoch has ended.
         partition.committed.notify_waiters();
-        // What a hand-over says after it observed a state is never an ask.
-        partition.carry_out(steps);
+        // A switchover never proposes anything in response to new metadata, so there are no actions to pass on.
+        partition.run_switchover_tasks(switchover_tasks);
         drop(garbage);
     }
 
-    /// The epoch goes on.
-    fn keep(&self, id: PartitionId, guarded: &mut LockedPartition, members: Members) {
-        if let Some(leading) = guarded.replica.as_mut().and_then(LocalReplica::leading_mut)
-            && *leading.lead.members() != members
+    /// Gives a primary its new members within the current epoch. Does nothing if this node is not the primary.
+    fn update_members(&self, id: PartitionId, locked: &mut LockedPartition, members: Members) {
+        if let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::leading_mut)
+            && *primary.lead.members() != members
         {
-            let has_shrunk = !leading.lead.members().in_sync.is_subset(&members.in_sync);
-            leading.lead.observed(members, self.partitions.clock.mono_us());
-            if has_shrunk {
-                self.replication.start_backlog(leading);
+            let has_lost_replica = !primary.lead.members().in_sync.is_subset(&members.in_sync);
+            primary.lead.observed(members, self.partitions.clock.mono_us());
+            if has_lost_replica {
+                // A backlog lets the replica that left the in-sync set return without a full sync.
+                self.replication.start_backlog(primary);
             }
-            self.replication.tell_all(id, leading);
+            self.replication.tell_all(id, primary);
         }
     }
 
-    /// The partition begins here: from a retained replica, or empty.
-    fn start(&self, id: PartitionId, guarded: &mut LockedPartition, epoch: Epoch, members: Members) {
+    /// Starts a partition with this node as its primary, from a retained replica if there is one and empty otherwise.
+    fn start_primary(&self, id: PartitionId, locked: &mut LockedPartition, epoch: Epoch, members: Members) {
         let Partitions { identity, clock, probe, .. } = &*self.partitions;
-        let is_forgotten = members.recovered && planted::active(Bug::RecoveryForgotten);
-        if !is_forgotten && self.lead_from_retained(id, guarded, epoch, &members) {
+        let ignores_retained = members.recovered && planted::active(Bug::RecoveryForgotten);
+        if !ignores_retained && self.start_from_retained(id, locked, epoch, &members) {
             return;
         }
-        let lead = Lead::new(*identity, epoch, members, clock.mono_us(), self.replication.config);
-        let mut leading = PrimaryState::new(lead);
-        self.replication.tell_all(id, &mut leading);
-        guarded.replica = Some(LocalReplica::new(self.partitions.empty_shard(id), Stream::Lead(leading)));
+        let stream = Lead::new(*identity, epoch, members, clock.mono_us(), self.replication.config);
+        let mut primary = PrimaryState::new(stream);
+        self.replication.tell_all(id, &mut primary);
+        locked.replica = Some(LocalReplica::new(self.partitions.empty_shard(id), Stream::Lead(primary)));
         probe.event(Event::Started { partition: id, epoch });
     }
 
-    /// The copy becomes the primary's in this epoch, or goes on as such.
-    pub(super) fn lead_on(
+    /// Makes the local replica the primary in `epoch`, keeping its data. The replica may already be the primary.
+    pub(super) fn continue_as_primary(
         &self,
         id: PartitionId,
-        guarded: &mut LockedPartition,
+        locked: &mut LockedPartition,
         epoch: Epoch,
         members: Members,
     ) {
-        let Some(LocalReplica { shard, pools, stream }) = guarded.replica.take() else { return };
-        let (identity, now_us) = (self.partitions.identity, self.partitions.clock.mono_us());
-        let (lead, behind) = match stream {
-            Stream::Lead(leading) => (leading.lead.again(epoch, members, now_us), Changes::default()),
-            Stream::Follow(following) => {
-                let (lead, behind, lost) = following.follow.promote(identity, epoch, members, now_us);
+        let Some(LocalReplica { shard, pools, stream }) = locked.replica.take() else { return };
+        let identity = self.partitions.identity;
+        let now_us = self.partitions.clock.mono_us();
+        let (stream, unapplied) = match stream {
+            Stream::Lead(primary) => (primary.lead.again(epoch, members, now_us), Changes::default()),
+            Stream::Follow(state) => {
+                let (stream, unapplied, lost) = state.follow.promote(identity, epoch, members, now_us);
                 if lost > 0 {
                     tracing::warn!(
                         partition = id.0,
                         lost,
-                        "changes were lost with the last primary, at least"
+                        "changes were lost with the previous primary; the count is a lower bound"
                     );
                     self.replication.counts.lost.fetch_add(lost, Relaxed);
                 }
                 self.replication.counts.promotions.fetch_add(1, Relaxed);
-                (lead, behind)
+                (stream, unapplied)
             }
         };
-        let mut leading = PrimaryState::new(lead);
-        self.replication.start_backlog(&mut leading);
-        self.replication.tell_all(id, &mut leading);
-        let mut copy = LocalReplica { shard, pools, stream: Stream::Lead(leading) };
-        self.memory.take_up_pools(&mut copy, guarded.random());
-        self.apply_all(id, &mut copy, &behind, guarded.random());
-        guarded.replica = Some(copy);
+        let mut primary = PrimaryState::new(stream);
+        self.replication.start_backlog(&mut primary);
+        self.replication.tell_all(id, &mut primary);
+        let mut replica = LocalReplica { shard, pools, stream: Stream::Lead(primary) };
+        self.memory.migrate_pools(&mut replica, locked.random());
+        // The changes that the replica received but held back are part of its log, so the shard must show them from now on.
+        self.apply_all(id, &mut replica, &unapplied, locked.random());
+        locked.replica = Some(replica);
     }
 
-    /// Applies changes that a complete replica has received.
+    /// Applies received changes to a complete replica. A change that cannot be decoded is logged and skipped.
     pub(super) fn apply_all(
         &self,
         id: PartitionId,
-        copy: &mut LocalReplica,
+        replica: &mut LocalReplica,
         changes: &Changes,
         mut rng: u64,
     ) {
         for change in changes.iter() {
             rng = mix64(rng);
-            if let Err(error) = self.apply(copy, &change, None, (self.partitions.now(), rng)) {
-                tracing::error!(partition = id.0, %error, "a change that was received cannot be applied");
+            if let Err(error) = self.apply(replica, &change, None, self.partitions.now(), rng) {
+                tracing::error!(partition = id.0, %error, "cannot apply a replicated change");
             }
         }
     }
 
-    /// The copy becomes a replica's in this epoch, or goes on as such.
-    fn follow_on(&self, guarded: &mut LockedPartition, epoch: Epoch, members: &Members) {
-        let Some(LocalReplica { shard, pools, stream }) = guarded.replica.take() else { return };
-        let (follow, fresh, admission) = match stream {
-            Stream::Lead(leading) => (leading.lead.retire(epoch), Freshness::default(), Admission::Done),
-            Stream::Follow(following) if following.is_blank() => {
-                (following.follow.again(epoch), following.fresh, Admission::Pending)
+    /// Makes the local replica follow the primary of `epoch`, keeping its data. A primary is demoted.
+    fn continue_as_replica(&self, locked: &mut LockedPartition, epoch: Epoch, members: &Members) {
+        let Some(LocalReplica { shard, pools, stream }) = locked.replica.take() else { return };
+        let (follow, freshness, admission) = match stream {
+            Stream::Lead(primary) => (primary.lead.retire(epoch), Freshness::default(), Admission::Done),
+            // A replica that has received nothing has to pass admission control again with the new primary.
+            Stream::Follow(state) if state.is_blank() => {
+                (state.follow.again(epoch), state.fresh, Admission::Pending)
             }
-            Stream::Follow(Following { follow, fresh, .. }) => (follow.again(epoch), fresh, Admission::Done),
+            Stream::Follow(state) => (state.follow.again(epoch), state.fresh, Admission::Done),
         };
-        let fresh = fresh.again(follow.applied());
-        let following = Following { follow, fresh, cursor: None, lost: members.lost, admission };
-        let mut copy = LocalReplica { shard, pools, stream: Stream::Follow(following) };
-        self.memory.take_up_pools(&mut copy, guarded.random());
-        guarded.replica = Some(copy);
+        let freshness = freshness.again(follow.applied());
+        let state = Following { follow, fresh: freshness, cursor: None, lost: members.lost, admission };
+        let mut replica = LocalReplica { shard, pools, stream: Stream::Follow(state) };
+        self.memory.migrate_pools(&mut replica, locked.random());
+        locked.replica = Some(replica);
     }
 }

@@ -1,0 +1,103 @@
+//! Encodes retained replicas for saving and rebuilds them when loading, one page at a time. The caller handles the files.
+
+use super::{
+    Replicas,
+    retained::{Retained, Saved},
+};
+use crate::{
+    memory::Memory,
+    partitions::{Following, LocalReplica, Stream},
+};
+use bytes::Bytes;
+use predis_changes::{ChangeError, later, of_page, page, read};
+use predis_replica::{Cursor, Follow, Freshness};
+use predis_shard::{DeviceFailed, Unread};
+use predis_types::{PartitionId, lock};
+
+impl Replicas {
+    /// Prepares a partition's retained replica for [`Replicas::saved_page`] and returns the description of the data that the
+    /// pages will contain. Returns `None` if the partition has no retained replica.
+    pub fn begin_saving(&self, id: PartitionId) -> Option<Saved> {
+        let mut retained = lock(&self.retained);
+        let Retained { mut saved, replica, is_loaded } = retained.remove(&id)?;
+        // Only the shard is saved, so it has to include every change up to `saved.last`.
+        let replica = self.apply_uncommitted(id, replica);
+        saved.tenants =
+            Some(replica.shard.tenants().filter(|tenant| !replica.shard.is_empty(*tenant)).collect());
+        retained.insert(id, Retained { saved: saved.clone(), replica, is_loaded });
+        Some(saved)
+    }
+
+    /// Returns the page of a retained replica that starts at `from`, and the cursor of the next page if there is one. The
+    /// page is an encoded change with wall-clock expiry times. `unread` carries partly read collections from one call to the
+    /// next.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be read from the device.
+    pub fn saved_page(
+        &self,
+        id: PartitionId,
+        from: Cursor,
+        unread: &mut Vec<Unread>,
+    ) -> Result<(Bytes, Option<Cursor>), DeviceFailed> {
+        let retained = lock(&self.retained);
+        let Some(Retained { replica, .. }) = retained.get(&id) else { return Ok((Bytes::new(), None)) };
+        let (tenant, effects, next) = page(&replica.shard, from, unread, self.replication.config.page_bytes)?;
+        Ok((later(of_page(tenant, 0, &effects), self.partitions.now().told.wall_ahead_ms), next))
+    }
+
+    /// Retains an empty replica for [`Replicas::load`] to fill. Does nothing if a replica that is at least as advanced is
+    /// already retained, or if the partition has a primary and this incarnation is that primary or has heard from a primary.
+    pub fn begin_loading(&self, id: PartitionId, saved: &Saved) {
+        let Some(partition) = self.partitions.get(id) else { return };
+        let locked = partition.lock();
+        let mut retained = lock(&self.retained);
+        let is_pending = |replica: &LocalReplica| replica.following().is_some_and(Following::is_pending);
+        let is_replicated = locked.owner.primary.is_some() && !locked.replica.as_ref().is_none_or(is_pending);
+        if is_replicated || retained.get(&id).is_some_and(|existing| existing.saved.rank() >= saved.rank()) {
+            return;
+        }
+        let follow = Follow::restored(saved.last, saved.epoch_of_last_change(), self.replication.config);
+        let state = Following::complete(follow, Freshness::committed_up_to(saved.committed), saved.lost);
+        let replica = LocalReplica::new(self.partitions.empty_shard(id), Stream::Follow(state));
+        let loading = Retained { saved: saved.clone(), replica, is_loaded: false };
+        if let Some(mut replaced) = retained.insert(id, loading) {
+            self.memory.clear_replica(&mut replaced.replica);
+        }
+    }
+
+    /// Returns the partitions whose retained replicas are being loaded, in ascending order.
+    pub fn loading(&self) -> Vec<PartitionId> {
+        lock(&self.retained).iter().filter(|(_, retained)| !retained.is_loaded).map(|(id, _)| *id).collect()
+    }
+
+    /// Applies a saved change to a replica that is being loaded. Does nothing if the replica has been discarded meanwhile,
+    /// or if the change belongs to a tenant that no longer exists.
+    ///
+    /// # Errors
+    /// Fails if the change cannot be decoded.
+    pub fn load(&self, id: PartitionId, change: Bytes) -> Result<(), ChangeError> {
+        let mut retained = lock(&self.retained);
+        let now = self.partitions.now();
+        let table = self.memory.tenants.load();
+        let Some(Retained { replica, is_loaded: false, .. }) = retained.get_mut(&id) else { return Ok(()) };
+        // Saved expiry times are wall-clock times, but shards use the steady time.
+        let change = later(change, -now.told.wall_ahead_ms);
+        let change = read(&change, now.told.steady_ms)?;
+        if let Some(pool) = Memory::pool_of(replica, &table, change.tenant) {
+            let (shard, cx) = replica.on(change.tenant, pool, now, 0);
+            change.effects.iter().for_each(|effect| shard.apply(&cx, effect, None));
+        }
+        Ok(())
+    }
+
+    /// Finishes loading a replica. The replica becomes usable if `is_complete` is true, and is freed otherwise.
+    pub fn end_loading(&self, id: PartitionId, is_complete: bool) {
+        let mut retained = lock(&self.retained);
+        let Some(loading) = retained.get_mut(&id).filter(|entry| !entry.is_loaded) else { return };
+        loading.is_loaded = true;
+        if !is_complete && let Some(mut incomplete) = retained.remove(&id) {
+            self.memory.clear_replica(&mut incomplete.replica);
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Runs switchovers, which transfer a partition's primary role from this node to one of its replicas.
+//!
+//! The state machine is in `predis_replica` and is driven under the partition's lock. Operations hold that lock from start
+//! to finish, so a switchover that has taken it only has to wait until every in-sync replica has the writes made so far.
+//! This module does not commit metadata changes: it returns them as actions, and the caller proposes them and reports the
+//! outcome.
+
+use super::Replicas;
+use crate::partitions::{LockedPartition, Partition, PrimaryState};
+use predis_replica::{Ask, AskOutcome, Decision, HandOver, Phase, Todo};
+use predis_types::{
+    NodeId, PartitionId,
+    planted::{self, Bug},
+};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A metadata change that a switchover needs. The caller proposes it and then calls [`Replicas::report_outcome`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated = "SwitchoverAction"]
+pub struct HandOverAction {
+    /// The number of this attempt, which the caller passes back with the outcome.
+    pub attempt: u32,
+    /// The change to propose, which also identifies the partition.
+    #[deprecated = "proposal"]
+    pub ask: Ask,
+}
+
+impl Replicas {
+    /// Pauses a partition and starts a switchover to `target`.
+    ///
+    /// Does nothing if this node does not currently serve the partition, if a switchover is already in progress, or if
+    /// `target` is not an in-sync replica or is shutting down. The result is also empty while the replicas are still
+    /// catching up; [`Replicas::poll_switchovers`] then returns the action later.
+    #[deprecated = "begin_switchover"]
+    pub fn begin_hand_over(&self, partition: PartitionId, target: NodeId) -> Vec<HandOverAction> {
+        self.drive_switchover(partition, |locked, now_us| {
+            let this_node = self.partitions.identity.node;
+            let is_allowed = locked.switchover.is_none() && target != this_node;
+            match self.partitions.decide(locked) {
+                Decision::Serve { epoch } if is_allowed => {
+                    let can_take_over = locked
+                        .primary()
+                        .is_some_and(|primary| primary.heirs().any(|candidate| candidate.node == target));
+                    if !can_take_over {
+                        return Vec::new();
+                    }
+                    let config = self.switchover_config;
+                    locked.switchover =
+                        Some(HandOver::start(partition, epoch, this_node, target, now_us, config));
+                    // Clients wait until the replicas have caught up, so the pending changes are sent without delay.
+                    if let Some(primary) = locked.primary() {
+                        primary.tell_at_once(partition);
+                    }
+                    advance_if_drained(locked, now_us)
+                }
+                _ => Vec::new(),
+            }
+        })
+    }
+
+    /// Pauses a partition whose replicas do not respond to this node, in order to promote `target`, which is one of them,
+    /// and to give up the local replica. Does nothing and returns no actions if the conditions for stepping down no longer
+    /// hold.
+    #[deprecated = "step_down"]
+    pub fn step_aside(&self, partition: PartitionId, target: NodeId) -> Vec<HandOverAction> {
+        let actions = self.drive_switchover(partition, |locked, now_us| {
+            let min_in_sync = self.replication.min_in_sync();
+            let should_step_down = |primary: &PrimaryState| {
+                let unresponsive = primary.lead.silent(now_us);
+                unresponsive.iter().any(|replica| replica.node == target)
+                    && primary.lead.heir(now_us, min_in_sync, &unresponsive).is_some()
+            };
+            match self.partitions.decide(locked) {
+                Decision::Serve { epoch } if locked.primary().is_some_and(should_step_down) => {
+                    let this_node = self.partitions.identity.node;
+                    let config = self.switchover_config;
+                    let (switchover, tasks) =
+                        HandOver::step_aside(partition, epoch, this_node, target, now_us, config);
+                    locked.switchover = Some(switchover);
+                    tasks
+                }
+                _ => Vec::new(),
+            }
+        });
+        if let Some(partition) = self.partitions.get(partition).filter(|_| !actions.is_empty()) {
+            // Replies that wait for a commit must find out that this node will not send them.
+            partition.committed.notify_waiters();
+        }
+        actions
+    }
+
+    /// Fails a partition over to an in-sync replica while a long command or a script occupies it. The effects of that
+    /// command are discarded with the local replica. Does nothing and returns no actions unless a replica has every earlier
+    /// write.
+    #[deprecated = "fail_over_busy"]
+    pub fn abandon(&self, partition: PartitionId) -> Vec<HandOverAction> {
+        self.drive_switchover(partition, |locked, now_us| {
+            let is_possible = locked.is_occupied() && locked.switchover.is_none() && locked.is_drained();
+            let Some(primary) = locked.primary().filter(|_| is_possible && self.partitions.lease.is_valid())
+            else {
+                return Vec::new();
+            };
+            // A replica that writes do not wait for is not meant to stay in the in-sync set, so it is not promoted.
+            let not_awaited = &primary.lead.members().apart;
+            let Some(target) = primary.heirs().find(|candidate| !not_awaited.contains(candidate)) else {
+                return Vec::new();
+            };
+            let epoch = primary.lead.epoch();
+            let this_node = self.partitions.identity.node;
+            let (switchover, tasks) = HandOver::step_aside(
+                partition,
+                epoch,
+                this_node,
+                target.node,
+                now_us,
+                self.switchover_config,
+            );
+            locked.switchover = Some(switchover);
+            tasks
+        })
+    }
+
+    /// Returns true if a long command or a script occupies the partition.
+    pub fn is_busy(&self, partition: PartitionId) -> bool {
+        self.partitions.get(partition).is_some_and(|partition| partition.lock().is_occupied())
+    }
+
+    /// Returns the partitions that this node serves and could switch over, in ascending order, each with the nodes that
+    /// could become its primary. Partitions with a switchover in progress are not included.
+    #[deprecated = "switchover_candidates"]
+    pub fn inheritable(&self) -> Vec<(PartitionId, Vec<NodeId>)> {
+        let candidates_for = |partition: &Partition| {
+            let locked = partition.lock();
+            let is_serving = matches!(self.partitions.decide(&locked), Decision::Serve { .. });
+            let primary = locked.primary().filter(|_| is_serving)?;
+            let not_awaited = &primary.lead.members().apart;
+            let candidates: Vec<NodeId> = primary
+                .heirs()
+                .filter(|candidate| !not_awaited.contains(candidate))
+                .map(|candidate| candidate.node)
+                .collect();
+            (!candidates.is_empty()).then_some((partition.id, candidates))
+        };
+        self.partitions.all().iter().filter_map(candidates_for).collect()
+    }
+
+    /// Returns true if any partition has a switchover in progress.
+    #[deprecated = "has_switchovers"]
+    pub fn is_handing_over(&self) -> bool {
+        self.partitions.all().iter().any(|partition| partition.moving.load(Relaxed))
+    }
+
+    /// Reports the outcome of a [`SwitchoverAction`], and returns the actions that follow from it.
+    #[deprecated = "report_outcome"]
+    pub fn answered(&self, partition: PartitionId, attempt: u32, outcome: AskOutcome) -> Vec<HandOverAction> {
+        self.drive_switchover(partition, |locked, now_us| {
+            let switchover = locked.switchover.as_mut();
+            switchover.map_or_else(Vec::new, |switchover| switchover.answered(attempt, outcome, now_us))
+        })
+    }
+
+    /// Advances all switchovers: continues those whose replicas have caught up, releases requests that have been held for
+    /// too long, and retries proposals whose outcome is unknown. Call it every few milliseconds. It is very cheap while no
+    /// switchover is in progress.
+    #[deprecated = "poll_switchovers"]
+    pub fn poll_hand_overs(&self) -> Vec<HandOverAction> {
+        let in_progress = self.partitions.all().iter().filter(|partition| partition.moving.load(Relaxed));
+        let poll = |partition: &Partition| {
+            self.drive_switchover(partition.id, |locked, now_us| {
+                let mut tasks = advance_if_drained(locked, now_us);
+                if let Some(switchover) = &mut locked.switchover {
+                    tasks.extend(switchover.poll(now_us));
+                }
+                tasks
+            })
+        };
+        in_progress.flat_map(poll).collect()
+    }
+
+    /// Waits until the replicas of a partition in a switchover have caught up. Call [`Replicas::poll_switchovers`]
+    /// afterwards.
+    #[deprecated = "switchover_drained"]
+    pub async fn hand_over_drained(&self) {
+        self.replication.drained.notified().await;
+    }
+
+    /// Returns the phase of a partition's switchover, or `None` if no switchover is in progress.
+    #[deprecated = "switchover_phase"]
+    pub fn hand_over_phase(&self, partition: PartitionId) -> Option<Phase> {
+        self.partitions.get(partition)?.lock().switchover.as_ref().map(HandOver::phase)
+    }
+
+    /// Calls `transition` with the locked partition and the time in microseconds, and runs the tasks that it returns after
+    /// unlocking. Returns the actions that are left to the caller.
+    fn drive_switchover(
+        &self,
+        partition: PartitionId,
+        transition: impl FnOnce(&mut LockedPartition, u64) -> Vec<Todo>,
+    ) -> Vec<HandOverAction> {
+        let Some(partition) = self.partitions.get(partition) else { return Vec::new() };
+        let mut locked = partition.lock();
+        let tasks = transition(&mut locked, self.partitions.clock.mono_us());
+        partition.refresh_switchover(&mut locked);
+        drop(locked);
+        partition.run_switchover_tasks(tasks)
+    }
+}
+
+/// Advances a partition's switchover if every in-sync replica has all of the primary's changes.
+fn advance_if_drained(locked: &mut LockedPartition, now_us: u64) -> Vec<Todo> {
+    let is_drained = locked.is_drained() || planted::active(Bug::MoveDropsLateWrites);
+    match &mut locked.switchover {
+        Some(switchover) if is_drained => switchover.drained(now_us, true),
+        _ => Vec::new(),
+    }
+}
+
+impl Partition {
+    /// Removes a finished switchover, and updates the flag that shows without locking whether one is in progress. Call it
+    /// after every change to the switchover.
+    pub(super) fn refresh_switchover(&self, locked: &mut LockedPartition) {
+        locked.switchover = locked.switchover.take().filter(|switchover| !switchover.is_finished());
+        self.moving.store(locked.switchover.is_some(), Relaxed);
+    }
+
+    /// Runs a switchover's tasks: wakes the requests that it held, and returns its proposals as actions for the caller. Call
+    /// it after unlocking the partition.
+    pub(super) fn run_switchover_tasks(&self, tasks: Vec<Todo>) -> Vec<HandOverAction> {
+        let mut actions = Vec::new();
+        for task in tasks {
+            match task {
+                Todo::Ask { attempt, ask: change } => actions.push(HandOverAction { attempt, ask: change }),
+                Todo::ReleaseHeld => self.released.notify_waiters(),
+            }
+        }
+        actions
+    }
+}
