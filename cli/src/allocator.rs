@@ -1,4 +1,5 @@
-//! The allocator, and giving back to the system what it keeps: by itself it does so only while it is asked for more.
+//! The global allocator, and a task that returns its free memory to the operating system. On its own, mimalloc does
+//! that only while it is serving new allocations.
 
 use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set};
 use mimalloc::MiMalloc;
@@ -81,7 +82,7 @@ pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
 /// Says whether the process may get further huge pages; those that it has stay.
 fn allow_huge_pages(allowed: bool) {
     if let Err(error) = disable_transparent_huge_pages(!allowed) {
-        tracing::warn!(%error, allowed, "cannot say whether huge pages are allowed");
+        tracing::warn!(%error, allowed, "cannot change the transparent huge page setting");
     }
 }
 
@@ -117,7 +118,7 @@ async fn defragment(status: &Status) {
         }
     };
     if let Err(error) = std::thread::Builder::new().name("defragment".to_owned()).spawn(copy) {
-        tracing::warn!(%error, "memory cannot be defragmented");
+        tracing::warn!(%error, "cannot start the memory defragmentation thread");
     }
     while passes.recv().await.is_some() {
         collect_everywhere().await;

@@ -1,4 +1,4 @@
-//! `predis collect`: writes a sample of a cluster's commands into files, for as long as it runs. Does not know how.
+//! `predis collect`: exports a sample of a cluster's commands to access log files until it is stopped.
 
 use clap::Args;
 use predis_cli_common::failure::Failure;
@@ -21,38 +21,42 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 /// How much may wait in memory while the disk fails.
 const WAITING_BYTES: usize = 256 << 20;
 
-/// Write a sample of a cluster's commands into compressed, encrypted CSV files.
+/// Export a sample of a cluster's commands to compressed, encrypted CSV files.
 ///
-/// Runs until it is told to stop. Files have hashes of keys, and neither keys nor values. It needs the role admin.
+/// Runs until it is stopped. The files contain key hashes, never keys or values. Requires the admin role.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis collect --out logs --key logs.key
+  predis collect --addr 127.0.0.1:7201 --rate 1% --every 10s --keep 1d")]
 pub(crate) struct CollectArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The folder of the files, within --root; made if there is none.
+    /// Output directory, inside --root; created if missing.
     #[arg(long, value_name = "DIR", default_value = "access-logs")]
     out: PathBuf,
-    /// No log is written or removed outside this folder.
+    /// Never write or delete log files outside this directory.
     #[arg(long, value_name = "DIR", default_value = ".")]
     root: PathBuf,
-    /// The key that encrypts them; made if there is none [default: access-log.key beside the contexts of `predis ctl`].
+    /// Encryption key file; created if missing [default: access-log.key in $XDG_CONFIG_HOME/predis or
+    /// ~/.config/predis].
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// The share of the commands that is sampled, rounded to one in a whole number.
+    /// Percentage of commands to sample, rounded to one in N.
     #[arg(long, value_name = "N%", default_value = "0.1%", value_parser = one_in)]
     rate: u32,
-    /// How often a file is written.
+    /// Interval between files.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     every: Duration,
-    /// For how long files are kept.
+    /// Delete files older than this.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_duration)]
     keep: Duration,
-    /// How much they may take together; the oldest go first.
+    /// Maximum total size of the files; the oldest are deleted first.
     #[arg(long, value_name = "SIZE", default_value = "10gb", value_parser = parse_size)]
     keep_size: u64,
-    /// How much of the disk must stay free.
+    /// Minimum disk space to leave free.
     #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_size)]
     min_free: u64,
-    /// Print the counts at the end as JSON.
+    /// Print the final counts as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -67,7 +71,9 @@ pub(crate) fn run(args: &CollectArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
     let members = args.cluster.members()?;
     let folder = Folder::open(&args.root, &args.out).map_err(|error| match error {
-        ExportError::Outside(..) => Failure::usage(anyhow::anyhow!("{error}; --root names another folder")),
+        ExportError::Outside(..) => {
+            Failure::usage(anyhow::anyhow!("{error}; use --root to allow another directory"))
+        }
         _ => Failure::failed(error),
     })?;
     let key = args.key.clone().map_or_else(|| home::file("access-log.key"), Ok)?;

@@ -1,5 +1,4 @@
-//! `predis completions`: what a shell needs to complete commands and flags. Made from the tree of subcommands, so it
-//! knows all of them.
+//! `predis completions`: generates a shell completion script from the command tree.
 
 use anyhow::Context;
 use clap::{Args, Command};
@@ -7,10 +6,13 @@ use clap_complete::Shell;
 use predis_cli_common::failure::Failure;
 use std::io::{ErrorKind, Write, stdout};
 
-/// Print completions for a shell, as `predis completions bash > /etc/bash_completion.d/predis`.
+/// Print a shell completion script.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis completions bash > /etc/bash_completion.d/predis
+  predis completions fish > ~/.config/fish/completions/predis.fish")]
 pub(crate) struct CompletionsArgs {
-    /// Which shell.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 

@@ -1,6 +1,5 @@
-//! Nodes in this process: each has a runtime of its own, as it would have a process of its own.
-//!
-//! Does not know what they are for.
+//! Runs nodes inside this process, for `predis up` and `predis demo`. Each node has its own runtime, as it would in a
+//! process of its own.
 
 use crate::server::{boot_failure, profile};
 use crate::threads;
@@ -109,7 +108,7 @@ pub(crate) async fn settled(nodes: &[LocalNode]) -> anyhow::Result<()> {
                 return Some("not all nodes have joined".to_owned());
             }
             if !is_settled(&state, &profile().damping, SystemClock.wall_ms()) {
-                return Some("partitions are being placed".to_owned());
+                return Some("partitions are still being assigned".to_owned());
             }
         }
         None
@@ -121,6 +120,6 @@ pub(crate) async fn settled(nodes: &[LocalNode]) -> anyhow::Result<()> {
     };
     let waited = tokio::time::timeout(READY_LIMIT, looking).await;
     waited.map_err(|_| {
-        anyhow!("the cluster is not up after {READY_LIMIT:?}: {}", missing().unwrap_or_default())
+        anyhow!("the cluster did not become ready within {READY_LIMIT:?}: {}", missing().unwrap_or_default())
     })
 }

@@ -1,5 +1,4 @@
-//! The `predis` command: reads the arguments, runs the subcommand, and turns what went wrong into an exit
-//! status. Does not know what any subcommand does.
+//! The entry point of `predis`: parses the arguments, runs the subcommand, and maps a failure to an exit status.
 
 mod allocator;
 mod certs;

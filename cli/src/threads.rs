@@ -1,9 +1,9 @@
-//! The threads that a node runs on: a task that is long at work keeps nobody else waiting for long.
+//! Builds the Tokio runtime of a node so that one long-running task cannot stall the others.
 //!
-//! Of Tokio's workers the one that has waited for sockets and timers takes on what came, and tells no other unless there is
-//! more to do. Until it is through with that, nobody waits for them. A large value is copied for half a second: renewals of
-//! leases, the leader's messages and all other clients would stand still as long. So another worker is woken now and then,
-//! and there always is another one.
+//! The Tokio worker that polls sockets and timers also runs the task that became ready, and wakes another worker only
+//! if there is more work. Until that task yields, nothing polls. Copying a large value can take half a second, which
+//! would delay lease renewals, Raft messages and all other clients for as long. A watchdog therefore wakes another
+//! worker periodically, and the runtime has at least two workers by default.
 
 mod watch;
 

@@ -1,6 +1,4 @@
-//! `predis trainer`: has a cluster learn from its traffic, for as long as it runs.
-//!
-//! Does not know what it takes to learn.
+//! `predis trainer`: trains eviction models from a cluster's traffic until it is stopped.
 
 use clap::Args;
 use predis_cli_common::failure::Failure;
@@ -16,30 +14,34 @@ use predis_learn::{Terms, Trainer};
 use predis_node::system::SystemClock;
 use std::{sync::Arc, time::Duration};
 
-/// How often nodes are asked what their shadow caches say.
+/// The interval at which the trainer polls the nodes' shadow caches.
 pub(crate) const EVERY: Duration = Duration::from_secs(2);
 
-/// Have a cluster learn from its traffic: make models of what nodes have learned, try them, promote those that are better.
+/// Train eviction models on a cluster's live traffic and promote those that improve the hit ratio.
 ///
-/// Runs until it is told to stop. Of several, one is at work at a time. It needs the role admin.
+/// Each candidate model is evaluated in shadow caches first, and then in an experiment on a share of the keys. Runs
+/// until it is stopped. If several trainers run, only one is active at a time. Requires the admin role.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis trainer --addr 127.0.0.1:7379
+  predis trainer --token-file admin.token --min-gain 0.5 --share 5% --max-duration 6h")]
 pub(crate) struct TrainerArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
     key: KeyArgs,
-    /// How often a candidate is made although the traffic has not changed.
+    /// Build a new candidate this often even if the traffic has not changed.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     every: Duration,
-    /// By how many points of hit ratio a model must be better.
-    #[arg(long, value_name = "POINTS", default_value = "0.1", value_parser = points)]
-    least_gain: f64,
-    /// The share of the keys that it decides for on trial, from 0.01% to 50%.
+    /// Minimum hit ratio improvement for a promotion, in percentage points.
+    #[arg(long, visible_alias = "least-gain", value_name = "POINTS", default_value = "0.1", value_parser = points)]
+    min_gain: f64,
+    /// Percentage of keys that the candidate handles during an experiment, from 0.01% to 50%.
     #[arg(long, value_name = "N%", default_value = "10%", value_parser = share)]
     share: u32,
-    /// How long it may take to show that it is better, in shadows and again on trial.
-    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
-    longest: Duration,
+    /// Time that a candidate has to prove an improvement, in shadow evaluation and again in the experiment.
+    #[arg(long, visible_alias = "longest", value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    max_duration: Duration,
 }
 
 fn points(text: &str) -> Result<f64, &'static str> {
@@ -50,9 +52,9 @@ fn points(text: &str) -> Result<f64, &'static str> {
 pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
     logging::init(logging::Format::Text)?;
     let terms = Terms {
-        least_gain: args.least_gain / 100.0,
+        least_gain: args.min_gain / 100.0,
         share: args.share,
-        longest_ms: millis(args.longest),
+        longest_ms: millis(args.max_duration),
         every_ms: millis(args.every),
         ..Terms::default()
     };

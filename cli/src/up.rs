@@ -1,6 +1,4 @@
-//! `predis up`: a cluster on this machine, in one process, for trying things out.
-//!
-//! Does not know how nodes share a process.
+//! `predis up`: runs a local cluster in one process, for development and evaluation.
 
 use crate::local::{self, LocalNode, Ports};
 use crate::server::{data_dir_failure, parse_size};
@@ -28,25 +26,30 @@ const METRICS_OFFSET: u16 = 300;
 /// How many client connections each node takes, where the system's limits allow it.
 const CLIENTS: usize = 10_000;
 
-/// Run a cluster on this machine until Ctrl-C.
+/// Run a local cluster in one process until Ctrl-C.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis up                                  # three nodes on ports 7001 to 7003
+  predis up --nodes 5 --memory 256mb
+  predis up --base-port 8001 --data-dir dev  # keep the cluster between runs")]
 pub(crate) struct UpArgs {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=50))]
     nodes: u16,
-    /// The first node's RESP port, the next nodes' follow; the proxy endpoint is 100 higher, gRPC 200, metrics 300.
+    /// RESP port of the first node; further nodes use the following ports. The proxy port is this plus 100, the gRPC
+    /// ports start at plus 200 and the metrics ports at plus 300.
     #[arg(long, value_name = "PORT", default_value_t = 7001, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: u16,
-    /// Where the nodes keep who they are; without it they are forgotten when the command ends.
+    /// Directory that keeps the cluster between runs [default: a temporary directory, deleted on exit].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// How much memory each node's keys may take, as 512mb or 8gb [default: no bound].
+    /// Memory budget for keys on each node, such as 512mb or 8gb [default: no limit].
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
-    /// Exporters and rules, as `predis ops --config` takes them.
+    /// Configuration file for exporters and remediation rules, as for `predis ops --config`.
     #[arg(long, value_name = "FILE")]
     ops_config: Option<PathBuf>,
-    /// How log lines are written.
+    /// Format of log lines.
     #[arg(long, value_enum, default_value_t)]
     log_format: logging::Format,
 }
@@ -133,10 +136,10 @@ fn welcome(args: &UpArgs, console: &str) -> String {
         "A cluster of {} is up: {}\n\
          \n  redis-cli -c -p {base}                                        any Redis Cluster client\
          \n  redis-cli -p {}                                           any Redis client, through the proxy\
-         \n  predis ctl --addr 127.0.0.1:{} cluster status             how it is\
-         \n  curl http://127.0.0.1:{}/metrics                          what it measures\
+         \n  predis ctl --addr 127.0.0.1:{} cluster status             cluster health\
+         \n  curl http://127.0.0.1:{}/metrics                          Prometheus metrics\
          \n  http://{console:<53}the console\
-         \n\nCtrl-C stops it.",
+         \n\nPress Ctrl-C to stop.",
         if args.nodes == 1 { "one node".to_owned() } else { format!("{} nodes", args.nodes) },
         nodes.join(" "),
         base + PROXY_OFFSET,

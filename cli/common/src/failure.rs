@@ -1,30 +1,31 @@
-//! Why a command ended without success, and the exit status that says so: 1 for a failure, 2 for a usage or
-//! configuration error. Does not know any command.
+//! The error type of all subcommands, and its exit status: 1 for a runtime failure, 2 for a usage or configuration
+//! error.
 
 use std::fmt;
 use std::process::ExitCode;
 
-/// What a subcommand answers instead of success.
+/// The reason why a subcommand did not succeed.
 #[derive(Debug)]
 pub enum Failure {
-    /// It was asked for something that cannot be: exit status 2.
+    /// The arguments or the configuration are invalid: exit status 2.
     Usage(anyhow::Error),
-    /// It was asked rightly and did not succeed: exit status 1.
+    /// The request was valid but failed: exit status 1.
     Failed(anyhow::Error),
 }
 
 impl Failure {
-    /// A usage or configuration error.
+    /// Creates a usage or configuration error.
     pub fn usage(error: impl Into<anyhow::Error>) -> Self {
         Failure::Usage(error.into())
     }
 
-    /// A failure.
+    /// Creates a runtime failure.
     pub fn failed(error: impl Into<anyhow::Error>) -> Self {
         Failure::Failed(error.into())
     }
 
-    /// The same in other words.
+    /// Rewrites the message with `words` and keeps the exit status.
+    #[deprecated = "map_message"]
     pub fn say(self, words: impl FnOnce(String) -> String) -> Self {
         match self {
             Failure::Usage(error) => Failure::usage(anyhow::anyhow!(words(format!("{error:#}")))),
@@ -32,7 +33,7 @@ impl Failure {
         }
     }
 
-    /// The exit status of the process.
+    /// Returns the exit status for the process.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Failure::Usage(_) => ExitCode::from(2),
@@ -42,7 +43,7 @@ impl Failure {
 }
 
 impl fmt::Display for Failure {
-    /// The error and what led to it, in one line.
+    /// Writes the error and its causes on one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Failure::Usage(error) | Failure::Failed(error)) = self;
         write!(f, "{error:#}")

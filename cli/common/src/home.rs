@@ -1,14 +1,16 @@
-//! Where the files of whoever runs this are: `$XDG_CONFIG_HOME/predis`, or `~/.config/predis`.
+//! Locates the user's configuration directory: `$XDG_CONFIG_HOME/predis`, or `~/.config/predis`.
 
 use crate::failure::Failure;
 use anyhow::anyhow;
 use std::{ffi::OsString, path::PathBuf};
 
-/// The file of this name.
+/// Returns the path of the file `name` in the user's configuration directory.
 pub fn file(name: &str) -> Result<PathBuf, Failure> {
     let found = under(std::env::var_os("XDG_CONFIG_HOME"), std::env::var_os("HOME"));
     let found = found.map(|directory| directory.join(name));
-    found.ok_or_else(|| Failure::usage(anyhow!("{name} needs HOME or XDG_CONFIG_HOME, an absolute path")))
+    found.ok_or_else(|| {
+        Failure::usage(anyhow!("cannot locate {name}: set HOME or XDG_CONFIG_HOME to an absolute path"))
+    })
 }
 
 fn under(xdg: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {

@@ -1,4 +1,4 @@
-//! Keys in files that are their owner's alone, each made when it is first needed. Does not know what they sign or encrypt.
+//! Signing and encryption keys in files that only their owner can read. A missing key is created on first use.
 
 use crate::failure::Failure;
 use crate::home;
@@ -16,22 +16,23 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Who signs.
+/// The `--key` flag of the commands that sign models.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KeyArgs {
-    /// The Ed25519 key that signs models, as PEM; made if there is none [default: signing.key beside the contexts of `predis ctl`].
+    /// Ed25519 key that signs models, in PEM format; created if missing [default: signing.key in
+    /// $XDG_CONFIG_HOME/predis or ~/.config/predis].
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
 }
 
 impl KeyArgs {
-    /// The key, as PKCS#8.
+    /// Returns the signing key in PKCS#8 format, creating the file if it is missing.
     pub fn read(&self) -> Result<Zeroizing<Vec<u8>>, Failure> {
         signing(&self.key.clone().map_or_else(|| home::file("signing.key"), Ok)?)
     }
 }
 
-/// A secret of 32 bytes, in hexadecimal digits.
+/// Reads a 32-byte secret stored as hexadecimal digits, creating the file if it is missing.
 pub fn secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, Failure> {
     let text = read(path, || {
         let mut secret = Zeroizing::new([0; 32]);
@@ -39,38 +40,41 @@ pub fn secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, Failure> {
         Ok(HEXLOWER_PERMISSIVE.encode(&*secret) + "\n")
     })?;
     let secret = from_hex(&text).map(Zeroizing::new);
-    secret
-        .ok_or_else(|| Failure::usage(anyhow!("{} must have a key of 64 hexadecimal digits", path.display())))
+    secret.ok_or_else(|| {
+        Failure::usage(anyhow!("{} must contain a key of 64 hexadecimal digits", path.display()))
+    })
 }
 
-/// A key of 32 bytes as it is written.
+/// Parses 64 hexadecimal digits, ignoring a byte order mark and surrounding whitespace.
 pub fn from_hex(text: &str) -> Option<[u8; 32]> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.trim_start_matches('\u{feff}').trim().as_bytes());
     Zeroizing::new(bytes.ok()?).as_slice().try_into().ok()
 }
 
-/// An Ed25519 key, as PKCS#8.
+/// Reads an Ed25519 key and returns it in PKCS#8 format, creating the file if it is missing.
 pub fn signing(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let text = read(path, || Ok(KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem()))?;
-    let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes())
-        .map_err(|_| Failure::usage(anyhow!("{} has no private key as PKCS#8 in PEM", path.display())))?;
+    let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+        Failure::usage(anyhow!("{} does not contain a PKCS#8 private key in PEM format", path.display()))
+    })?;
     Ok(Zeroizing::new(key.secret_pkcs8_der().to_vec()))
 }
 
 fn read(path: &Path, new: fn() -> anyhow::Result<String>) -> Result<Zeroizing<String>, Failure> {
     if !path.exists() {
         let made = new().and_then(|text| make(path, &Zeroizing::new(text)));
-        made.with_context(|| format!("cannot make the key {}", path.display())).map_err(Failure::failed)?;
+        made.with_context(|| format!("cannot create the key file {}", path.display()))
+            .map_err(Failure::failed)?;
     }
     pem_file::read_key(path)
 }
 
-/// Writes a new key, for its owner alone, unless there is one by now.
+/// Writes a new key with mode 600. If another process has created the file meanwhile, its key is kept.
 fn make(path: &Path, text: &str) -> anyhow::Result<()> {
     let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
     let directory = directory.unwrap_or_else(|| Path::new("."));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    // Such a file is its owner's alone from its first moment on.
+    // A temporary file is created with mode 600, so the key is never readable by others.
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     file.write_all(text.as_bytes())?;
     file.as_file().sync_all()?;

@@ -1,5 +1,4 @@
-//! Where log lines go: standard error, filtered, as text or as JSON. Results go to standard output and are not
-//! logged. Does not know who logs.
+//! Sets up logging to standard error, as text or JSON. Command results go to standard output and are not logged.
 
 use anyhow::Context;
 use schemars::JsonSchema;
@@ -18,22 +17,23 @@ use crate::failure::Failure;
 
 /// The environment variable with the filter, such as `debug` or `predis_node=trace,warn`.
 const VARIABLE: &str = "PREDIS_LOG";
-/// The filter when none is given. openraft reports at length what our own lines say shortly, and a node says itself why it ends.
+/// The default filter. It silences openraft, whose verbose messages duplicate the node's own, including the reason for
+/// a shutdown.
 pub const DEFAULT: &str = "info,openraft=off";
 
-/// How a log line is written.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(inline)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// The filter of the environment, or else the one given. One that cannot be read is a usage error.
+/// Returns the filter in `PREDIS_LOG`, or `default` if that is not set. An invalid filter is a usage error.
 pub fn from_environment(default: &str) -> Result<Targets, Failure> {
     let text = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty());
     let text = text.as_deref().unwrap_or(default);
@@ -42,18 +42,18 @@ pub fn from_environment(default: &str) -> Result<Targets, Failure> {
         .map_err(Failure::usage)
 }
 
-/// Starts logging for the whole process with the filter of the environment. One that cannot be read is a usage error.
+/// Starts logging for the whole process with the filter in `PREDIS_LOG`. An invalid filter is a usage error.
 pub fn init(format: Format) -> Result<(), Failure> {
     start(format, from_environment(DEFAULT)?);
     Ok(())
 }
 
-/// Reads a filter.
+/// Parses a filter: a level, or a comma-separated list of `target=level`.
 ///
 /// # Errors
-/// When it is none.
+/// Fails if the text is not a valid filter.
 pub fn filter(text: &str) -> Result<Targets, ParseError> {
-    // An empty part would mean everything.
+    // An empty directive would enable everything.
     let parts: Vec<&str> = text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
     if parts.is_empty() {
         Ok(Targets::new().with_default(LevelFilter::ERROR))
@@ -62,16 +62,16 @@ pub fn filter(text: &str) -> Result<Targets, ParseError> {
     }
 }
 
-/// Changes the filter of a process that logs.
+/// A handle that replaces the log filter at run time.
 pub struct Refilter(Box<dyn Fn(Targets) + Send>);
 
 impl Refilter {
-    /// Changes it through this function.
+    /// Creates a handle that passes each new filter to `set`.
     pub fn through(set: impl Fn(Targets) + Send + 'static) -> Refilter {
         Refilter(Box::new(set))
     }
 
-    /// From now on this filter decides.
+    /// Replaces the active filter.
     pub fn set(&self, filter: Targets) {
         (self.0)(filter);
     }
@@ -80,13 +80,13 @@ impl Refilter {
 /// Starts logging for the whole process.
 pub fn start(format: Format, filter: Targets) -> Refilter {
     let (filter, handle) = reload::Layer::new(filter);
-    // By itself it would say on standard error that it cannot write there, and panic when it cannot do that either.
+    // By default the layer reports a failed write to standard error on standard error, and panics when that fails too.
     let layer = fmt::layer::<Registry>().log_internal_errors(false).with_writer(std::io::stderr);
     let layer = match format {
         Format::Text => layer.with_ansi(std::io::stderr().is_terminal()).boxed(),
         Format::Json => layer.json().boxed(),
     };
     tracing_subscriber::registry().with(layer.with_filter(filter)).init();
-    // A handle fails only when nothing logs any more.
+    // Reloading fails only after the subscriber has been dropped.
     Refilter::through(move |filter| drop(handle.reload(filter)))
 }

@@ -1,5 +1,5 @@
-//! Standard output, where results go, and standard error, where the rest does. A reader that has gone away, as in
-//! `predis ... | head`, is no failure.
+//! Writes results to standard output and messages to standard error. A closed pipe, as in `predis ... | head`, is not
+//! an error.
 
 use crate::failure::Failure;
 use anyhow::Context;
@@ -8,7 +8,7 @@ use std::{
     io::{ErrorKind, Write, stderr, stdout},
 };
 
-/// Writes text and a line break.
+/// Writes a line to standard output.
 pub fn print(text: impl Display) -> Result<(), Failure> {
     let mut out = stdout().lock();
     match writeln!(out, "{text}").and_then(|()| out.flush()) {
@@ -19,8 +19,7 @@ pub fn print(text: impl Display) -> Result<(), Failure> {
     }
 }
 
-/// Writes text and a line break to standard error. Where that is closed, as a terminal may be, nobody is told, and the work
-/// goes on.
+/// Writes a line to standard error. Errors are ignored, so the command continues after its terminal has closed.
 pub fn say(text: impl Display) {
     let _ = writeln!(stderr().lock(), "{text}");
 }

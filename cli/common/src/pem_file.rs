@@ -8,14 +8,14 @@ use zeroize::Zeroizing;
 /// The largest file that is read.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Reads a file with a private key, unless others may.
+/// Reads a private key file. Fails if users other than the owner have access to it.
 pub fn read_key(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let file = open(path)?;
     let metadata = file.metadata().with_context(|| cannot_read(path)).map_err(Failure::failed)?;
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         return Err(Failure::usage(anyhow!(
-            "{}: its mode is {mode:03o}, and nobody but its owner may have access to a private key: chmod 600 it",
+            "{} has mode {mode:03o}, but a private key must be accessible only to its owner: run chmod 600 on it",
             path.display()
         )));
     }

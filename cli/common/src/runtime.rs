@@ -3,13 +3,13 @@
 use crate::failure::Failure;
 use anyhow::Context;
 
-/// A runtime on this thread alone.
+/// Creates a runtime that runs on the current thread.
 pub fn local_runtime() -> Result<tokio::runtime::Runtime, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start").map_err(Failure::failed)
+    runtime.context("cannot start the async runtime").map_err(Failure::failed)
 }
 
-/// Runs a command's few calls on this thread.
+/// Runs `work` to completion on a new single-threaded runtime.
 pub fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
     Ok(local_runtime()?.block_on(work))
 }

@@ -1,27 +1,27 @@
-//! The signals that a command hears. SIGINT, SIGTERM and SIGHUP, which comes when its terminal is closed, end it; a server
-//! reads its settings again on SIGHUP.
+//! Signal handling. SIGINT, SIGTERM and SIGHUP (a closed terminal) stop a command; a server reloads its configuration
+//! on SIGHUP instead.
 
 use anyhow::Context;
 use std::future::pending;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The handlers of those that end a command, installed.
+/// The installed handlers for the signals that stop a command.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` where SIGHUP ends nothing.
+    /// `None` if SIGHUP does not stop the command.
     hangup: Option<Signal>,
 }
 
 impl Signals {
-    /// Installs the handlers: from now on the signals no longer kill the process. One that was started to outlive its
-    /// terminal, as by `nohup`, goes on when that is closed.
+    /// Installs the handlers, after which the signals no longer kill the process. If SIGHUP was ignored at startup, as
+    /// under `nohup`, it stays ignored.
     pub fn install() -> anyhow::Result<Signals> {
         let hangup = if outlives_terminal() { None } else { Some(install(SignalKind::hangup())?) };
         Signals::with(hangup)
     }
 
-    /// The same for a server, to which SIGHUP says something else.
+    /// Installs the handlers for a server, which receives SIGHUP separately as a request to reload.
     pub fn of_server() -> anyhow::Result<(Signals, Hangups)> {
         // A write beyond the limit on file sizes then fails with an error that names the file, instead of killing the process.
         // The handler stays installed when its stream is dropped.
@@ -37,7 +37,7 @@ impl Signals {
         })
     }
 
-    /// The next signal's name.
+    /// Waits for the next signal and returns its name.
     pub async fn next(&mut self) -> &'static str {
         let Signals { interrupt, terminate, hangup } = self;
         let hung_up = async {
@@ -54,26 +54,26 @@ impl Signals {
     }
 }
 
-/// The handler of a server's SIGHUP, installed: it kills the process no longer.
+/// The installed SIGHUP handler of a server.
 pub struct Hangups(Signal);
 
 impl Hangups {
-    /// Waits for the next one; several that come close to each other are one.
+    /// Waits for the next SIGHUP. Signals that arrive close together may be merged into one.
     pub async fn next(&mut self) {
         self.0.recv().await;
     }
 }
 
 fn install(kind: SignalKind) -> anyhow::Result<Signal> {
-    signal(kind).context("cannot listen for signals")
+    signal(kind).context("cannot install signal handlers")
 }
 
-/// Whether whoever started the process had SIGHUP ignored: a handler would undo that.
+/// Returns true if the parent process set SIGHUP to be ignored. Installing a handler would undo that.
 fn outlives_terminal() -> bool {
     std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores_hangup(&status))
 }
 
-/// Whether SIGHUP, the first signal, is among those that a process ignores, by its status as Linux writes it.
+/// Returns true if the text of `/proc/self/status` lists SIGHUP (bit 0) as ignored.
 fn ignores_hangup(status: &str) -> bool {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)

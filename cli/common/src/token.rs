@@ -1,10 +1,10 @@
-//! New tokens, drawn from the operating system's randomness. Knows nothing of where they are kept.
+//! Generates authentication tokens from the operating system's random number generator.
 
 use predis_types::Secret;
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::{self, ErrorKind};
 
-/// A token that nobody knows yet.
+/// Returns a new token with 256 random bits.
 pub fn draw() -> io::Result<Secret> {
     let mut bits = [0; 32];
     // The flag-less call blocks until the pool is ready and then always fills a buffer this small.

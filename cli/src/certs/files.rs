@@ -1,5 +1,5 @@
-//! Files of certificates and keys: a key is never readable by others, not even for a moment, and nothing is
-//! overwritten without being asked for.
+//! Writes certificate and key files. A key is never readable by other users, not even briefly, and existing files are
+//! only overwritten with `--force`.
 
 use anyhow::{Context, anyhow};
 use predis_cli_common::failure::Failure;
@@ -7,7 +7,7 @@ pub(super) use predis_cli_common::pem_file::{read_certificates, read_key};
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 use zeroize::Zeroizing;
@@ -43,12 +43,12 @@ impl Outputs {
             .collect();
         if !force && !taken.is_empty() {
             return Err(Failure::usage(anyhow!(
-                "there is already {}: name another directory with --out, or overwrite with --force",
+                "will not overwrite {}: choose another directory with --out, or pass --force",
                 taken.join(", ")
             )));
         }
         fs::create_dir_all(directory)
-            .with_context(|| format!("cannot make the directory {}", directory.display()))
+            .with_context(|| format!("cannot create the directory {}", directory.display()))
             .map_err(Failure::failed)?;
         Ok(outputs)
     }
@@ -107,6 +107,7 @@ pub(super) fn typed(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn a_path_is_typed_as_a_shell_takes_it() {

@@ -1,4 +1,4 @@
-//! `predis certs init`: an authority, a member's certificate and a client's.
+//! `predis certs init`: creates a CA, a node certificate and a client certificate.
 
 use super::{
     files::{Outputs, typed},
@@ -15,38 +15,39 @@ pub(super) const AUTHORITY: &str = "ca";
 const MEMBER: &str = "node";
 const CLIENT: &str = "client";
 
-/// Make an authority, a certificate for the first node, and one for a client.
+/// Create a CA, a certificate for the first node and one for a client.
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
-    /// Where the files go.
+    /// Output directory.
     #[arg(long, value_name = "DIR", default_value = "certs")]
     out: PathBuf,
-    /// A name or address by which clients reach the node, besides localhost, 127.0.0.1 and ::1; may be repeated.
+    /// Host name or IP address that clients use to reach the node, in addition to localhost, 127.0.0.1 and ::1. May be
+    /// repeated.
     #[arg(long, value_name = "NAME|IP", value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
-    /// How long the certificates of the node and the client are valid.
+    /// Validity of the node and client certificates, in days.
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
-    /// How long the authority is valid.
-    #[arg(long, value_name = "N", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
-    authority_days: u32,
-    /// Overwrite files that are there. A new authority makes worthless what the old one signed.
+    /// Validity of the CA certificate, in days.
+    #[arg(long, visible_alias = "authority-days", value_name = "N", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    ca_days: u32,
+    /// Overwrite existing files. Certificates signed by the old CA are not valid under the new one.
     #[arg(long)]
     force: bool,
 }
 
 /// Makes and writes all of it.
 pub(super) fn run(args: &InitArgs) -> Result<(), Failure> {
-    if args.days > args.authority_days {
+    if args.days > args.ca_days {
         return Err(Failure::usage(anyhow!(
-            "--days {}: must be at most --authority-days {}, for nothing is valid longer than who signed it",
+            "--days {}: must be at most --ca-days {}, because a certificate cannot outlive its CA",
             args.days,
-            args.authority_days
+            args.ca_days
         )));
     }
     let outputs = Outputs::new(&args.out, &[AUTHORITY, MEMBER, CLIENT], args.force)?;
-    let failed = |error: rcgen::Error| Failure::failed(anyhow!(error).context("cannot make a certificate"));
-    let (authority, own) = Authority::make(args.authority_days).map_err(failed)?;
+    let failed = |error: rcgen::Error| Failure::failed(anyhow!(error).context("cannot create a certificate"));
+    let (authority, own) = Authority::make(args.ca_days).map_err(failed)?;
     let member = authority.issue(MEMBER, &Purpose::Member(args.host.clone()), args.days).map_err(failed)?;
     let client = authority.issue(CLIENT, &Purpose::Client, args.days).map_err(failed)?;
     for (name, pair) in [(AUTHORITY, own), (MEMBER, member), (CLIENT, client)] {
@@ -61,21 +62,21 @@ fn said(args: &InitArgs, outputs: &Outputs) -> String {
     let (ca, out) = (certificate(AUTHORITY), typed(&args.out));
     let hosts: Vec<&str> = args.host.iter().map(String::as_str).chain(["localhost"]).collect();
     format!(
-        "In {out}:\n\
-         \n  ca.crt      whom nodes and clients trust; give it to all of them, for {authority_days} days\
-         \n  ca.key      signs further certificates; nodes do not need it: keep it where nobody else gets at it\
-         \n  node.crt    for a node that is reached as {hosts}; valid for {days} days\
-         \n  node.key    its private key\
-         \n  client.crt  for a client; valid for {days} days\
-         \n  client.key  its private key\n\
-         \nA node that lets in only who has a certificate, and a client of it:\n\
-         \n  predis server --bootstrap --tls-authority {ca} --tls-certificate {node} --tls-key {node_key} \
+        "Created in {out}:\n\
+         \n  ca.crt      CA certificate; copy it to every node and client; valid for {ca_days} days\
+         \n  ca.key      CA private key, for issuing certificates; nodes do not need it, so store it somewhere safe\
+         \n  node.crt    node certificate for {hosts}; valid for {days} days\
+         \n  node.key    node private key\
+         \n  client.crt  client certificate; valid for {days} days\
+         \n  client.key  client private key\n\
+         \nStart a node that requires client certificates, and connect to it:\n\
+         \n  predis server --bootstrap --tls-ca {ca} --tls-certificate {node} --tls-key {node_key} \
          --tls-clients required\
          \n  redis-cli --tls --cacert {ca} --cert {client} --key {client_key} ping\n\
-         \nFor each further node, and each further client:\n\
-         \n  predis certs issue member --name NAME --host HOST --authority-dir {out} --out DIR\
-         \n  predis certs issue client --name NAME --authority-dir {out} --out DIR",
-        authority_days = args.authority_days,
+         \nIssue certificates for more nodes and clients:\n\
+         \n  predis certs issue member --name NAME --host HOST --ca-dir {out} --out DIR\
+         \n  predis certs issue client --name NAME --ca-dir {out} --out DIR",
+        ca_days = args.ca_days,
         days = args.days,
         hosts = hosts.join(", "),
         node = certificate(MEMBER),

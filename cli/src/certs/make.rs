@@ -1,4 +1,4 @@
-//! Authorities and the certificates that they sign. Knows no files.
+//! Generates CAs and the certificates that they sign, in memory.
 
 use super::{files::Pair, parsed::Parsed};
 use predis_node::tls::MEMBER_NAME;
@@ -96,15 +96,16 @@ impl Authority {
     pub(super) fn read(certificate: &str, key: &str) -> Result<Authority, String> {
         let parsed = Parsed::all(certificate)?.into_iter().next().ok_or("holds no certificate")?;
         if parsed.kind != super::parsed::Kind::Authority {
-            return Err(format!("is the certificate of a {}, not of an authority", parsed.kind.name()));
+            return Err(format!("is not a CA certificate (its kind is {})", parsed.kind.name()));
         }
         if let Some(problem) = parsed.validity_problem(now_s()) {
             return Err(problem);
         }
         // What the parser says of a key may quote it.
-        let key = KeyPair::from_pem(key).map_err(|_| "the key beside it is not a private key in PEM form")?;
+        let key =
+            KeyPair::from_pem(key).map_err(|_| "has a key file that is not a private key in PEM format")?;
         if key.subject_public_key_info() != parsed.public_key {
-            return Err("does not belong to the key beside it".to_owned());
+            return Err("does not match its key file".to_owned());
         }
         let issuer = Issuer::from_ca_cert_der(&parsed.der, key).map_err(|error| error.to_string())?;
         Ok(Authority::Known(Box::new(issuer)))

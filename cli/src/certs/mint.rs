@@ -1,4 +1,4 @@
-//! A deployment's secrets, made as `predis certs` and `predis ctl users` make them.
+//! Generates the tokens and certificates of a deployment, in the same way as `predis certs` and `predis ctl users`.
 
 use super::{
     files,
@@ -13,14 +13,14 @@ const MEMBER_DAYS: u32 = 365;
 pub(crate) struct SystemMint;
 
 fn made(pair: Result<files::Pair, rcgen::Error>) -> Result<Pair, Error> {
-    let pair = pair.map_err(|error| Error::Failed(format!("no certificate can be made: {error}")))?;
+    let pair = pair.map_err(|error| Error::Failed(format!("cannot create a certificate: {error}")))?;
     Ok(Pair { certificate: pair.certificate, key: pair.key.to_string() })
 }
 
 impl Mint for SystemMint {
     fn token(&self) -> Result<String, Error> {
         let token = predis_cli_common::token::draw()
-            .map_err(|error| Error::Failed(format!("no token can be drawn: {error}")))?;
+            .map_err(|error| Error::Failed(format!("cannot generate a token: {error}")))?;
         Ok(token.expose().to_owned())
     }
 

@@ -1,7 +1,6 @@
-//! `predis certs`: a certificate authority of one's own, the certificates that it signs, and what a certificate says.
+//! `predis certs`: creates a private CA, issues certificates, and prints their contents.
 //!
-//! For those who have no authority yet; a node takes certificates of any other as well. Knows nothing of a node
-//! but the name that makes a certificate a member's.
+//! This is a convenience for users without a CA. Nodes accept certificates from any CA.
 
 mod files;
 mod init;
@@ -18,12 +17,13 @@ use clap::{Args, Subcommand};
 use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 
-/// Make and look at certificates for TLS.
+/// Create and inspect TLS certificates.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Begin with `predis certs init`: it makes all that one node and one client need, and says how \
-                        to use it."
-)]
+#[command(after_help = "Examples:
+  predis certs init --host cache-1.example.org    # a CA, a node and a client certificate
+  predis certs issue member --name cache-2 --host cache-2.example.org
+  predis certs issue client --name billing
+  predis certs show certs/node.crt")]
 pub(crate) struct CertsArgs {
     #[command(subcommand)]
     command: CertsCommand,
@@ -32,7 +32,7 @@ pub(crate) struct CertsArgs {
 #[derive(Debug, Subcommand)]
 enum CertsCommand {
     Init(init::InitArgs),
-    /// Make one more certificate, signed by an authority that `init` made.
+    /// Issue a certificate signed by the CA that `predis certs init` created.
     #[command(subcommand)]
     Issue(issue::IssueCommand),
     Show(show::ShowArgs),

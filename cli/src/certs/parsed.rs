@@ -1,4 +1,4 @@
-//! What a certificate says, read from PEM.
+//! Parses PEM certificates and classifies them by what they can be used for in a cluster.
 
 use predis_node::tls::MEMBER_NAME;
 use rustls_pki_types::{
@@ -71,9 +71,9 @@ impl Parsed {
         use SectionKind::{EcPrivateKey, PrivateKey, RsaPrivateKey};
         let is_key = |(kind, _): &(SectionKind, _)| matches!(kind, EcPrivateKey | PrivateKey | RsaPrivateKey);
         if others.iter().any(is_key) {
-            return Err("holds a private key, which stays secret, and no certificate".to_owned());
+            return Err("contains a private key, not a certificate".to_owned());
         }
-        Err("holds no certificate in PEM form".to_owned())
+        Err("contains no certificate in PEM format".to_owned())
     }
 
     fn of(der: CertificateDer<'static>) -> Result<Parsed, String> {

@@ -1,4 +1,4 @@
-//! `predis certs show`: what the certificates in a file say.
+//! `predis certs show`: prints the certificates in a PEM file.
 
 use super::{
     files,
@@ -12,12 +12,12 @@ use predis_cli_common::output;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// Show what a certificate says: whose it is, for which hosts, and until when.
+/// Show a certificate's subject, issuer, host names and validity period.
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
     /// A PEM file with one or more certificates.
     file: PathBuf,
-    /// Answer in JSON: an array of certificates.
+    /// Print a JSON array of certificates.
     #[arg(long)]
     json: bool,
 }

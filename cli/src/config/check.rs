@@ -1,4 +1,4 @@
-//! `predis config check`: whether a server would take these settings, and where each of them is from.
+//! `predis config check`: validates the settings as `predis server` would, and prints each value with its source.
 
 use super::{
     problem::{Problem, Problems},
@@ -38,13 +38,16 @@ fn text(sources: &Sources, resolved: &Resolved) -> String {
             empty if empty.is_empty() => "\"\"".to_owned(),
             value => value,
         };
-        vec![setting.field.key.clone(), value, setting.origin.to_string()]
+        vec![setting.name.to_owned(), value, setting.origin.to_string()]
     };
     let rows: Vec<Vec<String>> = resolved.settings.iter().map(row).collect();
-    let mut text = table::render(&["SETTING", "VALUE", "FROM"], &rows);
+    let mut text = table::render(&["SETTING", "VALUE", "SOURCE"], &rows);
     let others = sources.variables.others();
     if !others.is_empty() {
-        text.push_str(&format!("\n\nNo setting of a server: {}", others.join(", ")));
+        text.push_str(&format!(
+            "\n\nEnvironment variables that are not server settings: {}",
+            others.join(", ")
+        ));
     }
     text.push_str("\n\nThe configuration is valid.");
     text

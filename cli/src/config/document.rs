@@ -1,4 +1,4 @@
-//! A configuration file as text: which fields it has, and on which lines. Does not know what they may be.
+//! Parses a configuration file into entries with line numbers, and finds unknown and duplicate settings.
 
 use super::{
     fields,
@@ -11,12 +11,12 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-/// A file that was read.
+/// A parsed configuration file.
 #[derive(Debug, Default)]
 pub(crate) struct Document {
-    /// What it is called in messages.
+    /// The file's name in messages.
     pub(crate) name: String,
-    /// Field, value and line, as they stand there.
+    /// The key, value and line number of each entry.
     pub(crate) entries: Vec<(String, Value, usize)>,
 }
 
@@ -28,7 +28,7 @@ impl Document {
     pub(crate) fn read(path: &Path) -> Result<Document, Problems> {
         let text = std::fs::read_to_string(path).map_err(|error| Problem {
             field: Some("config".to_owned()),
-            rule: format!("must be a file that can be read ({error})"),
+            rule: format!("must be a readable file ({error})"),
             value: Some(path.display().to_string().into()),
             origin: Origin::Default,
         })?;
@@ -71,17 +71,21 @@ impl Document {
         }
     }
 
-    /// What stands for a field, and on which line.
+    /// Returns the value and line number of the entry with this key.
     pub(crate) fn get(&self, key: &str) -> Option<(&Value, usize)> {
         self.entries.iter().find(|(name, _, _)| name == key).map(|(_, value, line)| (value, *line))
     }
 
-    /// The fields that are there by both of their names, `max_clients` and `max-clients`.
+    /// Returns a problem for each setting that appears twice under different spellings or names.
     pub(crate) fn repeated(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (at, (name, value, line)) in self.entries.iter().enumerate() {
-            if let Some((_, _, first)) = self.entries[..at].iter().find(|(other, _, _)| other == name) {
-                let rule = format!("must be there once, and is on line {first} as well");
+            let is_same = |other: &String| {
+                other == name
+                    || fields::find(name).is_some_and(|field| field.names().any(|n| n.key == *other))
+            };
+            if let Some((_, _, first)) = self.entries[..at].iter().find(|(other, _, _)| is_same(other)) {
+                let rule = format!("is already set on line {first}");
                 let origin = Origin::File(self.name.clone(), *line);
                 problems.push(Problem {
                     field: Some(name.clone()),
@@ -94,10 +98,10 @@ impl Document {
         problems
     }
 
-    /// The fields that do not exist.
+    /// Returns a problem for each entry that is not a setting.
     pub(crate) fn unknown(&self) -> Vec<Problem> {
-        let known: Vec<&str> = fields::fields().iter().map(|field| field.key.as_str()).collect();
-        let unknown = self.entries.iter().filter(|(name, _, _)| !known.contains(&name.as_str()));
+        let known: Vec<&str> = fields::fields().iter().map(|field| field.name.key.as_str()).collect();
+        let unknown = self.entries.iter().filter(|(name, _, _)| fields::find(name).is_none());
         let problem = |(name, value, line): &(String, Value, usize)| {
             let origin = Origin::File(self.name.clone(), *line);
             if is_table(name) {
@@ -111,10 +115,10 @@ impl Document {
     }
 }
 
-/// The name of a field that has hyphens for its underscores; any other as it is.
+/// Replaces hyphens with underscores if the result names a setting; otherwise returns `name` unchanged.
 fn usual(name: String) -> String {
     let usual = name.replace('-', "_");
-    if fields::fields().iter().any(|field| field.key == usual) { usual } else { name }
+    if fields::find(&usual).is_some() { usual } else { name }
 }
 
 /// Whether settings stand in a table of this name.

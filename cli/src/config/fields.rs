@@ -1,7 +1,5 @@
-//! The settings one by one, as the schema of [`File`] has them: names of flags and variables, defaults, rules.
-//!
-//! Adds nothing of its own: what is said about a field stands with the field. How else people write a value is for
-//! [`super::schema`].
+//! Lists the settings with their names, flags, environment variables, defaults and rules, all derived from the schema
+//! of [`File`].
 
 use super::{
     file::{File, Tls},
@@ -11,7 +9,7 @@ use serde::{Deserialize, de};
 use serde_json::{Map, Value};
 use std::{fmt, sync::OnceLock};
 
-/// What values look like.
+/// The type of a setting's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// A text.
@@ -26,43 +24,76 @@ pub(crate) enum Kind {
     Choice(Vec<String>),
 }
 
-/// What it takes to change a setting of a running node.
+/// What is required to change a setting of a running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// SIGHUP.
     Reload,
     /// A restart.
     Restart,
-    /// A new cluster.
+    /// The setting is only read when the cluster is bootstrapped.
     Founding,
+}
+
+/// One name of a setting, as it is spelled in each source.
+#[derive(Debug)]
+pub(crate) struct Name {
+    /// The key in the file, prefixed with its table if it has one: `tls.key`.
+    pub(crate) key: String,
+    /// The flag, without the leading hyphens: `tls-key`.
+    pub(crate) flag: String,
+    /// The environment variable: `PREDIS_TLS_KEY`.
+    pub(crate) variable: String,
+}
+
+impl Name {
+    fn new(key: String) -> Name {
+        Name {
+            flag: key.replace(['.', '_'], "-"),
+            variable: format!("PREDIS_{}", key.replace('.', "_").to_uppercase()),
+            key,
+        }
+    }
 }
 
 /// One setting.
 #[derive(Debug)]
 pub(crate) struct Field {
-    /// Its name in the file, with a dot behind the name of its table: `tls.key`.
+    /// The stable identifier, used in code, in the schema and in JSON output. It is the setting's original name.
     pub(crate) key: String,
-    /// Its flag, without the hyphens in front.
-    pub(crate) flag: String,
-    /// Its environment variable.
-    pub(crate) variable: String,
-    /// What it means.
+    /// The preferred name, which help and the reference show.
+    pub(crate) name: Name,
+    /// The former name, if the setting was renamed. It is accepted in every source.
+    pub(crate) alias: Option<Name>,
+    /// The description shown in help and in the reference.
     pub(crate) meaning: String,
-    /// What its value is called in help; none for a switch.
+    /// The placeholder for the value in help; `None` for a switch.
     pub(crate) value_name: Option<String>,
-    /// What its value must be, as the rest of `must be ...`.
+    /// The constraint on the value, worded to follow "must be".
     pub(crate) rule: String,
-    /// What values look like.
+    /// The type of the value.
     pub(crate) kind: Kind,
-    /// Whether a whole number in the file may stand for a text of its digits.
+    /// Whether the file may give this string value as an integer.
     pub(crate) takes_digits: bool,
-    /// Its value when nobody says anything.
+    /// The default value.
     pub(crate) default: Option<Value>,
-    /// What it takes to change it.
+    /// What is required to change the setting.
     pub(crate) change: Change,
 }
 
-/// All settings, in the order of [`File`].
+impl Field {
+    /// Returns every accepted name, the preferred one first.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {
+        std::iter::once(&self.name).chain(&self.alias)
+    }
+}
+
+/// Returns the setting that has `key` as its preferred name or alias.
+pub(crate) fn find(key: &str) -> Option<&'static Field> {
+    fields().iter().find(|field| field.names().any(|name| name.key == key))
+}
+
+/// Returns all settings, in the order of [`File`].
 pub(crate) fn fields() -> &'static [Field] {
     static FIELDS: OnceLock<Vec<Field>> = OnceLock::new();
     FIELDS.get_or_init(|| {
@@ -72,7 +103,7 @@ pub(crate) fn fields() -> &'static [Field] {
         for name in names::<File>() {
             let property = &root[*name];
             if property["type"] == "object" {
-                // The one table; a second needs a line here, and the compiler will not say so: a test does.
+                // `tls` is the only table. A second one needs a case here; a test, not the compiler, catches that.
                 let inner = names::<Tls>().iter();
                 fields.extend(inner.map(|key| field(format!("{name}.{key}"), &properties(property)[*key])));
             } else {
@@ -95,9 +126,13 @@ fn field(key: String, property: &Value) -> Field {
         Some("founding") => Change::Founding,
         _ => Change::Restart,
     };
+    let preferred = text("x-name").map(|name| match key.split_once('.') {
+        Some((table, _)) => format!("{table}.{name}"),
+        None => name,
+    });
     Field {
-        flag: key.replace(['.', '_'], "-"),
-        variable: format!("PREDIS_{}", key.replace('.', "_").to_uppercase()),
+        alias: preferred.is_some().then(|| Name::new(key.clone())),
+        name: Name::new(preferred.unwrap_or_else(|| key.clone())),
         meaning: text("description").unwrap_or_default(),
         value_name: text("x-value"),
         rule: text("x-rule").unwrap_or_else(|| in_words(&kind)),
@@ -129,8 +164,8 @@ fn kind(property: &Value) -> Kind {
 
 fn in_words(kind: &Kind) -> String {
     match kind {
-        Kind::Text => "a text".to_owned(),
-        Kind::List => "a list of texts".to_owned(),
+        Kind::Text => "a string".to_owned(),
+        Kind::List => "a list of strings".to_owned(),
         Kind::Whole(from, to) => format!("from {from} to {to}"),
         Kind::Switch => "true or false".to_owned(),
         Kind::Choice(choices) => format!("one of {}", choices.join(", ")),
@@ -140,12 +175,12 @@ fn in_words(kind: &Kind) -> String {
 /// The names of a type's fields, in the order in which they are declared.
 fn names<'de, T: Deserialize<'de>>() -> &'static [&'static str] {
     let mut names: &'static [&'static str] = &[];
-    // Gives nothing to read, so that this never succeeds; the names are what it is for.
+    // Deserialization always fails here. It is only run to capture the field names.
     let _ = T::deserialize(Names(&mut names));
     names
 }
 
-/// Asks a type for its fields instead of giving it any.
+/// A deserializer that records a struct's field names and provides no values.
 struct Names<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> serde::Deserializer<'de> for Names<'_> {

@@ -1,9 +1,14 @@
-//! What a node can be told: the fields of its configuration file.
+//! The settings of a node: the fields of its configuration file.
 //!
-//! The one source of everything that names settings. Flags, variables, the schema, the reference and the rules for single
-//! values are made from this type and its comments (see [`super::fields`]). Beside what JSON schema knows, a field
-//! says in `x-value` how its value is called in help, in `x-rule` what it must be, where the schema cannot say it in
-//! words, and in `x-change` what it takes to change it. Does not know where values come from.
+//! This type and its doc comments are the single source of the flags, the environment variables, the JSON schema, the
+//! reference table and the validation rules for single values (see [`super::fields`]). A doc comment gives the meaning
+//! and the unit, and describes the default only if [`File::default`] has no value for it. Fields use these schema
+//! extensions:
+//!
+//! - `x-value`: the placeholder for the value in `--help`.
+//! - `x-rule`: the constraint in words, where it cannot be derived from the schema.
+//! - `x-change`: what a change requires: `reload`, `restart` or `founding` (only read at bootstrap).
+//! - `x-name`: the preferred name. The field's own name stays valid as an alias and is the one used in JSON output.
 
 use predis_cli_common::logging;
 use predis_kernels::Layout;
@@ -17,7 +22,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// A name, as cluster metadata takes it.
+/// A name that is valid in cluster metadata.
 const NAME: &str = r"^[A-Za-z0-9._-]{1,64}$";
 /// A name or nothing.
 const PLACE: &str = r"^[A-Za-z0-9._-]{0,64}$";
@@ -25,161 +30,175 @@ const PLACE: &str = r"^[A-Za-z0-9._-]{0,64}$";
 const ADDRESS: &str = r"^[^ ]+:[0-9]{1,5}$";
 /// A size of memory.
 const SIZE: &str = r"^[0-9]+ ?[kmgtKMGT]?[iI]?[bB]?$";
-/// Where strings lie.
+/// The storage for string values.
 const DEVICE: &str = r"^(host|auto|cuda(:[0-9]+)?)$";
 /// A host without a port.
 const HOST: &str = r"^[^ ]+$";
 
-/// The settings of one Predis node. Flags and variables of the same names win over the file.
+/// The settings of one Predis node. Flags and environment variables override the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(title = "Predis node")]
 pub(crate) struct File {
-    /// The node's name, unique among the nodes that are up. Without it, `predis-` and the RESP port.
+    /// Name of the node, unique among the nodes that are up. Defaults to `predis-` followed by the RESP port.
     #[schemars(regex(pattern = NAME), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
         "x-rule" = "1 to 64 letters, digits, dots, underscores or hyphens"))]
     pub(crate) name: Option<String>,
-    /// Where clients speak RESP. Port 0 lets the system choose.
+    /// RESP address for Redis Cluster clients. Port 0 picks a free port.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) listen: String,
-    /// Where clients that know nothing of clusters speak RESP. Without it there is no such port.
+    /// RESP address of the proxy endpoint, for clients without cluster support. Disabled by default.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) proxy_listen: Option<String>,
-    /// Where members and operators speak gRPC.
+    /// gRPC address for other nodes and for the admin API.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) grpc: String,
-    /// Where /metrics, /healthz and /readyz are served.
+    /// HTTP address for /metrics, /healthz and /readyz.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) metrics: String,
-    /// The host by which others reach this node, when it is not the one it listens on. Needed with `0.0.0.0` or `[::]`.
+    /// Host that clients and other nodes use to reach this node. Defaults to the host of each listen address; required
+    /// when listening on `0.0.0.0` or `[::]`.
     #[schemars(regex(pattern = HOST), extend("x-value" = "HOST", "x-change" = "restart",
         "x-rule" = "a host without a port; an IPv6 address in brackets"))]
     pub(crate) advertise: Option<String>,
-    /// Where clients are sent for RESP, behind a mapped port or a balancer. Members go by `advertise`, if that is set.
+    /// RESP address announced to clients, for a node behind a port mapping or load balancer. Other nodes still use
+    /// `advertise` if it is set. Defaults to `listen` with the `advertise` host.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) advertise_listen: Option<String>,
-    /// The same for gRPC; members too go there.
+    /// gRPC address announced to admin tools and other nodes. Defaults to `grpc` with the `advertise` host.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) advertise_grpc: Option<String>,
-    /// The same for metrics.
+    /// Metrics address announced to scrapers. Defaults to `metrics` with the `advertise` host.
     #[schemars(regex(pattern = ADDRESS), extend("x-value" = "HOST:PORT", "x-change" = "restart", "x-rule" = "host:port"))]
     pub(crate) advertise_metrics: Option<String>,
-    /// Where the node keeps who it is, the cluster's metadata and saved keys. Empty, missing, or
-    /// this node's own.
+    /// Directory for the node's identity, the cluster metadata and saved keys. It has to be empty, missing, or created
+    /// by this node.
     #[schemars(length(min = 1), extend("x-value" = "DIR", "x-change" = "restart", "x-rule" = "a path"))]
     pub(crate) data_dir: PathBuf,
-    /// The cluster to join: gRPC addresses of members, asked in turn for up to 60 seconds. Commas between them in a flag
-    /// or a variable. Of no effect with --bootstrap.
+    /// gRPC addresses of nodes in the cluster to join, tried in turn for up to 60 seconds. Comma-separated in a flag or
+    /// variable. Ignored with --bootstrap. Unset by default.
     #[schemars(length(min = 1), inner(regex(pattern = ADDRESS)), extend("x-value" = "HOST:PORT,...",
-        "x-change" = "restart", "x-rule" = "at least one member's gRPC address, host:port"))]
+        "x-change" = "restart", "x-rule" = "at least one node's gRPC address, as host:port"))]
     pub(crate) join: Option<Vec<String>>,
-    /// The node of this name acts as with --bootstrap when none of `join` is a member, so that all can share one file.
+    /// Name of the node that bootstraps the cluster if no address in `join` belongs to a cluster yet. This lets all
+    /// nodes share one configuration. Unset by default.
     #[schemars(regex(pattern = NAME), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
         "x-rule" = "1 to 64 letters, digits, dots, underscores or hyphens"))]
+    #[schemars(extend("x-name" = "bootstrap_node"))]
     pub(crate) founder: Option<String>,
-    /// The node's group. Partitions come to another than the first node's by a rollout alone.
+    /// Deployment group of the node, for blue-green rollouts. Partitions stay in the first node's group until a rollout
+    /// moves them.
     #[schemars(regex(pattern = NAME), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
         "x-rule" = "1 to 64 letters, digits, dots, underscores or hyphens"))]
     pub(crate) group: String,
-    /// For how many seconds a node that is told to stop may first have its copies made elsewhere.
+    /// Maximum time in seconds that a stopping node waits for its replicas to be rebuilt on other nodes. With 0 it does
+    /// not wait.
     #[schemars(range(min = 0, max = 86_400), extend("x-value" = "SECONDS", "x-change" = "restart"))]
     pub(crate) drain_timeout: u32,
-    /// How much memory keys may take on the node, copies for other nodes included, as 512mb or 8gb. Without it, three quarters
-    /// of the container's memory limit; no bound outside a container.
+    /// Memory budget for keys on this node, replicas included, as a size such as 512mb or 8gb. Defaults to 75% of the
+    /// container's memory limit, or to no limit if there is none.
     #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) memory: Option<String>,
-    /// Where strings lie: `host`, the GPU `cuda:N`, or `auto` for `cuda:0` where that can be used.
+    /// Where string values are stored: `host` for main memory, `cuda:N` for a GPU, or `auto` for `cuda:0` if it is
+    /// usable and main memory otherwise.
     #[schemars(regex(pattern = DEVICE), extend("x-value" = "DEVICE", "x-change" = "restart",
         "x-rule" = "host, auto, or cuda:N with the number of a GPU"))]
     pub(crate) device: String,
-    /// How much of the GPU's memory is taken for keys; it counts within `memory`. Without it, half of what is free.
+    /// GPU memory to reserve for keys, as a size such as 4gb. Counts toward `memory`. Defaults to half of the free GPU
+    /// memory.
     #[schemars(regex(pattern = SIZE), extend("minimum" = Layout::BYTES.start(), "x-value" = "SIZE", "x-change" = "restart",
         "x-rule" = "1mb to 256gb"))]
     pub(crate) device_memory: Option<String>,
-    /// A Unix socket for programs of the node's user: a proxy endpoint, with look-ups into shared memory.
+    /// Path of a Unix socket for local programs that run as the node's user. It is a proxy endpoint that also supports
+    /// lookups into shared memory. Disabled by default.
     #[schemars(length(min = 1), extend("x-value" = "FILE", "x-change" = "restart", "x-rule" = "a path"))]
     pub(crate) unixsocket: Option<PathBuf>,
-    /// How much memory these programs may share with the node, besides `device_memory`.
+    /// Maximum memory shared with clients of `unixsocket` for lookup rings, as a size such as 1gb. Comes on top of
+    /// `device_memory`.
     #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "restart",
         "x-rule" = "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) ring_memory: String,
-    /// The most client connections at a time; fewer where the limit on open files allows no more.
+    /// Maximum number of client connections. Lowered automatically if the open-file limit is too small.
     #[schemars(range(min = 1, max = 1_000_000), extend("x-value" = "N", "x-change" = "reload"))]
     pub(crate) max_clients: u32,
-    /// After how many seconds without a request a client is disconnected; 0 for never.
+    /// Disconnect a client after it has been idle for this many seconds. 0 disables the timeout.
     #[schemars(range(min = 0, max = i32::MAX), extend("x-value" = "SECONDS", "x-change" = "reload"))]
     pub(crate) timeout: u32,
-    /// How much a client may send ahead of the replies that it reads, as 64mb or 1gb; who sends more is disconnected.
+    /// Maximum input buffered for a client that is not reading its replies, as a size such as 64mb. A client that
+    /// exceeds it is disconnected.
     #[schemars(regex(pattern = SIZE), extend("minimum" = LEAST_QUERY_BUFFER_BYTES, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "at least 1mb: a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) client_query_buffer_limit: String,
-    /// The region the node runs in.
+    /// Region that the node runs in.
     #[schemars(regex(pattern = PLACE), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
         "x-rule" = "empty, or 1 to 64 letters, digits, dots, underscores or hyphens"))]
     pub(crate) region: String,
-    /// The failure zone the node runs in; replicas are put into distinct ones.
+    /// Availability zone that the node runs in. The replicas of a partition are placed in different zones.
     #[schemars(regex(pattern = PLACE), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
         "x-rule" = "empty, or 1 to 64 letters, digits, dots, underscores or hyphens"))]
     pub(crate) zone: String,
-    /// The node's share of the partitions relative to others. Counts when the node joins.
+    /// Relative share of the partitions that this node gets. Read only when the node joins.
     #[schemars(range(min = 1, max = MAX_WEIGHT), extend("x-value" = "N", "x-change" = "restart"))]
     pub(crate) weight: u32,
-    /// With --bootstrap: how many seats a partition has, the primary's included.
+    /// At bootstrap: number of nodes that store each partition, including the primary.
     #[schemars(range(min = 1, max = MAX_COPIES), extend("x-value" = "N", "x-change" = "founding"))]
+    #[schemars(extend("x-name" = "replication_factor"))]
     pub(crate) copies: u8,
-    /// With --bootstrap: how many partitions the slots are cut into.
+    /// At bootstrap: number of partitions that the 16384 hash slots are divided into.
     #[schemars(range(min = 1, max = SLOTS), extend("x-value" = "N", "x-change" = "founding",
         "x-rule" = "a power of two from 1 to 16384"))]
     pub(crate) partitions: u16,
-    /// With --bootstrap: the default tenant's eviction policy.
+    /// At bootstrap: eviction policy of the default tenant.
     #[schemars(extend("enum" = PolicyKind::known_names().collect::<Vec<_>>(), "x-value" = "NAME", "x-change" = "founding"))]
     pub(crate) policy: String,
-    /// With --bootstrap: when the default tenant's replies are given: at once, or when every copy in sync has what they
-    /// tell of.
+    /// At bootstrap: acknowledgement mode of the default tenant. `async` replies at once; `quorum` replies when every
+    /// in-sync replica has the writes that the reply depends on.
     #[schemars(extend("enum" = ["async", "quorum"], "x-value" = "MODE", "x-change" = "founding"))]
     pub(crate) ack: String,
-    /// With --bootstrap: the longest round trip between members that is taken for granted, in milliseconds: by it they
-    /// judge who is gone. 0 for members near each other.
+    /// At bootstrap: longest expected round-trip time between nodes, in milliseconds. Failure detection allows for it.
+    /// Use 0 for nodes on one local network.
     #[schemars(range(min = 0, max = MOST_ROUND_TRIP_MS), extend("x-value" = "N", "x-change" = "founding"))]
     pub(crate) round_trip_ms: u32,
-    /// With --bootstrap: everyone must authenticate. The token of the user `admin` is written to `admin.token` in the
-    /// data directory.
+    /// At bootstrap: require every client to authenticate. The token of the user `admin` is written to `admin.token` in
+    /// the data directory.
     #[schemars(extend("x-change" = "founding"))]
     pub(crate) require_auth: bool,
-    /// With --bootstrap and --require-auth: the SHA-256 of the token of `admin`, instead of a new token.
+    /// At bootstrap, with --require-auth: SHA-256 digest of an existing token for the user `admin`. By default a new
+    /// token is generated.
     #[schemars(regex(pattern = r"^[0-9a-f]{64}$"), extend("x-value" = "HEX", "x-change" = "founding",
         "x-rule" = "64 hexadecimal digits in lower case"))]
     pub(crate) admin_sha256: Option<String>,
-    /// Listen beyond loopback even without TLS and authentication: for a network that is yours alone.
+    /// Allow listening on non-loopback addresses without TLS and authentication. Use it only on a trusted network.
     #[schemars(extend("x-change" = "restart"))]
     pub(crate) insecure: bool,
-    /// What is logged: a level, or a list of target=level.
+    /// Log filter, such as `debug` or `warn,predis_node=debug`.
     #[schemars(length(min = 1), extend("x-value" = "FILTER", "x-change" = "reload",
         "x-rule" = "a level or a list of target=level"))]
     pub(crate) log: String,
-    /// How log lines are written.
+    /// Format of log lines.
     #[schemars(extend("x-value" = "FORMAT", "x-change" = "restart"))]
     pub(crate) log_format: logging::Format,
-    /// TLS on every port and between members: all three files or none.
+    /// TLS for all ports and for connections between nodes. Set all three files or none.
     pub(crate) tls: Tls,
 }
 
-/// The files of TLS, all PEM. They are read again by SIGHUP; their names stay until a restart.
+/// The TLS files, all in PEM format. SIGHUP rereads their contents; changing a path requires a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(inline)]
 pub(crate) struct Tls {
-    /// The certificate of the cluster's authority, which signs those of members and clients.
+    /// Certificate of the CA that signs node and client certificates, in PEM format. TLS is off by default.
     #[schemars(length(min = 1), extend("x-value" = "FILE", "x-change" = "restart", "x-rule" = "a path"))]
+    #[schemars(extend("x-name" = "ca"))]
     pub(crate) authority: Option<PathBuf>,
-    /// This node's certificate.
+    /// Certificate of this node, in PEM format. Required for TLS.
     #[schemars(length(min = 1), extend("x-value" = "FILE", "x-change" = "restart", "x-rule" = "a path"))]
     pub(crate) certificate: Option<PathBuf>,
-    /// The key of this node's certificate.
+    /// Private key of this node's certificate, in PEM format. Required for TLS.
     #[schemars(length(min = 1), extend("x-value" = "FILE", "x-change" = "restart", "x-rule" = "a path"))]
     pub(crate) key: Option<PathBuf>,
-    /// Whether clients must present a certificate of the authority.
+    /// Whether clients must present a certificate signed by the CA (mutual TLS).
     #[schemars(extend("x-value" = "WHEN", "x-change" = "restart"))]
     pub(crate) clients: Clients,
 }
@@ -195,7 +214,7 @@ pub(crate) enum Clients {
 }
 
 impl File {
-    /// The addresses to listen on, by the names of their fields.
+    /// Returns each listen address with the name of its setting.
     pub(crate) fn ports(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let proxy = self.proxy_listen.as_deref().map(|addr| ("proxy_listen", addr));
         let always = [("listen", &*self.listen), ("grpc", &*self.grpc), ("metrics", &*self.metrics)];
@@ -204,7 +223,7 @@ impl File {
 }
 
 impl Tls {
-    /// Whether it is configured.
+    /// Returns true if all three files are set.
     pub(crate) fn is_on(&self) -> bool {
         self.authority.is_some() && self.certificate.is_some() && self.key.is_some()
     }

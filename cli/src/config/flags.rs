@@ -1,11 +1,12 @@
-//! The settings as flags of a command. Takes them as text; what they must be is for the rules.
+//! Turns the settings into command-line flags. Values are collected as strings and validated later, by
+//! [`super::rules`].
 
-use super::fields::{Kind, fields};
+use super::fields::{Field, Kind, Name, fields};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What the command line says, by the names of fields.
+/// The flags that were given, by the key of the name that was used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flags(pub(crate) BTreeMap<&'static str, String>);
 
@@ -17,9 +18,9 @@ impl FromArgMatches for Flags {
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        for field in fields() {
-            if let Some(given) = matches.get_many::<String>(&field.key) {
-                self.0.insert(&field.key, given.cloned().collect::<Vec<_>>().join(","));
+        for name in fields().iter().flat_map(Field::names) {
+            if let Some(given) = matches.get_many::<String>(&name.key) {
+                self.0.insert(&name.key, given.cloned().collect::<Vec<_>>().join(","));
             }
         }
         Ok(())
@@ -40,25 +41,34 @@ impl Args for Flags {
                 _ => String::new(),
             };
             let meaning = field.meaning.trim_end_matches('.');
-            let help = format!("{meaning}{default}{choices} [env: {}]", field.variable);
-            let arg = Arg::new(&*field.key).long(&*field.flag).help(help);
-            command = command.arg(match (&field.kind, &field.value_name) {
-                (Kind::Switch, _) => arg
-                    .value_name("BOOL")
-                    .num_args(0..=1)
-                    .require_equals(true)
-                    .default_missing_value("true")
-                    .hide_possible_values(true),
-                (Kind::List, name) => {
-                    arg.action(ArgAction::Append).value_name(name.as_deref().unwrap_or("LIST"))
-                }
-                (_, name) => arg.value_name(name.as_deref().unwrap_or("VALUE")),
-            });
+            let mut help = format!("{meaning}{default}{choices} [env: {}]", field.name.variable);
+            if let Some(alias) = &field.alias {
+                help += &format!(" [alias: --{}] [env: {}]", alias.flag, alias.variable);
+                // A separate argument rather than a clap alias, so that errors can name the flag that was used.
+                command = command.arg(arg(field, alias).hide(true).conflicts_with(&*field.name.key));
+            }
+            command = command.arg(arg(field, &field.name).help(help));
         }
         command
     }
 
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
+    }
+}
+
+/// Builds the flag for one name of a setting.
+fn arg(field: &'static Field, name: &'static Name) -> Arg {
+    let arg = Arg::new(&*name.key).long(&*name.flag);
+    let value_name = field.value_name.as_deref();
+    match field.kind {
+        Kind::Switch => arg
+            .value_name("BOOL")
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .hide_possible_values(true),
+        Kind::List => arg.action(ArgAction::Append).value_name(value_name.unwrap_or("LIST")),
+        _ => arg.value_name(value_name.unwrap_or("VALUE")),
     }
 }

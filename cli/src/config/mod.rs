@@ -1,10 +1,9 @@
-//! The configuration of a node: what it may be, where it comes from, and `predis config`, which looks at it.
+//! Node configuration, and the `predis config` command that inspects it.
 //!
 //! ```text
 //! File (fields, comments, defaults) --> schema --> fields: flags, variables, rules --> reference
-//! flags, variables, file, defaults  --> Sources::resolve --> Resolved: each value and its origin, checked
+//! flags, variables, file, defaults  --> Sources::resolve --> Resolved: each value and its origin, validated
 //! ```
-//! Does not know what a node does with its settings.
 
 mod check;
 mod document;
@@ -37,8 +36,12 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::output;
 use std::path::PathBuf;
 
-/// Look at the configuration of a node.
+/// Validate a node's configuration, or print its schema or reference.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis config check predis.toml
+  predis config schema > predis.schema.json
+  predis config reference")]
 pub(crate) struct ConfigArgs {
     #[command(subcommand)]
     command: Command,
@@ -53,10 +56,13 @@ enum Command {
     Reference,
 }
 
-/// Check the settings that `predis server` with the same arguments would have, and print where each is from.
+/// Validate the settings that `predis server` would use with the same arguments, and print the source of each.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis config check predis.toml
+  predis config check predis.toml --memory 8gb --json")]
 struct CheckArgs {
-    /// The configuration file, as --config
+    /// Configuration file; same as --config
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     /// Print JSON

@@ -1,6 +1,6 @@
-//! What is wrong with a configuration, in words for people: the field, the value, the rule, and where the value is
-//! from. Knows no rule.
+//! Configuration errors. Each names the setting, the broken rule, the value and where the value came from.
 
+use super::fields;
 use predis_node::tls::TlsError;
 use serde_json::{Value, json};
 use std::fmt;
@@ -14,7 +14,7 @@ pub(crate) enum Origin {
     Variable(String),
     /// A file, and the line in it.
     File(String, usize),
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
 }
 
@@ -49,7 +49,7 @@ impl fmt::Display for Origin {
 /// One thing that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
-    /// The field it concerns; none where the file cannot be read at all.
+    /// The setting, by the name that the user wrote; `None` if the problem is not about one setting.
     pub(crate) field: Option<String>,
     /// The rule that is broken, as `must be ...`.
     pub(crate) rule: String,
@@ -70,10 +70,12 @@ impl Problem {
         }
     }
 
-    /// For programs.
+    /// Returns the problem as JSON. `setting` is the stable identifier, whichever name the user wrote.
     pub(crate) fn json(&self) -> Value {
+        let setting =
+            self.field.as_deref().map(|name| fields::find(name).map_or(name, |field| field.key.as_str()));
         json!({
-            "setting": self.field,
+            "setting": setting,
             "rule": self.rule,
             "value": self.value,
             "from": self.origin.kind(),

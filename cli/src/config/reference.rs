@@ -1,4 +1,4 @@
-//! The reference of all settings, as a table for the documentation.
+//! Renders the reference of all settings as a Markdown table.
 
 use super::fields::{Change, Field, Kind};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 /// The table.
 pub(super) fn render(fields: &[Field]) -> String {
     let mut lines = vec![
-        "| file | flag | variable | default | what it is | changes |".to_owned(),
+        "| key in the file | flag | variable | default | description | to change it |".to_owned(),
         "|---|---|---|---|---|---|".to_owned(),
     ];
     lines.extend(fields.iter().map(row));
@@ -26,12 +26,15 @@ fn row(field: &Field) -> String {
         _ => format!(" Must be {}.", field.rule),
     };
     let change = match field.change {
-        Change::Reload => "by SIGHUP",
-        Change::Restart => "by a restart",
-        Change::Founding => "never",
+        Change::Reload => "reload",
+        Change::Restart => "restart",
+        Change::Founding => "read at bootstrap only",
     };
+    let alias = field.alias.as_ref().map_or_else(String::new, |alias| {
+        format!(" Aliases: `{}`, `--{}`, `{}`.", alias.key, alias.flag, alias.variable)
+    });
     format!(
-        "| `{}` | `--{}` | `{}` | {default} | {}{rule} | {change} |",
-        field.key, field.flag, field.variable, field.meaning
+        "| `{}` | `--{}` | `{}` | {default} | {}{rule}{alias} | {change} |",
+        field.name.key, field.name.flag, field.name.variable, field.meaning
     )
 }

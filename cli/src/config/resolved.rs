@@ -1,8 +1,9 @@
-//! The settings of a node: for each field the first source that says something, checked.
+//! Resolves each setting from its highest-priority source (flag, environment variable, file, default) and validates the
+//! result.
 
 use super::{
     document::Document,
-    fields::{self, Field},
+    fields::{self, Field, Name},
     file::File,
     flags::Flags,
     problem::{Origin, Problem, Problems},
@@ -24,26 +25,28 @@ pub(crate) const FILE_VARIABLE: &str = "PREDIS_CONFIG";
 pub(crate) struct Variables(pub(crate) BTreeMap<String, OsString>);
 
 impl Variables {
-    /// Those of this process. An empty one says nothing.
+    /// Returns the `PREDIS_*` variables of this process, ignoring empty ones.
     pub(crate) fn of_process() -> Variables {
         let named = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
         Variables(named.filter(|(name, value)| name.starts_with(PREFIX) && !value.is_empty()).collect())
     }
 
-    /// The names of those that are no setting of a node.
+    /// Returns the names of the variables that are not node settings.
     pub(crate) fn others(&self) -> Vec<&str> {
-        let is_ours =
-            |name: &str| name == FILE_VARIABLE || fields::fields().iter().any(|field| field.variable == name);
+        let is_ours = |variable: &str| {
+            variable == FILE_VARIABLE
+                || fields::fields().iter().flat_map(Field::names).any(|name| name.variable == variable)
+        };
         self.0.keys().map(String::as_str).filter(|name| !is_ours(name)).collect()
     }
 }
 
-/// What decides how a node is configured.
+/// The sources of a node's configuration.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sources {
     /// The file, if one is named by a flag.
     pub(crate) config: Option<PathBuf>,
-    /// Whether a cluster is founded, unless the data directory belongs to one.
+    /// Whether `--bootstrap` was given.
     pub(crate) bootstrap: bool,
     /// What the command line says.
     pub(crate) flags: Flags,
@@ -75,9 +78,9 @@ impl Sources {
         problems.extend(document.repeated());
         let mut settings = Vec::new();
         for field in fields::fields() {
-            let (value, origin) = self.first(field, document)?;
-            problems.extend(value.as_ref().and_then(|value| rules::broken(field, value, &origin)));
-            settings.push(Setting { field, value, origin });
+            let setting = self.first(field, document)?;
+            problems.extend(rules::broken(&setting));
+            settings.push(setting);
         }
         if !problems.is_empty() {
             return Err(Problems(problems));
@@ -88,34 +91,44 @@ impl Sources {
         if problems.is_empty() { Ok(resolved) } else { Err(Problems(problems)) }
     }
 
-    /// Flag, variable, file, default: the first that says something.
-    fn first(&self, field: &'static Field, document: &Document) -> Result<(Option<Value>, Origin), Problem> {
-        if let Some(text) = self.flags.0.get(&*field.key) {
-            return Ok((Some(typed(field, text)), Origin::Flag(&field.flag)));
+    /// Takes a setting from the first source that has it: flag, environment variable, file, default. Within one source
+    /// the preferred name wins over the alias.
+    fn first(&self, field: &'static Field, document: &Document) -> Result<Setting, Problem> {
+        let setting = |name: &'static Name, value, origin| Setting { field, name: &name.key, value, origin };
+        for name in field.names() {
+            if let Some(text) = self.flags.0.get(&*name.key) {
+                return Ok(setting(name, Some(typed(field, text)), Origin::Flag(&name.flag)));
+            }
         }
-        if let Some(text) = self.variables.0.get(&field.variable) {
-            let origin = Origin::Variable(field.variable.clone());
-            let Some(text) = text.to_str() else {
-                let rule = "must be UTF-8".to_owned();
-                return Err(Problem { field: Some(field.key.clone()), rule, value: None, origin });
-            };
-            return Ok((Some(typed(field, text)), origin));
+        for name in field.names() {
+            if let Some(text) = self.variables.0.get(&name.variable) {
+                let origin = Origin::Variable(name.variable.clone());
+                let Some(text) = text.to_str() else {
+                    return Err(setting(name, None, origin).problem("must be UTF-8"));
+                };
+                return Ok(setting(name, Some(typed(field, text)), origin));
+            }
         }
-        if let Some((value, line)) = document.get(&field.key) {
-            return Ok((Some(of_file(field, value)), Origin::File(document.name.clone(), line)));
+        for name in field.names() {
+            if let Some((value, line)) = document.get(&name.key) {
+                let origin = Origin::File(document.name.clone(), line);
+                return Ok(setting(name, Some(of_file(field, value)), origin));
+            }
         }
-        Ok((field.default.clone(), Origin::Default))
+        Ok(setting(&field.name, field.default.clone(), Origin::Default))
     }
 }
 
 /// A field with its value.
 #[derive(Clone, Debug)]
 pub(crate) struct Setting {
-    /// Which one.
+    /// The definition of the setting.
     pub(crate) field: &'static Field,
-    /// Its value; none when it has no default and nobody says anything.
+    /// The name under which the user set the value, or the preferred name for a default. Messages use it.
+    pub(crate) name: &'static str,
+    /// The value; `None` if it is not set and has no default.
     pub(crate) value: Option<Value>,
-    /// Where that is from.
+    /// The source of the value.
     pub(crate) origin: Origin,
 }
 
@@ -135,7 +148,7 @@ impl Setting {
     /// Says that the value breaks a rule.
     pub(crate) fn problem(&self, rule: impl Into<String>) -> Problem {
         Problem {
-            field: Some(self.field.key.clone()),
+            field: Some(self.name.to_owned()),
             rule: rule.into(),
             value: self.value.clone(),
             origin: self.origin.clone(),

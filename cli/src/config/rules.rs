@@ -1,9 +1,9 @@
-//! The rules of a configuration: for one value, and for values together. Does not know how values are found.
+//! Validates settings, first one by one and then in combination.
 
 use super::{
     fields::{Field, Kind},
     problem::{Origin, Problem},
-    resolved::Resolved,
+    resolved::{Resolved, Setting},
 };
 use crate::server::{
     bind::{self, Guard},
@@ -16,14 +16,10 @@ use predis_node::config::LEAST_QUERY_BUFFER_BYTES;
 use predis_types::{PartitionCount, limits::MAX_NAME_BYTES};
 use serde_json::Value;
 
-/// What is wrong with one value, if anything is.
-pub(super) fn broken(field: &Field, value: &Value, origin: &Origin) -> Option<Problem> {
-    (!holds(field, value)).then(|| Problem {
-        field: Some(field.key.clone()),
-        rule: format!("must be {}", field.rule),
-        value: Some(value.clone()),
-        origin: origin.clone(),
-    })
+/// Returns a problem if the setting has a value that breaks its own rule.
+pub(super) fn broken(setting: &Setting) -> Option<Problem> {
+    let value = setting.value.as_ref()?;
+    (!holds(setting.field, value)).then(|| setting.problem(format!("must be {}", setting.field.rule)))
 }
 
 fn holds(field: &Field, value: &Value) -> bool {
@@ -73,12 +69,12 @@ fn text_fits(key: &str, text: &str) -> bool {
     }
 }
 
-/// What is wrong with values that are right one by one, for a node that `founds` a cluster or belongs to one.
+/// Checks the rules that involve several settings. `founds` is true if the node is about to bootstrap a cluster.
 pub(super) fn together(resolved: &Resolved, founds: bool) -> Vec<Problem> {
     let mut problems = tls(resolved);
     if resolved.file.device_memory.is_some() && resolved.setting("device").origin == Origin::Default {
         problems.push(
-            resolved.setting("device_memory").problem("means something only with a device, such as cuda:0"),
+            resolved.setting("device_memory").problem("requires device to be set, for example to cuda:0"),
         );
     }
     problems.extend(addresses(resolved, founds));
@@ -95,14 +91,16 @@ fn tls(resolved: &Resolved) -> Vec<Problem> {
     let clients = resolved.setting("tls.clients");
     if given == 0 {
         let alone = clients.origin != Origin::Default;
-        let rule = "means something only with tls.authority, tls.certificate and tls.key";
+        let rule = "requires tls.ca, tls.certificate and tls.key";
         return alone.then(|| clients.problem(rule)).into_iter().collect();
     }
     let missing = files.iter().filter(|file| file.value.is_none());
-    missing.map(|file| file.problem("must be set: TLS takes an authority, a certificate and a key")).collect()
+    missing
+        .map(|file| file.problem("must be set: TLS needs a CA certificate, a node certificate and a key"))
+        .collect()
 }
 
-/// Ports are safe to reach, and others can be told where they are.
+/// Checks that each listen address is safe to expose and that others can be told how to reach it.
 fn addresses(resolved: &Resolved, founds: bool) -> Vec<Problem> {
     let file = &resolved.file;
     let guard = Guard { tls: file.tls.is_on(), auth: founds.then_some(file.require_auth) };
@@ -113,11 +111,12 @@ fn addresses(resolved: &Resolved, founds: bool) -> Vec<Problem> {
         if let Some(rule) = guard.broken_rule().filter(|_| is_unsafe) {
             problems.push(setting.problem(rule));
         }
-        let door = if key == "proxy_listen" { "listen" } else { key };
+        let listener = if key == "proxy_listen" { "listen" } else { key };
         let is_advertised =
-            file.advertise.is_some() || resolved.setting(&format!("advertise_{door}")).value.is_some();
+            file.advertise.is_some() || resolved.setting(&format!("advertise_{listener}")).value.is_some();
         if !is_advertised && bind::is_unspecified(addr) {
-            problems.push(setting.problem("is no address that others can dial: set advertise"));
+            problems
+                .push(setting.problem("is a wildcard address that others cannot connect to: set advertise"));
         }
     }
     problems

@@ -1,6 +1,5 @@
-//! The JSON schema of the configuration file: as [`File`] has it, and with all the ways in which people write a value.
-//!
-//! Does not know single fields.
+//! Generates the JSON schema of the configuration file from [`File`], and widens it to accept every spelling that a
+//! node accepts.
 
 use super::file::File;
 use schemars::{
@@ -56,14 +55,17 @@ pub(super) fn takes_digits(property: &Value) -> bool {
     property["type"] == "string" && property["minimum"].is_number()
 }
 
-/// Lets a table's fields have hyphens in their names, and their values stand there as in a variable.
+/// Lets a table's settings be written with hyphens or under their preferred names, and their values as strings.
 fn widen_table(table: &mut Map<String, Value>, path: &str) {
     let Some(Value::Object(properties)) = table.get_mut("properties") else { return };
-    let mut hyphenated = Map::new();
+    let mut patterns = Map::new();
     for (name, property) in properties {
         let path = format!("{path}/properties/{name}");
         if name.contains('_') {
-            hyphenated.insert(format!("^{}$", name.replace('_', "-")), json!({ "$ref": path }));
+            patterns.insert(format!("^{}$", name.replace('_', "-")), json!({ "$ref": path }));
+        }
+        if let Some(preferred) = property.get("x-name").and_then(Value::as_str) {
+            patterns.insert(format!("^{}$", preferred.replace('_', "[_-]")), json!({ "$ref": path }));
         }
         let Some(property) = property.as_object_mut() else { continue };
         if property.get("type").is_some_and(|kind| kind == "object") {
@@ -72,8 +74,8 @@ fn widen_table(table: &mut Map<String, Value>, path: &str) {
             widen(property);
         }
     }
-    if !hyphenated.is_empty() {
-        table.insert("patternProperties".to_owned(), hyphenated.into());
+    if !patterns.is_empty() {
+        table.insert("patternProperties".to_owned(), patterns.into());
     }
 }
 

@@ -1,6 +1,6 @@
-//! What somebody wrote, as the value that a field has: text is read alike in a flag, a variable and the file.
+//! Converts user input to the type of a setting. Strings are parsed the same way in flags, variables and the file.
 //!
-//! Does not know the rules of values: what is none stays as it was written, for whoever names it.
+//! Input that does not parse is returned unchanged, so that validation can quote it.
 
 use super::fields::{Field, Kind};
 use predis_policy::PolicyKind;

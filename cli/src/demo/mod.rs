@@ -1,187 +1,262 @@
-//! `predis demo`: a newcomer's first ninety seconds. Three real nodes, a workload, a death, a recovery, beside what
-//! plain caches would have scored.
+//! Runs `predis demo` on three real nodes in this process. The demo itself is in [`predis_demo`].
 //!
-//! ```text
-//!   workload --> headless: one request at a time  --> report
-//!            '-> live: many at a time, with a view -'
-//!                      |
-//!                 cluster (nodes)   shadows (caches)
-//! ```
-//! Does not know how nodes or policies work.
+//! The nodes boot one after another, each with its own seeded random number generator, and the cluster settles after
+//! each one. The same seed therefore gives the same partition placement.
 
-mod args;
-mod client;
-mod clock;
-mod cluster;
-mod generator;
-mod headless;
-mod journal;
-mod learning;
-mod live;
-mod recovery;
-mod report;
-mod score;
-mod season;
-mod shadows;
-mod view;
-mod workload;
+#[cfg(test)]
+mod tests;
 
-pub(crate) use args::DemoArgs;
-
-use anyhow::anyhow;
-use cluster::{Cluster, NODES, Settings};
-use headless::{Headless, Kill};
-use journal::{Capture, Journal, Weight};
-use learning::Driven;
-use live::Live;
+use crate::local::{self, LocalNode, Ports};
+use crate::server::data_dir_failure;
+use anyhow::Context;
 use predis_cli_common::failure::Failure;
-use predis_cli_common::logging;
-use predis_cli_common::output;
-use predis_cli_common::stop::Signals;
-use predis_policy::PolicyKind;
-use report::{Outcome, Report, Run};
-use shadows::Shadows;
-use std::{sync::Arc, time::Instant};
+use predis_demo::{
+    DemoArgs, DistinctTicks,
+    cluster::{Cluster, Host, Lost, NODES, NodeSnapshot, NodeState, Observer, Settings, Snapshot},
+};
+use predis_node::{Founding, Running, Start, Status, system::SystemClock};
+use predis_proto::admin::{SetConfigRequest, config_client::ConfigClient};
+use predis_types::{Clock, PartitionCount, SplitMix64, TenantId, lock, mix64};
+use std::time::Duration;
+use std::{
+    path::Path,
+    sync::{Arc, Mutex},
+};
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use tracing_subscriber::{layer::SubscriberExt, util::SubscriberInitExt};
-use workload::{Survey, Workload};
 
-/// Which log lines are events when `PREDIS_LOG` does not say.
-const LOGGED: &str = "warn,openraft=off";
+/// The connection limit of each node.
+const CLIENTS: usize = 256;
 
-/// How often a headless run begins anew because the machine stood still in it.
-const ATTEMPTS: u32 = 3;
+/// The timeout for changing a cluster setting.
+const SET_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// All that is known before a run begins.
-struct Demo {
-    args: DemoArgs,
-    workload: Workload,
-    survey: Survey,
-    memory_bytes: u64,
-    journal: Arc<Journal>,
-}
+/// The default tenant, which unauthenticated clients use.
+const TENANT: TenantId = TenantId(0);
 
-/// Runs the demo and prints what came of it.
+/// Runs the demo.
 pub(crate) fn run(args: &DemoArgs) -> Result<(), Failure> {
-    let journal = Journal::begin();
-    let filter = logging::from_environment(LOGGED)?;
-    tracing_subscriber::registry().with(filter).with(Capture(journal.clone())).init();
-    let workload = args.workload()?;
-    let survey = workload.survey(args.requests(), args.seconds as f64).map_err(Failure::failed)?;
-    let memory_bytes = args.memory.unwrap_or_else(|| args::usual_memory(&workload, survey.footprint_bytes));
-    let demo = Demo { args: args.clone(), workload, survey, memory_bytes, journal };
-    let report = if args.is_headless() { demo.headless()? } else { demo.live()? };
-    if args.json {
-        return output::print(serde_json::to_string(&report).map_err(Failure::failed)?);
-    }
-    output::print(report)
+    predis_demo::run(args, &InProcess)
 }
 
-impl Demo {
-    /// Without a live view. A run that the machine disturbed is not what its seed promises: it begins anew.
-    fn headless(&self) -> Result<Report, Failure> {
-        let runtime = predis_cli_common::runtime::local_runtime()?;
-        let mut attempt = 1;
-        loop {
-            let report = self.attempt(&runtime)?;
-            if !report.measured.disturbed || attempt == ATTEMPTS {
-                return Ok(report);
-            }
-            attempt += 1;
-            self.journal.note(Weight::Bad, "the machine stood still: once more from the beginning");
+/// Hosts the demo's nodes in this process.
+struct InProcess;
+
+impl Host for InProcess {
+    fn boot(
+        &self,
+        settings: &Settings,
+        runtime: &Runtime,
+        on_ready: &mut dyn FnMut(&str),
+    ) -> Result<Box<dyn Cluster>, Failure> {
+        Ok(Box::new(LocalCluster::boot(settings, runtime, on_ready)?))
+    }
+
+    fn clock(&self) -> Arc<dyn Clock> {
+        Arc::new(SystemClock)
+    }
+}
+
+/// The nodes that are still running, and their temporary data directory.
+struct LocalCluster {
+    nodes: Vec<LocalNode>,
+    names: Vec<String>,
+    observer: Arc<LocalObserver>,
+    _directory: TempDir,
+}
+
+impl LocalCluster {
+    /// Boots the nodes and calls `ready` with the name of each one that has come up.
+    fn boot(
+        settings: &Settings,
+        runtime: &Runtime,
+        mut ready: impl FnMut(&str),
+    ) -> Result<LocalCluster, Failure> {
+        let directory = tempfile::Builder::new().prefix("predis-demo-").tempdir();
+        let directory = directory.context("cannot create a temporary directory").map_err(Failure::failed)?;
+        let mut nodes: Vec<LocalNode> = Vec::new();
+        let names: Vec<String> = (1..=NODES).map(|number| format!("node-{number}")).collect();
+        for (number, name) in (1..).zip(&names) {
+            let seed = nodes.first().map(|founder| founder.node().addresses().grpc.clone());
+            nodes.push(boot(settings, directory.path(), number, name, seed)?);
+            runtime.block_on(local::settled(&nodes)).map_err(Failure::failed)?;
+            ready(name);
         }
+        runtime.block_on(restart_lost_partitions_at_once(&nodes[0]))?;
+        let member = |(node, name): (&LocalNode, &String)| Member {
+            name: name.clone(),
+            addr: node.node().addresses().resp.clone(),
+            status: Mutex::new(Some(node.node().status().clone())),
+        };
+        let observer = LocalObserver { members: nodes.iter().zip(&names).map(member).collect() };
+        Ok(LocalCluster { nodes, names, observer: Arc::new(observer), _directory: directory })
+    }
+}
+
+impl Cluster for LocalCluster {
+    fn observer(&self) -> Arc<dyn Observer> {
+        self.observer.clone()
     }
 
-    /// With a live view.
-    fn live(&self) -> Result<Report, Failure> {
-        let runtime = predis_cli_common::runtime::local_runtime()?;
-        let seconds = self.args.seconds as f64;
-        // Before there are nodes: a signal that killed the process would leave their directory behind.
-        let signals = runtime.block_on(async { Signals::install() }).map_err(Failure::failed)?;
-        let (mut cluster, boot_seconds) = self.boot(&runtime, false)?;
-        let placed = cluster.watch().look();
-        let live = Live {
-            cluster: &mut cluster,
-            source: self.workload.open(self.survey.requests, seconds).map_err(Failure::failed)?,
-            shadows: self.shadows(),
-            policy: self.args.policy,
-            seconds,
-            has_days: matches!(self.workload, Workload::Generated { .. }),
-            victim: self.args.victim(),
-            seed: self.args.seed,
-            sabotage: self.sabotage()?,
-            journal: &self.journal,
-            signals,
-        };
-        let ran = live.run();
-        cluster.stop();
-        let mut outcome = ran?;
-        outcome.measured.boot_seconds = boot_seconds;
-        Ok(Report::new(&self.told("live", &placed), outcome))
-    }
-
-    fn attempt(&self, runtime: &Runtime) -> Result<Report, Failure> {
-        let mut signals = runtime.block_on(async { Signals::install() }).map_err(Failure::failed)?;
-        let (mut cluster, boot_seconds) = self.boot(runtime, true)?;
-        let watch = cluster.watch();
-        let placed = watch.look();
-        let source = self.workload.open(self.survey.requests, self.args.seconds as f64);
-        let headless = Headless {
-            cluster: &mut cluster,
-            source: source.map_err(Failure::failed)?,
-            requests: self.survey.requests,
-            shadows: self.shadows(),
-            kill: Kill { index: self.args.victim(), after_requests: self.survey.requests / 2 },
-            learning: self.driven(&watch)?,
-            sabotage: self.sabotage()?,
-            journal: &self.journal,
-        };
-        let ran = runtime.block_on(async {
-            tokio::select! {
-                ran = headless.run() => ran,
-                signal = signals.next() => Err(Failure::failed(anyhow!("stopped by {signal}"))),
-            }
+    fn kill(&mut self, index: usize) -> Lost {
+        let member = &self.observer.members[index];
+        let status = lock(&member.status).take();
+        let running = status.and_then(|status| status.running());
+        let lost = running.map_or_else(Lost::default, |running| {
+            let engine = &running.serving.engine;
+            Lost { partitions: engine.partitions.served().len(), keys: engine.memory.stats(TENANT).keys }
         });
-        cluster.stop();
-        let mut outcome: Outcome = ran?;
-        outcome.measured.boot_seconds = boot_seconds;
-        Ok(Report::new(&self.told("headless", &placed), outcome))
+        if let Some(at) = self.names.iter().position(|name| *name == member.name) {
+            self.names.remove(at);
+            self.nodes.remove(at).kill();
+        }
+        lost
     }
 
-    /// The cluster, and how long it took to come up.
-    fn boot(&self, runtime: &Runtime, distinct_ticks: bool) -> Result<(Cluster, f64), Failure> {
-        let (policy, seed) = (self.args.policy, self.args.seed);
-        let settings = Settings { policy, memory_bytes: self.memory_bytes, seed, distinct_ticks };
-        let began = Instant::now();
-        let up = |name: &str| self.journal.note(Weight::Good, format!("{name} is up"));
-        let cluster = Cluster::boot(&settings, runtime, up)?;
-        Ok((cluster, began.elapsed().as_secs_f64()))
+    fn stop(self: Box<Self>) {
+        // Stop the first node last: it is usually the Raft leader, so no election is needed. The data directories are
+        // temporary, so a failed save costs nothing.
+        self.nodes.into_iter().rev().map(LocalNode::stop).for_each(drop);
+    }
+}
+
+/// Sets `lost-after` to 0. A killed node never returns in the demo, so there is no reason to wait for its data.
+async fn restart_lost_partitions_at_once(node: &LocalNode) -> Result<(), Failure> {
+    let request = SetConfigRequest { name: "lost-after".to_owned(), value: Some("0".to_owned()) };
+    let set = |channel| async move { ConfigClient::new(channel).set(request).await };
+    let reply = node.node().meta().channels().call(&node.node().addresses().grpc, SET_TIMEOUT, set).await;
+    reply.map(drop).context("cannot set lost-after").map_err(Failure::failed)
+}
+
+fn boot(
+    settings: &Settings,
+    directory: &Path,
+    number: u64,
+    name: &str,
+    seed: Option<String>,
+) -> Result<LocalNode, Failure> {
+    let any = || "127.0.0.1:0".to_owned();
+    let ports = Ports { listen: any(), proxy: None, grpc: any(), metrics: any() };
+    let start = match seed {
+        None => {
+            // No replicas: the baseline caches get the memory of all nodes, and the demo shows how the hit ratio
+            // recovers after a node's keys are lost.
+            Start::Bootstrap(Founding {
+                policy: settings.policy.name().to_owned(),
+                copies: 1,
+                ..Founding::default()
+            })
+        }
+        Some(seed) => Start::Join(vec![seed]),
+    };
+    let config = local::config(name.to_owned(), ports, Some(settings.memory_bytes), CLIENTS, start);
+    let mut io = predis_node::system::open(&directory.join(name)).map_err(data_dir_failure)?;
+    io.rng = Mutex::new(Box::new(SplitMix64::new(mix64(settings.seed ^ mix64(number)))));
+    if settings.distinct_ticks {
+        io.clock = Arc::new(DistinctTicks::new(io.clock));
+    }
+    LocalNode::boot(config, io)
+}
+
+/// Reads the state of the in-process nodes while they serve requests.
+struct LocalObserver {
+    members: Vec<Member>,
+}
+
+struct Member {
+    name: String,
+    addr: String,
+    /// `None` once the node has been killed.
+    status: Mutex<Option<Arc<Status>>>,
+}
+
+impl LocalObserver {
+    fn alive(&self) -> impl Iterator<Item = Arc<Status>> + '_ {
+        let status = |member: &Member| lock(&member.status).clone();
+        self.members.iter().filter_map(status)
     }
 
-    /// The learning of a run without a live view, if its policy learns.
-    fn driven(&self, watch: &Arc<cluster::Watch>) -> Result<Option<Driven>, Failure> {
-        let learns = self.args.policy == PolicyKind::Learned;
-        learns.then(|| Driven::new(watch.clone(), self.journal.clone(), self.args.seed)).transpose()
+    fn running(&self) -> impl Iterator<Item = Arc<Running>> + '_ {
+        self.alive().filter_map(|status| status.running())
+    }
+}
+
+impl Observer for LocalObserver {
+    fn addrs(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.addr.clone()).collect()
     }
 
-    /// The bad model that is to be tried, if one is.
-    fn sabotage(&self) -> Result<Option<String>, Failure> {
-        self.args.sabotage.then(|| learning::sabotage(self.args.seed)).transpose()
+    fn name(&self, index: usize) -> &str {
+        &self.members[index].name
     }
 
-    fn shadows(&self) -> Shadows {
-        Shadows::new(self.memory_bytes * NODES as u64)
+    fn admin_addr(&self) -> String {
+        let alive = self.alive().next();
+        alive.and_then(|status| status.meta().address(status.node())).unwrap_or_default()
     }
 
-    fn told<'a>(&self, mode: &'static str, placed: &'a cluster::Look) -> Run<'a> {
-        Run {
-            mode,
-            seed: self.args.seed,
-            source: self.workload.name(),
-            survey: self.survey,
-            policy: self.args.policy,
-            memory_bytes: self.memory_bytes,
-            placed,
+    fn drive_learning(&self) {
+        self.running().for_each(|running| running.serving.engine.memory.drive_learning());
+    }
+
+    fn learn(&self) {
+        self.running().for_each(|running| running.serving.engine.memory.learn(Default::default()));
+    }
+
+    fn models_are_applied(&self) -> bool {
+        let newest = self.alive().map(|status| status.meta().published()).max_by_key(|known| known.index);
+        newest.is_none_or(|newest| {
+            self.running().all(|running| {
+                let agreed = running.serving.library.of_tenant(&newest.state, TENANT);
+                running.serving.engine.memory.in_force(TENANT).is_some_and(|now| *now.models == agreed)
+            })
+        })
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let partitions = usize::from(PartitionCount::default().get());
+        let mut snapshot = Snapshot { served_by: vec![None; partitions], ..Snapshot::default() };
+        for (index, member) in self.members.iter().enumerate() {
+            let status = lock(&member.status).clone();
+            snapshot.nodes.push(member.snapshot(status.as_deref()));
+            let Some(status) = status else { continue };
+            let state = status.meta().published().state;
+            snapshot.lost =
+                snapshot.lost.max(state.partitions().iter().map(|partition| partition.lost).sum());
+            let mine = state.node(status.node());
+            snapshot.disturbed |= mine.is_some_and(|mine| !mine.is_up() || mine.incarnation.0 > 1);
+            let Some(running) = status.running() else { continue };
+            for (partition, _) in running.serving.engine.partitions.served() {
+                if let Some(served) = snapshot.served_by.get_mut(usize::from(partition.0)) {
+                    *served = Some(index);
+                    snapshot.nodes[index].partitions += 1;
+                }
+            }
+        }
+        snapshot
+    }
+}
+
+impl Member {
+    fn snapshot(&self, status: Option<&Status>) -> NodeSnapshot {
+        let running = status.and_then(Status::running);
+        let state = match (status, &running) {
+            (None, _) => NodeState::Killed,
+            (Some(_), None) => NodeState::NoLease,
+            (Some(_), Some(running)) if !running.serving.lease.is_valid() => NodeState::NoLease,
+            (Some(status), Some(_)) if status.meta().leadership().is_me => NodeState::Leader,
+            (Some(_), Some(_)) => NodeState::Serving,
+        };
+        let engine = running.as_ref().map(|running| &running.serving.engine);
+        let budget = engine.and_then(|engine| engine.memory.budget(TENANT));
+        NodeSnapshot {
+            name: self.name.clone(),
+            addr: self.addr.clone(),
+            state,
+            partitions: 0,
+            keys: engine.map_or(0, |engine| engine.memory.stats(TENANT).keys),
+            used_bytes: budget.map_or(0, |budget| budget.used_bytes),
+            limit_bytes: budget.and_then(|budget| budget.limit_bytes).unwrap_or(0),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `predis deploy plan` and `advise`.
+//! `predis deploy plan` and `predis deploy advise`: cost estimates for a planned or a running cluster.
 
 use clap::Args;
 use predis_cli_common::failure::Failure;
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 struct PriceArgs {
-    /// Your prices and round trips; begin with `predis deploy prices`.
+    /// File with your prices and round-trip times; `predis deploy prices` prints a template.
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
 }
@@ -38,28 +38,28 @@ impl PriceArgs {
 /// What is needed.
 #[derive(Debug, Args)]
 pub(super) struct PlanArgs {
-    /// What all keys take, without copies.
+    /// Size of the data excluding replicas, in gigabytes or as a size such as 512mb.
     #[arg(long, value_name = "SIZE", value_parser = super::gigabytes)]
     memory: u64,
-    /// Calls a second.
+    /// Requests per second.
     #[arg(long, value_name = "N")]
     rate: u64,
-    /// Where the clients are.
+    /// Regions that the clients run in.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', num_args = 1.., required = true)]
     regions: Vec<String>,
-    /// The longest round trip of a read, as 30ms.
-    #[arg(long, value_name = "MS", value_parser = |text: &str| text.trim_end_matches("ms").trim().parse::<u32>().map_err(|_| "must be milliseconds, as 30ms"))]
+    /// Maximum round-trip time of a read, such as 30ms.
+    #[arg(long, value_name = "MS", value_parser = |text: &str| text.trim_end_matches("ms").trim().parse::<u32>().map_err(|_| "must be in milliseconds, such as 30ms"))]
     max_latency: Option<u32>,
-    /// The share of the calls that write.
+    /// Percentage of requests that are writes.
     #[arg(long, value_name = "N%", default_value = "10%", value_parser = |text: &str| percent(text).filter(|share| (0.0..=100.0).contains(share)).ok_or("must be 0% to 100%"))]
     writes: f64,
-    /// What a call carries.
+    /// Average value size, in bytes or as a size such as 4kb.
     #[arg(long, value_name = "SIZE", default_value = "500", value_parser = parse_size)]
     value_size: u64,
-    /// Copies in the home region.
-    #[arg(long, value_name = "N", default_value = "2", value_parser = clap::value_parser!(u32).range(1..=5))]
-    copies: u32,
-    /// Use this cloud alone.
+    /// Number of nodes in the home region that store each partition, including the primary.
+    #[arg(long, visible_alias = "copies", value_name = "N", default_value = "2", value_parser = clap::value_parser!(u32).range(1..=5))]
+    replication_factor: u32,
+    /// Consider only this cloud provider.
     #[arg(long, value_name = "NAME")]
     cloud: Option<String>,
     #[command(flatten)]
@@ -72,7 +72,7 @@ pub(super) struct PlanArgs {
 /// Which cluster, and what it runs on.
 #[derive(Debug, Args)]
 pub(super) struct AdviseArgs {
-    /// The instance of the price file that each node runs on.
+    /// Instance type that the nodes run on, as named in the price file.
     #[arg(long, value_name = "NAME")]
     instance: Option<String>,
     #[command(flatten)]
@@ -95,7 +95,7 @@ pub(super) fn plan(args: &PlanArgs) -> Result<(), Failure> {
             .filter(|region| !region.is_empty())
             .collect(),
         max_latency_ms: args.max_latency.map(f64::from),
-        copies: args.copies,
+        copies: args.replication_factor,
         cloud: args.cloud.as_deref().map(str::to_lowercase),
     };
     let ((plan, costs), money) = (demand.plan(&prices)?, |sum: f64| format!("{sum:.0} {}", prices.currency));
@@ -117,14 +117,14 @@ pub(super) fn plan(args: &PlanArgs) -> Result<(), Failure> {
         ]
     });
     let text = [
-        render(&["REGION", "ROLE", "NODES", "COPIES", "A MONTH"], &Vec::from_iter(sites)),
-        render(&["CLIENTS IN", "READ FROM", "A READ", "A WRITE"], &Vec::from_iter(clients)),
+        render(&["REGION", "ROLE", "NODES", "REPLICATION FACTOR", "PER MONTH"], &Vec::from_iter(sites)),
+        render(&["CLIENTS IN", "READ FROM", "READ LATENCY", "WRITE LATENCY"], &Vec::from_iter(clients)),
         render(
-            &["CONSTRAINT", "COSTS A MONTH"],
+            &["CONSTRAINT", "COST PER MONTH"],
             &Vec::from_iter(costs.iter().map(|(words, sum)| vec![words.clone(), money(*sum)])),
         ),
         format!(
-            "{} a month, {} of it for transfer between regions\nby {source}",
+            "{} per month, including {} for transfer between regions\nprices: {source}",
             money(plan.month),
             money(plan.transfer)
         ),
@@ -142,13 +142,15 @@ pub(super) fn advise(args: &AdviseArgs) -> Result<(), Failure> {
             Metrics::of_cluster(session.channel.clone()).await.map_err(|status| session.failure(&status))?;
         let all = advice::advise(&session.status(false).await?, &metrics, &prices, args.instance.as_deref())?;
         let saves = |month: Option<f64>| {
-            month.map(|sum| format!(": saves {sum:.0} {} a month", prices.currency)).unwrap_or_default()
+            month.map(|sum| format!(": saves {sum:.0} {} per month", prices.currency)).unwrap_or_default()
         };
         let lines: String = all
             .iter()
             .map(|one| format!("{}{}\n  {}\n", one.advice, saves(one.month), one.evidence))
             .collect();
-        let text = format!("{lines}\nof means since the nodes booted: look at your peaks first\nby {source}");
+        let text = format!(
+            "{lines}\nbased on averages since the nodes started; check your peak load first\nprices: {source}"
+        );
         Ok(Some(Answer::new(text, json!({"advice": all, "currency": prices.currency, "prices": source}))))
     })
 }

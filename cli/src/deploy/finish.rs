@@ -1,4 +1,5 @@
-//! `predis deploy finish`: runs wherever a node can be reached, as in its own container.
+//! `predis deploy finish`: creates a deployment's users and verifies the cluster. It runs anywhere a node is reachable,
+//! typically in the node's own container.
 
 use clap::Args;
 use predis_cli_common::failure::Failure;
@@ -15,28 +16,28 @@ use std::{
 /// Which node, and what is expected.
 #[derive(Debug, Args)]
 pub(super) struct FinishArgs {
-    /// Its gRPC port.
+    /// gRPC address of a node.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7379")]
     addr: String,
-    /// Its proxy endpoint.
+    /// Address of that node's proxy endpoint.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6380")]
     proxy: String,
-    /// Its metrics port.
+    /// Metrics address of that node.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9090")]
     metrics: String,
-    /// The authority's certificate.
-    #[arg(long, value_name = "FILE", env = "PREDIS_TLS_AUTHORITY")]
-    tls_authority: PathBuf,
-    /// How many nodes must be up.
+    /// CA certificate that signed the node's certificate.
+    #[arg(long, visible_alias = "tls-authority", value_name = "FILE", env = "PREDIS_TLS_AUTHORITY")]
+    tls_ca: PathBuf,
+    /// Number of nodes that must be up.
     #[arg(long, value_name = "N", default_value = "1")]
     nodes: usize,
-    /// It must have a GPU.
+    /// Require the node to have a GPU.
     #[arg(long)]
     gpu: bool,
-    /// For how long tokens that are renewed go on working.
+    /// How long the old tokens stay valid after a rotation.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     overlap: Duration,
-    /// For how long it is tried.
+    /// How long to keep retrying.
     #[arg(long, value_name = "TIME", default_value = "45s", value_parser = parse_duration)]
     timeout: Duration,
 }
@@ -46,7 +47,7 @@ pub(super) fn run(args: &FinishArgs) -> Result<(), Failure> {
         addr: args.addr.clone(),
         proxy: args.proxy.clone(),
         metrics: args.metrics.clone(),
-        tls: Tls::read(&args.tls_authority, None).map_err(Failure::usage)?,
+        tls: Tls::read(&args.tls_ca, None).map_err(Failure::usage)?,
         tokens: Tokens::parse(&read_to_string(stdin().take(1 << 20)).map_err(Failure::usage)?)?,
         overlap: args.overlap,
         nodes: args.nodes,

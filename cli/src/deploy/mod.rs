@@ -1,4 +1,4 @@
-//! `predis deploy`: arguments and words. What is done, `predis_deploy` knows.
+//! `predis deploy`: arguments and output. The work is done by `predis_deploy`.
 
 mod cost;
 mod finish;
@@ -18,52 +18,62 @@ use std::{
     time::Duration,
 };
 
-/// A deployment. What a later run leaves out stays as it is.
+/// The arguments of `predis deploy`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(
+    after_help = "Run the command again to change a deployment. Its size, image and settings keep their values unless you pass them.
+
+Examples:
+  predis deploy --customer-id acme --cache-memory 16 --dry-run    # preview the files
+  predis deploy --customer-id acme --cache-memory 16              # three nodes on Docker
+  predis deploy --customer-id acme --rotate                       # renew the secrets
+  predis deploy plan --memory 500gb --rate 200000 --regions us-east-1,eu-west-1"
+)]
 pub(crate) struct DeployArgs {
     #[command(subcommand)]
     command: Option<DeployCommand>,
-    /// Whose it is: 3 to 50 lower-case letters, digits or hyphens, a letter first.
+    /// Customer that owns the deployment: 3 to 50 lowercase letters, digits or hyphens, starting with a letter.
     #[arg(long, value_name = "ID", required = true)]
     customer_id: Option<CustomerId>,
-    /// docker, kubernetes, aws, or terraform for the modules' secrets [default: docker]
+    /// Target platform: docker, kubernetes, aws, or terraform (writes the secrets for the Terraform modules) [default:
+    /// docker]
     #[arg(long, value_name = "TYPE", value_parser = variant::<Kind>)]
     deployment_type: Option<Kind>,
-    /// What all keys may take without their copies: gigabytes, or a size as 512mb [default: 1]
+    /// Cache capacity excluding replicas, in gigabytes or as a size such as 512mb [default: 1]
     #[arg(long, value_name = "SIZE", value_parser = gigabytes)]
     cache_memory: Option<u64>,
-    /// prometheus, datadog or none [default: prometheus]
+    /// Monitoring system: prometheus, datadog or none [default: prometheus]
     #[arg(long, value_name = "NAME", value_parser = variant::<Monitoring>)]
     monitoring: Option<Monitoring>,
-    /// The file with Datadog's API key.
+    /// File that contains the Datadog API key.
     #[arg(long, value_name = "FILE")]
     datadog_key_file: Option<PathBuf>,
-    /// The image [default: predis:VERSION]
+    /// Container image [default: predis:VERSION]
     #[arg(long)]
     image: Option<Word>,
-    /// How many nodes [default: 3]
+    /// Number of nodes [default: 3]
     #[arg(long, value_name = "N")]
     nodes: Option<u32>,
-    /// The processors of each [default: 2]
+    /// CPUs per node [default: 2]
     #[arg(long, value_name = "N")]
     cpus: Option<f64>,
-    /// Keep strings on a GPU.
+    /// Store string values on a GPU.
     #[arg(long, value_name = "yes|no", num_args = 0..=1, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     gpu: Option<bool>,
-    /// A setting of the nodes, as max_clients=500; without a value, its default again.
+    /// Set a node setting, such as max_clients=500; an empty value restores the default. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = |text: &str| pair(text, |name| name.replace('-', "_")))]
     set: Vec<(Word, Option<Word>)>,
-    /// More names or addresses for the certificate.
+    /// Additional host names or IP addresses for the TLS certificate.
     #[arg(long, value_delimiter = ',', value_parser = |text: &str| certs::host(text)?.parse::<Word>().map_err(str::to_owned))]
     host: Option<Vec<Word>>,
-    /// docker: added to every port, for a second deployment on one machine.
+    /// Docker only: offset added to every port, to run several deployments on one machine.
     #[arg(long, value_name = "N")]
     port_offset: Option<u32>,
-    /// aws: the region.
+    /// AWS only: the region.
     #[arg(long)]
     region: Option<Word>,
-    /// aws: a parameter of the stack: VpcId, SubnetIds, ClientCidr; InstanceType, AlarmTopic.
+    /// AWS only: a stack parameter (VpcId, SubnetIds, ClientCidr, InstanceType or AlarmTopic). May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = |text: &str| pair(text, str::to_owned))]
     parameter: Vec<(Word, Option<Word>)>,
     #[command(flatten)]
@@ -71,22 +81,22 @@ pub(crate) struct DeployArgs {
     /// Renew the certificate, the tokens and the password.
     #[arg(long)]
     rotate: bool,
-    /// For how long tokens that are renewed go on working.
+    /// How long the old tokens stay valid after a rotation.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     overlap: Duration,
-    /// Remove the cluster with its keys, and the folder.
+    /// Delete the cluster, its data and the deployment directory.
     #[arg(long, conflicts_with_all = ["rotate", "dry_run"])]
     remove: bool,
-    /// Do not ask before that.
+    /// Do not ask for confirmation of --remove.
     #[arg(long, requires = "remove")]
     yes: bool,
-    /// Show every file, secrets masked, and do nothing.
+    /// Print every file with secrets masked, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Touch the files alone.
+    /// Only write or delete the files; do not start, change or stop the cluster.
     #[arg(long)]
     no_start: bool,
-    /// Where the customers' folders are.
+    /// Directory that holds one subdirectory per customer.
     #[arg(long, value_name = "DIR", default_value = "deployments")]
     out: PathBuf,
     /// Print JSON.
@@ -96,13 +106,13 @@ pub(crate) struct DeployArgs {
 
 #[derive(Debug, Subcommand)]
 enum DeployCommand {
-    /// Propose regions, instances and copies, with what they cost.
+    /// Propose regions, instance types and replicas for a workload, with the monthly cost.
     Plan(cost::PlanArgs),
-    /// Say what a running cluster could save.
+    /// Suggest cost savings for a running cluster.
     Advise(cost::AdviseArgs),
-    /// Print the example of a price file.
+    /// Print an example price file.
     Prices,
-    /// Give a cluster the users of the auth_tokens.json on standard input, and check it.
+    /// Create the users from the auth_tokens.json on standard input, then verify the cluster.
     Finish(finish::FinishArgs),
 }
 
@@ -169,7 +179,7 @@ impl DeployArgs {
         let Deployment { changed, checks, .. } = Deployment::run(folder, spec, options)?;
         let held: String = checks.iter().map(|check| format!("ok  {check}\n")).collect();
         let text = format!(
-            "{held}{} files written; how to connect: {}",
+            "{held}{} files written; connection instructions: {}",
             changed.len(),
             folder.path("ONBOARDING.md").display()
         );
@@ -186,15 +196,17 @@ impl DeployArgs {
         let (customer, mut typed) = (spec.customer.to_string(), String::new());
         if !self.yes && stdin().is_terminal() {
             output::say(format_args!(
-                "This removes {customer}'s cluster, keys and secrets for good. Type its id to go on:"
+                "This permanently deletes {customer}'s cluster, data and secrets. Type the customer ID to confirm:"
             ));
             stdin().read_line(&mut typed).map_err(Failure::failed)?;
         }
         if !self.yes && typed.trim() != customer {
-            return Err(Failure::usage(anyhow!("{customer} stays: type its id when asked, or pass --yes")));
+            return Err(Failure::usage(anyhow!(
+                "{customer} was not removed: type the customer ID at the prompt, or pass --yes"
+            )));
         }
         Deployment::remove(folder, spec, self.no_start)?;
-        Ok(Answer::new(format!("{customer} is removed"), json!({"removed": customer})))
+        Ok(Answer::new(format!("removed {customer}"), json!({"removed": customer})))
     }
 }
 
@@ -207,7 +219,7 @@ fn dry_run(folder: &Folder, spec: &Spec) -> Result<Answer, Failure> {
         )
     });
     let (text, files): (String, Vec<_>) = shown.unzip();
-    Ok(Answer::new(text + "a dry run: nothing was written", json!({"files": files})))
+    Ok(Answer::new(text + "dry run: nothing was written", json!({"files": files})))
 }
 
 /// Does what is asked.
@@ -218,7 +230,7 @@ pub(crate) fn run(args: DeployArgs) -> Result<(), Failure> {
         (Some(DeployCommand::Prices), _) => return output::print(predis_deploy::prices::EXAMPLE.trim_end()),
         (Some(DeployCommand::Finish(args)), _) => return finish::run(args),
         (None, customer) => {
-            customer.as_ref().ok_or_else(|| Failure::usage(anyhow!("--customer-id is needed")))?
+            customer.as_ref().ok_or_else(|| Failure::usage(anyhow!("--customer-id is required")))?
         }
     };
     let folder = Folder::of(&args.out, customer);

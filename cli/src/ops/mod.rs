@@ -1,4 +1,4 @@
-//! `predis ops`: the console, exporters and remediation, for as long as it runs. Does not know how.
+//! `predis ops`: runs the web console, the exporters and automatic remediation for a cluster.
 
 mod series;
 
@@ -20,37 +20,42 @@ use tokio::net::TcpListener;
 /// Where the console is unless something else is said.
 pub(crate) const CONSOLE: &str = "127.0.0.1:8889";
 
-/// What is watched, and how.
+/// The arguments of `predis ops`.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  predis ops --addr 127.0.0.1:7379     # serve the console at http://127.0.0.1:8889
+  predis ops example > ops.toml
+  predis ops --token-file operator.token --config ops.toml
+  predis ops forecast memory.csv")]
 pub(crate) struct OpsArgs {
     #[command(subcommand)]
     command: Option<OpsCommand>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Exporters and rules; begin with `predis ops example`.
+    /// Configuration file for exporters and remediation rules; `predis ops example` prints a template.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the console is served.
+    /// HTTP address of the console.
     #[arg(long, value_name = "HOST:PORT", default_value = CONSOLE)]
     listen: String,
-    /// Serve it beyond loopback, although it has no TLS.
+    /// Allow a non-loopback --listen address even though the console has no TLS.
     #[arg(long)]
     insecure: bool,
-    /// Where history, incidents and assumptions are kept.
+    /// File that stores the metric history, incidents and cost assumptions.
     #[arg(long, value_name = "FILE", default_value = "predis-ops.json")]
     state: PathBuf,
-    /// How often the cluster is looked at.
+    /// Interval at which the cluster is polled.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     every: Duration,
 }
 
 #[derive(Debug, Subcommand)]
 enum OpsCommand {
-    /// Print the configuration that is used without one.
+    /// Print the default configuration, with comments.
     Example,
-    /// Find the anomalies of a series in a file.
+    /// Detect anomalies in a time series file.
     Detect(series::SeriesArgs),
-    /// Forecast a series in a file, and backtest that.
+    /// Forecast a time series from a file and backtest the forecast.
     Forecast(series::SeriesArgs),
 }
 
@@ -73,7 +78,7 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
     }
     if bind::is_exposed(&args.listen) && !args.insecure {
         return Err(Failure::usage(anyhow!(
-            "--listen {} is beyond loopback, where tokens would travel in the clear: use a tunnel, or --insecure",
+            "--listen {} is not a loopback address, so tokens would be sent unencrypted: use a tunnel, or pass --insecure",
             args.listen
         )));
     }

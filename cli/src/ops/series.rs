@@ -1,4 +1,5 @@
-//! `predis ops detect` and `forecast`: what the console does to a cluster's series, done to one in a file.
+//! `predis ops detect` and `predis ops forecast`: run the console's anomaly detection and forecasting on a time series
+//! file.
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 /// Which series.
 #[derive(Debug, Args)]
 pub(super) struct SeriesArgs {
-    /// Lines of a time (a date, or seconds) and a value, the oldest first; the first may name them.
+    /// CSV file with a time (a date or Unix seconds) and a value on each line, oldest first; a header line is allowed.
     file: PathBuf,
     /// Print JSON.
     #[arg(long)]
@@ -37,7 +38,7 @@ fn read(args: &SeriesArgs) -> Result<Vec<(f64, f64)>, Failure> {
         let points: Vec<(f64, f64)> = points.collect::<anyhow::Result<_>>()?;
         ensure!(
             points.first().zip(points.last()).is_some_and(|(first, last)| first.0 < last.0),
-            "must have points, the oldest first"
+            "must contain at least two points in time, oldest first"
         );
         Ok(points)
     };
@@ -51,15 +52,15 @@ pub(super) fn detect(args: &SeriesArgs) -> Result<(), Failure> {
         (vec![utc((at * 1e3) as u64), value.to_string()], json!({"row": row, "at": at, "value": value}))
     });
     let (rows, json): (Vec<_>, Vec<_>) = found.unzip();
-    show(&Answer::new(render(&["BEGINS", "VALUE"], &rows), json.into()), args.json)
+    show(&Answer::new(render(&["START", "VALUE"], &rows), json.into()), args.json)
 }
 
 pub(super) fn forecast(args: &SeriesArgs) -> Result<(), Failure> {
     let next = predis_ops::forecast::of(&read(args)?, None)
-        .context("a forecast needs 24 points at different times")
+        .context("a forecast needs at least 24 points with different times")
         .map_err(Failure::usage)?;
     let row = [next.hours, next.peak, next.within, next.per_day, next.error, next.naive_error, next.coverage]
         .map(|figure| format!("{figure:.2}"));
-    let head = ["HOURS", "PEAK", "WITHIN", "TREND A DAY", "ERROR", "SEASONAL-NAIVE", "COVERAGE"];
+    let head = ["HOURS", "PEAK", "90% MARGIN", "TREND/DAY", "ERROR", "NAIVE ERROR", "COVERAGE"];
     show(&Answer::new(render(&head, &[row.to_vec()]), json!(next)), args.json)
 }

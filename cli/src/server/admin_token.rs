@@ -1,7 +1,7 @@
-//! The token of the first user, `admin`, of a cluster that is founded to require authentication.
+//! Creates the token of the first user, `admin`, for a cluster that is bootstrapped with authentication required.
 //!
-//! It is on disk, for its owner alone, before the cluster knows its digest: a founding that was cut short anywhere
-//! finds it again. Knows nothing of who the user is.
+//! The token is written to disk with mode 600 before the cluster stores its digest, so a bootstrap that is interrupted
+//! at any point finds the same token again.
 
 use predis_cli_common::token;
 use predis_node::system::ADMIN_TOKEN_FILE;
@@ -24,7 +24,7 @@ const DIGITS: usize = 43;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdminTokenError {
     /// The file cannot be read or written.
-    #[error("the token file {path} cannot be read or written")]
+    #[error("cannot read or write the token file {path}")]
     File {
         /// Which one.
         path: PathBuf,
@@ -33,15 +33,15 @@ pub(crate) enum AdminTokenError {
     },
     /// There is a file, with something else in it.
     #[error(
-        "the token file {path} must hold one token, predis_ and 43 letters, digits, hyphens or underscores: remove \
-         it, and a new one is made"
+        "the token file {path} must contain one token (predis_ followed by 43 letters, digits, hyphens or \
+         underscores); delete the file to generate a new token"
     )]
     NoToken {
         /// Which one.
         path: PathBuf,
     },
     /// There is a file that others may read.
-    #[error("the token file {path} must be for its owner alone (mode 600), its mode is {mode:o}")]
+    #[error("the token file {path} must be accessible only to its owner (mode 600), but has mode {mode:o}")]
     Shared {
         /// Which one.
         path: PathBuf,
@@ -49,7 +49,7 @@ pub(crate) enum AdminTokenError {
         mode: u32,
     },
     /// The operating system has no randomness to give.
-    #[error("the operating system gave no randomness for a token")]
+    #[error("cannot get random bytes for a token from the operating system")]
     NoRandomness(#[source] io::Error),
 }
 

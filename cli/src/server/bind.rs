@@ -1,8 +1,8 @@
-//! The safe-bind rule: beyond loopback a port needs TLS, and a cluster that requires authentication.
+//! The safe-bind rule: listening on a non-loopback address requires TLS and a cluster with authentication.
 
 use std::net::IpAddr;
 
-/// The host of an address to listen on or to dial, without brackets; `None` unless it is `host:port`.
+/// Returns the host of a `host:port` address without brackets, or `None` if the address is malformed.
 pub(crate) fn host(addr: &str) -> Option<&str> {
     let (host, port) = addr.rsplit_once(':')?;
     let is_bare = !host.contains(':') || (host.starts_with('[') && host.ends_with(']'));
@@ -11,33 +11,33 @@ pub(crate) fn host(addr: &str) -> Option<&str> {
     (is_host && port.parse::<u16>().is_ok()).then_some(host)
 }
 
-/// Whether others reach what listens on this address.
+/// Returns true unless the address is a loopback address.
 pub(crate) fn is_exposed(addr: &str) -> bool {
     let is_loopback =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     !host(addr).is_some_and(is_loopback)
 }
 
-/// Whether a host stands for every address of the machine, so that others need to be told another one.
+/// Returns true for a wildcard address such as `0.0.0.0:6379`, which cannot be announced to others.
 pub(crate) fn is_unspecified(addr: &str) -> bool {
     host(addr).is_some_and(|host| host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()))
 }
 
-/// What guards a node's ports.
+/// The protection of a node's ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Guard {
-    /// Whether they speak TLS.
+    /// Whether the ports use TLS.
     pub(crate) tls: bool,
-    /// Whether the cluster that is founded requires authentication; `None` for a node that belongs to a cluster or joins
-    /// one, which finds out when it knows the cluster's state.
+    /// Whether the cluster being bootstrapped requires authentication. `None` for a node that joins or restarts: it
+    /// checks this once it has the cluster metadata.
     pub(crate) auth: Option<bool>,
 }
 
 impl Guard {
-    /// The rule that a port beyond loopback breaks, if it does.
+    /// Returns the error for a non-loopback address, or `None` if the protection is sufficient.
     pub(crate) fn broken_rule(self) -> Option<String> {
         let missing: Vec<&str> = [
-            (!self.tls).then_some("TLS (set tls.authority, tls.certificate and tls.key)"),
+            (!self.tls).then_some("TLS (set tls.ca, tls.certificate and tls.key)"),
             (self.auth == Some(false)).then_some("authentication (set require_auth)"),
         ]
         .into_iter()
@@ -45,8 +45,8 @@ impl Guard {
         .collect();
         (!missing.is_empty()).then(|| {
             format!(
-                "must be a loopback address for want of {}: others could read and write everything. Set insecure \
-                 (--insecure) if the network is yours alone",
+                "is not a loopback address, which requires {}: otherwise anyone on the network could read and write \
+                 all data. On a trusted network, set insecure (--insecure) to skip this check",
                 missing.join(" and "),
             )
         })

@@ -1,4 +1,4 @@
-//! `predis health` and `predis reload`: what curl and kill do for a node, in an image that has neither.
+//! `predis health` and `predis reload`: replacements for `curl` and `kill` in a container image that has neither.
 
 use super::ServerArgs;
 use anyhow::{Context, anyhow};
@@ -29,7 +29,9 @@ pub(crate) fn health(args: ServerArgs) -> Result<(), Failure> {
 
 /// Sends SIGHUP.
 pub(crate) fn reload(pid: i32) -> Result<(), Failure> {
-    let process =
-        Pid::from_raw(pid.max(0)).ok_or_else(|| Failure::usage(anyhow!("PID must be above 0, got {pid}")))?;
-    kill_process(process, Signal::HUP).with_context(|| format!("process {pid}")).map_err(Failure::failed)
+    let process = Pid::from_raw(pid.max(0))
+        .ok_or_else(|| Failure::usage(anyhow!("PID must be greater than 0, got {pid}")))?;
+    kill_process(process, Signal::HUP)
+        .with_context(|| format!("cannot send SIGHUP to process {pid}"))
+        .map_err(Failure::failed)
 }

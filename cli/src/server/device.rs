@@ -1,4 +1,4 @@
-//! The device that a node is to keep strings on, and the way in for programs beside it.
+//! Opens the GPU that stores string values, and the Unix socket for local clients.
 
 use super::settings::memory_bytes;
 use crate::config::File;
@@ -48,7 +48,7 @@ pub(super) fn open(file: &File) -> Result<Option<Cuda>, Failure> {
         Ok(cuda) => Ok(Some(cuda)),
         Err(why) if is_needed => Err(Failure::usage(anyhow!("device cuda:{number} cannot be used: {why}"))),
         Err(why) => {
-            tracing::warn!("strings stay in host memory: {why}");
+            tracing::warn!("no usable GPU, so strings are stored in host memory: {why}");
             Ok(None)
         }
     }
@@ -58,11 +58,11 @@ pub(super) fn open(file: &File) -> Result<Option<Cuda>, Failure> {
 pub(super) fn attach(io: &mut Io, file: &File, cuda: Option<Cuda>) -> anyhow::Result<()> {
     if let Some(cuda) = cuda {
         let (device, bytes) = (&cuda.about().name, cuda.about().layout.arena_bytes);
-        tracing::info!(device, bytes, "strings lie on the device");
+        tracing::info!(device, bytes, "strings are stored on the GPU");
         if let Some(memory) = memory_bytes(file).filter(|memory| *memory < bytes) {
             tracing::warn!(
                 memory,
-                "memory bounds the keys of both tiers together: the device will never be full"
+                "the memory setting limits host and GPU keys together and is smaller than the GPU's arena, so the GPU will never fill up"
             );
         }
         io.device = Some(Arc::new(DeviceQueue::threaded(Box::new(cuda), io.clock.clone())?));

@@ -1,6 +1,5 @@
-//! What was said for the founding of a cluster, beside what the cluster has that the node belongs to: there it counts no more.
-//!
-//! Does not know what settings mean.
+//! Warns when a bootstrap-only setting differs from the value that the existing cluster has, because the setting is
+//! then ignored.
 
 use crate::config::{Change, Origin, Resolved, Setting};
 use predis_access::is_required;
@@ -23,7 +22,7 @@ pub(super) fn compare(node: &Node, resolved: &Resolved) -> impl Future<Output = 
                 let others = others(&said, &now, is_required(&published.state));
                 if !others.is_empty() {
                     tracing::warn!(
-                        "settings that count only when a cluster is founded are other ones in this cluster: {}",
+                        "ignoring bootstrap-only settings that differ from the existing cluster: {}",
                         others.join("; ")
                     );
                 }
@@ -45,7 +44,7 @@ fn said(resolved: &Resolved) -> Vec<Setting> {
 fn others(said: &[Setting], now: &Founding, requires_auth: bool) -> Vec<String> {
     let other = |setting: &Setting| {
         let now = agreed(&setting.field.key, now, requires_auth)?;
-        let words = || format!("{} is {}, not {}", setting.field.key, shown(&now), setting.shown());
+        let words = || format!("{} is {}, not {}", setting.name, shown(&now), setting.shown());
         (Some(&now) != setting.value.as_ref()).then(words)
     };
     said.iter().filter_map(other).collect()

@@ -1,7 +1,4 @@
-//! `predis server`: one node, until it is told to stop.
-//!
-//! Settings come from flags, then `PREDIS_*` variables, then the file, then defaults: see [`crate::config`]. Knows
-//! nothing of what a node does.
+//! `predis server`: runs one node until it receives a signal. [`crate::config`] resolves its settings.
 
 mod admin_token;
 pub(crate) mod bind;
@@ -30,13 +27,23 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stop::{Hangups, Signals};
 
-/// Run one node.
+/// Run one cluster node.
 #[derive(Debug, Default, Args)]
+#[command(after_help = "Examples:
+  # Start a new cluster
+  predis server --bootstrap --memory 1gb
+
+  # Add a second node on the same machine
+  predis server --join 127.0.0.1:7379 --data-dir node-2 --memory 1gb \\
+      --listen 127.0.0.1:6380 --grpc 127.0.0.1:7380 --metrics 127.0.0.1:9091
+
+  # Read the settings from a file
+  predis server --config /etc/predis/predis.toml")]
 pub(crate) struct ServerArgs {
-    /// Settings as TOML; flags and PREDIS_* variables win over it [env: PREDIS_CONFIG]
+    /// Configuration file in TOML; flags and PREDIS_* variables override it [env: PREDIS_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Found a cluster, unless the data directory belongs to one already
+    /// Create a new cluster, unless the data directory already belongs to one
     #[arg(long, conflicts_with = "join")]
     bootstrap: bool,
     #[command(flatten)]
@@ -59,7 +66,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
     let filter = logging::filter(&resolved.file.log).map_err(Failure::usage)?;
     let refilter = logging::start(resolved.file.log_format, filter);
     if let Err(error) = predis_node::system::forbid_core_dumps() {
-        tracing::warn!(%error, "core dumps cannot be forbidden: one would hold keys, values and secrets");
+        tracing::warn!(%error, "cannot disable core dumps; a dump would contain keys, values and secrets");
     }
     let runtime = threads::start("predis").map_err(Failure::failed)?;
     runtime.block_on(async {
@@ -108,7 +115,7 @@ async fn serve(
     if ended.is_none() {
         tokio::select! {
             () = node.drain(drain_limit).then(|()| node.retire()) => {}
-            signal = signals.next() => tracing::info!(signal, "stopping at once"),
+            signal = signals.next() => tracing::info!(signal, "second signal received, stopping immediately"),
         }
     }
     if matches!(ended, Some(Ending::Failed(_))) {
@@ -119,9 +126,11 @@ async fn serve(
         tracing::error!(%error, "keys cannot be saved");
     }
     match ended {
-        Some(Ending::Failed(reason)) => Err(Failure::failed(anyhow!("the node cannot go on: {reason}"))),
+        Some(Ending::Failed(reason)) => {
+            Err(Failure::failed(anyhow!("the node stopped after a fatal error: {reason}")))
+        }
         Some(Ending::Left) => {
-            tracing::info!("this node has left the cluster: its data directory is of no more use");
+            tracing::info!("this node has left the cluster; its data directory can be deleted");
             Ok(())
         }
         None => {
@@ -143,7 +152,7 @@ fn config(resolved: &Resolved, bootstrap: bool) -> Result<NodeConfig, Failure> {
         && !has_identity(&file.data_dir)
     {
         let (digest, path) = admin_token::prepare(&file.data_dir).map_err(admin_token_failure)?;
-        tracing::info!(file = %path.display(), "the token of the user admin is in this file");
+        tracing::info!(file = %path.display(), "the admin user's token is stored in this file");
         founding.admin = Some(digest.to_string());
     }
     Ok(config)
@@ -158,7 +167,11 @@ pub(crate) fn has_identity(data_dir: &Path) -> bool {
 fn affordable_clients(wanted: usize) -> usize {
     let affordable = predis_node::system::affordable_clients(wanted);
     if affordable < wanted {
-        tracing::warn!(wanted, affordable, "the limit on open files allows fewer clients than max_clients");
+        tracing::warn!(
+            wanted,
+            affordable,
+            "lowering max_clients to fit the limit on open files; raise the limit (ulimit -n) to allow more"
+        );
     }
     affordable
 }

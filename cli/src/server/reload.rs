@@ -1,7 +1,8 @@
-//! SIGHUP: the file and the environment are read again, and what may change at once does.
+//! Reloads the configuration file, the environment and the certificates on SIGHUP.
 //!
-//! Certificates are read anew too. All or nothing: when anything is wrong, or differs that cannot change while a node runs, nothing is changed. Only
-//! what differs from the last reading is changed, so that what clients set meanwhile stays.
+//! A reload is all or nothing: if any setting is invalid, or one that needs a restart has changed, nothing is applied.
+//! Only settings that differ from the previous load are applied, so values set with `CONFIG SET` in the meantime are
+//! kept.
 
 use super::{affordable_clients, settings};
 use crate::config::{Change, Origin, Problem, Problems, Resolved, Setting, Sources, Variables};
@@ -30,12 +31,12 @@ impl Reload {
         self.sources.variables = Variables::of_process();
         match self.try_run(node.tunables(), || node.reload_certificates()) {
             Ok(changed) => {
-                tracing::info!(count = changed.len(), "the configuration was read again");
+                tracing::info!(count = changed.len(), "configuration reloaded");
                 self.refilter(&changed);
             }
             Err(Problems(problems)) => {
                 for problem in problems {
-                    tracing::error!(%problem, "the configuration was read again and nothing is changed");
+                    tracing::error!(%problem, "configuration reload rejected, nothing was changed");
                 }
             }
         }
@@ -88,8 +89,8 @@ fn changes<'a>(old: &'a Resolved, new: &'a Resolved) -> Result<Vec<Changed<'a>>,
     let changed: Vec<Changed<'_>> = pairs.filter(differs).collect();
     let refused = changed.iter().filter_map(|Changed { new, .. }| match new.field.change {
         Change::Reload => None,
-        Change::Restart => Some(new.problem("cannot change while the node runs; restart it")),
-        Change::Founding => Some(new.problem("is fixed when the cluster is founded")),
+        Change::Restart => Some(new.problem("cannot change without a restart")),
+        Change::Founding => Some(new.problem("can only be set when the cluster is bootstrapped")),
     });
     let refused: Vec<_> = refused.collect();
     if refused.is_empty() { Ok(changed) } else { Err(Problems(refused)) }
@@ -125,7 +126,7 @@ fn apply(changed: &Changed<'_>, resolved: &Resolved, tunables: &Tunables) -> boo
 
 /// Says what changes, before it does: under the filter that was in force so far.
 fn tell(setting: &str, old: impl Display, new: impl Display) {
-    tracing::info!(setting, %old, %new, "a setting changes");
+    tracing::info!(setting, %old, %new, "changing setting");
 }
 
 #[cfg(test)]
@@ -156,14 +157,11 @@ mod tests {
         let refused = names("", "timeout = 6\nweight = 7\ncopies = 3\n[tls]\n").unwrap_err();
         assert_eq!(
             refused,
-            "weight: cannot change while the node runs; restart it, got 7 (test.toml, line 2)\n\
-             copies: is fixed when the cluster is founded, got 3 (test.toml, line 3)"
+            "weight: cannot change without a restart, got 7 (test.toml, line 2)\n\
+             copies: can only be set when the cluster is bootstrapped, got 3 (test.toml, line 3)"
         );
         let moved = names("", "listen = '127.0.0.1:1'").unwrap_err();
-        assert_eq!(
-            moved,
-            "listen: cannot change while the node runs; restart it, got \"127.0.0.1:1\" (test.toml, line 1)"
-        );
+        assert_eq!(moved, "listen: cannot change without a restart, got \"127.0.0.1:1\" (test.toml, line 1)");
         assert!(names("weight = 5", "").unwrap_err().starts_with("weight: cannot change"), "the default now");
     }
 

@@ -1,4 +1,4 @@
-//! What a node is booted with, out of the settings that were resolved. Knows no source of them, and no rule.
+//! Converts validated settings into the [`NodeConfig`] that a node boots with.
 
 use super::{bind, container};
 use crate::config::{Clients, File};

@@ -1,7 +1,8 @@
-//! A timer that rings while workers are at work, and stands while all of them sleep.
+//! A watchdog timer that fires while any worker is awake and is stopped while all of them sleep.
 //!
-//! Being woken costs a thread far more than setting a timer does. So the workers of a quiet node set and stop it themselves, and
-//! it never rings; on a busy one it runs on, and is stopped by whoever finds all asleep when it rings.
+//! Waking a thread costs far more than setting a timer. On a quiet node the workers therefore start and stop the timer
+//! themselves, and it never fires. On a busy node it keeps running, and the watchdog thread stops it when it finds all
+//! workers asleep.
 
 use predis_types::lock;
 use rustix::time::{

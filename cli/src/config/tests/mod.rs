@@ -1,4 +1,4 @@
-//! The configuration as a whole: sources and their order, rules, schema, and the pages that are made from it.
+//! Tests of the configuration: sources and their priority, validation, the schema, and the generated pages.
 
 mod pages;
 mod rules;

@@ -1,6 +1,6 @@
-//! The pages that are made from the fields are current, and the example says something about each.
+//! Checks that the generated pages are current and that the example file has every setting.
 //!
-//! `PREDIS_BLESS=1` rewrites them.
+//! `PREDIS_BLESS=1` regenerates the pages.
 
 use super::{
     super::{fields::fields, problem::Origin, reference, schema_text},
@@ -45,7 +45,7 @@ fn the_reference_has_a_whole_row_for_every_field() {
     assert_eq!(table.lines().count(), 2 + fields().len());
     for (row, field) in table.lines().skip(2).zip(fields()) {
         assert_eq!(row.matches(" | ").count(), 5, "{row}");
-        assert!(row.starts_with(&format!("| `{}` | `--{}` |", field.key, field.flag)), "{row}");
+        assert!(row.starts_with(&format!("| `{}` | `--{}` |", field.name.key, field.name.flag)), "{row}");
         assert!(field.meaning.len() > 10 && field.meaning.ends_with('.'), "{}: {}", field.key, field.meaning);
     }
 }

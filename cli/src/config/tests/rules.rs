@@ -1,10 +1,10 @@
-//! What is refused, with which words.
+//! Checks which configurations are rejected, and the error messages.
 
 use super::{
     super::{
         fields::fields,
         problem::Origin,
-        resolved::{Resolved, Sources},
+        resolved::{Resolved, Setting, Sources},
         rules,
     },
     refused, resolve,
@@ -25,7 +25,7 @@ fn a_bad_value_is_refused_with_field_value_rule_and_line() {
         ("advertise = 'example.org:1'", ["advertise: must be a host without a port", "example.org:1"]),
         ("advertise = '2001:db8::1'", ["advertise: must be a host", "in brackets"]),
         ("data_dir = ''", ["data_dir: must be a path", "\"\""]),
-        ("join = []", ["join: must be at least one member's gRPC address", "[]"]),
+        ("join = []", ["join: must be at least one node's gRPC address", "[]"]),
         ("join = ['a:1', 'b']", ["join: must be at least one", "[\"a:1\",\"b\"]"]),
         ("join = 'a:1,b'", ["join: must be at least one", "[\"a:1\",\"b\"]"]),
         ("memory = 'lots'", ["memory: must be a number of bytes", "lots"]),
@@ -76,10 +76,7 @@ fn a_bad_value_is_refused_with_field_value_rule_and_line() {
     let twice = refused("weight = 1\nweight = 2");
     assert!(twice.contains("TOML parse error: duplicate key (predis.toml, line 2)"), "{twice}");
     let twice = refused("max-clients = 1\nmax_clients = 2");
-    assert_eq!(
-        twice,
-        "max_clients: must be there once, and is on line 1 as well, got 2 (predis.toml, line 2)"
-    );
+    assert_eq!(twice, "max_clients: is already set on line 1, got 2 (predis.toml, line 2)");
 }
 
 #[test]
@@ -94,8 +91,9 @@ fn everything_that_is_wrong_is_told_at_once() {
 #[test]
 fn every_default_keeps_to_its_own_rule() {
     for field in fields() {
-        let broken = field.default.as_ref().and_then(|value| rules::broken(field, value, &Origin::Default));
-        assert_eq!(broken, None);
+        let setting =
+            Setting { field, name: &field.key, value: field.default.clone(), origin: Origin::Default };
+        assert_eq!(rules::broken(&setting), None);
     }
 }
 
@@ -113,7 +111,7 @@ fn beyond_loopback_a_port_needs_tls_and_a_new_cluster_authentication() {
         let open = format!("{port} = '192.0.2.1:1'\n");
         let refused = refused(&open);
         assert!(
-            refused.starts_with(&format!("{port}: must be a loopback address for want of TLS")),
+            refused.starts_with(&format!("{port}: is not a loopback address, which requires TLS")),
             "{refused}"
         );
         assert!(refused.contains("--insecure") && refused.contains("\"192.0.2.1:1\""), "{refused}");
@@ -122,9 +120,9 @@ fn beyond_loopback_a_port_needs_tls_and_a_new_cluster_authentication() {
         assert!(resolve(&format!("{open}{TLS}")).is_ok());
 
         let refused = founds(&format!("{open}{TLS}")).unwrap_err();
-        assert!(refused.contains("for want of authentication (set require_auth)"), "{refused}");
+        assert!(refused.contains("which requires authentication (set require_auth)"), "{refused}");
         let refused = founds(&format!("{open}require_auth = true")).unwrap_err();
-        assert!(refused.contains("for want of TLS (set tls.authority"), "{refused}");
+        assert!(refused.contains("which requires TLS (set tls.ca"), "{refused}");
         let refused = founds(&open).unwrap_err();
         assert!(refused.contains("TLS") && refused.contains("and authentication"), "{refused}");
         assert!(founds(&format!("{open}require_auth = true\n{TLS}")).is_ok());
@@ -138,8 +136,9 @@ fn listening_everywhere_needs_an_address_to_tell() {
         for addr in ["0.0.0.0:1", "[::]:1"] {
             let open = format!("insecure = true\n{port} = '{addr}'\n");
             let refused = refused(&open);
-            let expected =
-                format!("{port}: is no address that others can dial: set advertise, got \"{addr}\"");
+            let expected = format!(
+                "{port}: is a wildcard address that others cannot connect to: set advertise, got \"{addr}\""
+            );
             assert!(refused.starts_with(&expected), "{refused}");
             assert!(resolve(&format!("{open}advertise = '10.0.0.1'")).is_ok());
         }
@@ -149,7 +148,7 @@ fn listening_everywhere_needs_an_address_to_tell() {
 #[test]
 fn tls_takes_all_of_its_files() {
     for (text, missing) in [
-        ("tls.key = 'k'", vec!["tls.authority", "tls.certificate"]),
+        ("tls.key = 'k'", vec!["tls.ca", "tls.certificate"]),
         ("tls.authority = 'a'\ntls.key = 'k'", vec!["tls.certificate"]),
         ("tls.authority = 'a'\ntls.certificate = 'c'", vec!["tls.key"]),
     ] {
@@ -159,7 +158,7 @@ fn tls_takes_all_of_its_files() {
         assert_eq!(fields, missing, "{refused}");
     }
     let alone = refused("tls.clients = 'required'");
-    assert!(alone.starts_with("tls.clients: means something only with tls.authority"), "{alone}");
+    assert!(alone.starts_with("tls.clients: requires tls.ca"), "{alone}");
     assert!(resolve(TLS).unwrap().file.tls.is_on());
 }
 
@@ -167,7 +166,7 @@ fn tls_takes_all_of_its_files() {
 fn a_directory_that_has_a_node_founds_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let text = format!("listen = '192.0.2.1:1'\ndata_dir = '{}'\n{TLS}", directory.path().display());
-    assert!(founds(&text).unwrap_err().contains("for want of authentication (set require_auth)"));
+    assert!(founds(&text).unwrap_err().contains("which requires authentication (set require_auth)"));
     std::fs::write(directory.path().join(predis_node::IDENTITY_FILE), "").unwrap();
     assert!(founds(&text).is_ok());
 }
@@ -176,6 +175,6 @@ fn a_directory_that_has_a_node_founds_nothing() {
 fn a_file_that_cannot_be_read_is_named() {
     let sources = Sources { config: Some("/nonexistent.toml".into()), ..Sources::default() };
     let refused = sources.resolve().unwrap_err().to_string();
-    assert!(refused.starts_with("config: must be a file that can be read (No such file"), "{refused}");
+    assert!(refused.starts_with("config: must be a readable file (No such file"), "{refused}");
     assert!(refused.contains("/nonexistent.toml"), "{refused}");
 }

@@ -1,6 +1,6 @@
-//! The schema against the rules: what a node takes is valid, and what is wrong in form is not.
+//! Checks that the published schema accepts what a node accepts and rejects malformed values.
 //!
-//! Validates with the part of JSON schema that the schema uses, and fails on any other.
+//! The validator implements only the JSON schema keywords that the schema uses, and panics on any other.
 
 use super::{super::schema::published, resolve};
 use serde_json::Value;
@@ -112,6 +112,9 @@ fn what_a_node_takes_is_valid() {
         "join = ['a:1']",
         "log_format = 'json'",
         "tls = { authority = 'a', certificate = 'c', key = 'k', clients = 'required' }",
+        "tls = { ca = 'a', certificate = 'c', key = 'k' }",
+        "copies = 3\nfounder = 'a'",
+        "replication-factor = 3\nbootstrap_node = 'a'",
         "timeout = 2147483647",
         "partitions = 16384",
     ] {
@@ -144,6 +147,7 @@ fn what_is_wrong_in_form_is_not() {
         "client_query_buffer_limit = 1024",
         "memory = 0",
         "copies = 6",
+        "replication_factor = 6",
         "partitions = 0",
         "policy = 'mru'",
         "insecure = 'perhaps'",

@@ -1,4 +1,4 @@
-//! Every field through flag, variable, file and default, and which of them wins.
+//! Sets every setting by flag, environment variable, file and default, and checks which source wins.
 
 use super::super::{
     document::Document,
@@ -78,18 +78,18 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
                 (expected, origin) = (Some(value), Origin::File("predis.toml".to_owned(), 2));
             }
             if by_variable {
-                sources.variables.0.insert(field.variable.clone(), variable.into());
+                sources.variables.0.insert(field.name.variable.clone(), variable.into());
                 expected = Some(typed(field, variable));
-                origin = Origin::Variable(field.variable.clone());
+                origin = Origin::Variable(field.name.variable.clone());
             }
             if by_flag {
-                sources.flags.0.insert(&field.key, flag.to_owned());
-                (expected, origin) = (Some(typed(field, flag)), Origin::Flag(&field.flag));
+                sources.flags.0.insert(&field.name.key, flag.to_owned());
+                (expected, origin) = (Some(typed(field, flag)), Origin::Flag(&field.name.flag));
             }
             let resolved = sources.resolve_with(&document);
             if chosen == 0 && tls.contains(&field.key.as_str()) {
                 // Nobody says anything about one of three that belong together.
-                assert!(resolved.unwrap_err().to_string().contains(&field.key));
+                assert!(resolved.unwrap_err().to_string().contains(&field.name.key));
                 continue;
             }
             let resolved = resolved.unwrap_or_else(|problems| panic!("{}: {problems}", field.key));
@@ -113,13 +113,70 @@ fn parsed(args: &[&str]) -> Flags {
 fn every_field_is_a_flag() {
     for field in fields() {
         let [value, ..] = samples(field);
-        let given = parsed(&[&format!("--{}={value}", field.flag)]);
-        assert_eq!(given.0.get(&*field.key).map(String::as_str), Some(value), "{}", field.key);
+        let given = parsed(&[&format!("--{}={value}", field.name.flag)]);
+        assert_eq!(given.0.get(&*field.name.key).map(String::as_str), Some(value), "{}", field.key);
     }
     assert_eq!(parsed(&[]), Flags::default());
     let given = parsed(&["--insecure", "--join", "a:1", "--join", "b:2,c:3", "--tls-clients", "required"]);
     let given: Vec<(&str, &str)> = given.0.iter().map(|(key, text)| (*key, text.as_str())).collect();
     assert_eq!(given, [("insecure", "true"), ("join", "a:1,b:2,c:3"), ("tls.clients", "required")]);
+}
+
+#[test]
+fn a_renamed_setting_is_accepted_under_both_names_in_every_source() {
+    let renamed: Vec<&Field> = fields().iter().filter(|field| field.alias.is_some()).collect();
+    let names = |field: &&'static Field| (field.key.as_str(), field.name.key.as_str());
+    assert_eq!(
+        renamed.iter().map(names).collect::<Vec<_>>(),
+        [("founder", "bootstrap_node"), ("copies", "replication_factor"), ("tls.authority", "tls.ca")]
+    );
+    for field in renamed {
+        let [text, ..] = samples(field);
+        let value = typed(field, text);
+        let others: &[&str] =
+            if field.key == "tls.authority" { &["--tls-certificate=c", "--tls-key=k"] } else { &[] };
+        for name in field.names() {
+            let flag = format!("--{}={text}", name.flag);
+            let variables = Variables([(name.variable.clone(), text.into())].into());
+            assert!(variables.others().is_empty(), "{}", name.variable);
+            for (flags, variables, file) in [
+                (parsed(&[others, &[flag.as_str()]].concat()), Variables::default(), String::new()),
+                (parsed(others), variables, String::new()),
+                (parsed(others), Variables::default(), format!("{} = {value}", name.key)),
+            ] {
+                let document = Document::parse("predis.toml", &file).unwrap();
+                let resolved =
+                    Sources { flags, variables, ..Sources::default() }.resolve_with(&document).unwrap();
+                let setting = resolved.setting(&field.key);
+                assert_eq!((setting.name, setting.value.as_ref()), (name.key.as_str(), Some(&value)));
+            }
+        }
+    }
+}
+
+#[test]
+fn two_names_of_one_setting_do_not_both_apply() {
+    let twice = super::refused("copies = 3\nreplication-factor = 4");
+    assert_eq!(twice, "replication_factor: is already set on line 1, got 4 (predis.toml, line 2)");
+
+    let command = Flags::augment_args(Command::new("test").no_binary_name(true));
+    assert!(command.try_get_matches_from(["--copies=3", "--replication-factor=4"]).is_err());
+
+    // Among variables the preferred name wins, and a flag wins under either name.
+    let both = [("PREDIS_COPIES", "3"), ("PREDIS_REPLICATION_FACTOR", "4")];
+    let variables = Variables(both.map(|(name, value)| (name.to_owned(), value.into())).into());
+    let copies = |flags: &[&str]| {
+        let sources = Sources { flags: parsed(flags), variables: variables.clone(), ..Sources::default() };
+        sources.resolve_with(&Document::default()).unwrap().file.copies
+    };
+    assert_eq!((copies(&[]), copies(&["--copies=5"])), (4, 5));
+}
+
+#[test]
+fn json_names_a_renamed_setting_by_its_stable_identifier() {
+    let problems = super::resolve("replication_factor = 9").unwrap_err();
+    assert_eq!(problems.0[0].json()["setting"], "copies");
+    assert!(problems.to_string().starts_with("replication_factor: must be from 1 to 5"), "{problems}");
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Where the demo's requests come from: its generator, or the beginning of a trace.
+//! The source of the demo's requests: the generator, or the beginning of a trace.
 //!
-//! Read once to know how many requests there are and what they ask for altogether, then once more while the demo
-//! runs. Values are cut to a bound. Does not know what is done with a request.
+//! A workload is read twice: once to count its requests and measure its working set, and again during the run. Value
+//! sizes are capped at [`MAX_VALUE_BYTES`].
 
-use super::{
+use crate::{
     generator::Generator,
-    journal::{Journal, Weight},
+    journal::{Journal, Severity},
     season::Season,
 };
 use indicatif::ProgressBar;
@@ -15,35 +15,35 @@ use predis_trace::{Request, Trace, TraceError};
 use std::path::{Path, PathBuf};
 
 /// Larger objects of a trace are stored as if they had this size.
-pub(super) const MAX_VALUE_BYTES: u64 = 4096;
+pub(crate) const MAX_VALUE_BYTES: u64 = 4096;
 
-/// Which requests there are.
+/// A description of the requests to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Workload {
-    /// The generator's for a seed.
+pub enum Workload {
+    /// Generated requests.
     Generated {
-        /// Its seed.
+        /// The generator's seed.
         seed: u64,
     },
-    /// A trace's.
+    /// The requests of a trace.
     Trace {
-        /// Its file.
+        /// The trace file.
         path: PathBuf,
     },
 }
 
 /// What a workload amounts to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// How many requests there are.
-    pub(super) requests: u64,
+    pub(crate) requests: u64,
     /// What it would cost to keep every object, in bytes as a node counts them.
-    pub(super) footprint_bytes: u64,
+    pub(crate) footprint_bytes: u64,
 }
 
 impl Workload {
     /// How it is named in reports.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         match self {
             Workload::Generated { .. } => "generator".to_owned(),
             Workload::Trace { path } => path.display().to_string(),
@@ -51,7 +51,7 @@ impl Workload {
     }
 
     /// Counts the first `limit` requests; at least one.
-    pub(super) fn survey(&self, limit: u64, seconds: f64) -> Result<Survey, TraceError> {
+    pub(crate) fn survey(&self, limit: u64, seconds: f64) -> Result<Survey, TraceError> {
         let mut footprint = Footprint::new(Cost::Memory);
         let mut requests = 0;
         let mut source = self.open(limit, seconds)?;
@@ -67,8 +67,8 @@ impl Workload {
         Ok(Survey { requests, footprint_bytes: footprint.total() })
     }
 
-    /// The first `requests` requests, spread over so many seconds.
-    pub(super) fn open(&self, requests: u64, seconds: f64) -> Result<Source, TraceError> {
+    /// Returns the first `requests` requests, spread over `seconds` seconds.
+    pub fn open(&self, requests: u64, seconds: f64) -> Result<Source, TraceError> {
         match self {
             Workload::Generated { seed } => {
                 let catalogue = Generator::new(*seed, requests, seconds);
@@ -79,15 +79,17 @@ impl Workload {
     }
 }
 
-/// Requests in order.
-pub(super) enum Source {
+/// An open workload, which yields requests in order.
+pub enum Source {
+    /// Generated requests.
     Generated(Box<Season<Generator>>),
+    /// Requests read from a trace.
     Trace(Lines),
 }
 
 impl Source {
     /// The next one.
-    pub(super) fn next(&mut self) -> Result<Option<Request>, TraceError> {
+    pub(crate) fn next(&mut self) -> Result<Option<Request>, TraceError> {
         let next = match self {
             Source::Generated(generator) => generator.next(),
             Source::Trace(lines) => lines.next()?,
@@ -96,16 +98,16 @@ impl Source {
     }
 
     /// Says so when the last request was the first of another workload.
-    pub(super) fn note_change(&self, journal: &Journal) {
+    pub(crate) fn note_change(&self, journal: &Journal) {
         if let Source::Generated(season) = self
             && season.has_just_changed()
         {
-            journal.note(Weight::Plain, "the workload changes: searches and reports instead of tickets");
+            journal.note(Severity::Plain, "the workload changes: searches and reports instead of tickets");
         }
     }
 
     /// Whether the generator scans just now.
-    pub(super) fn is_scanning(&self) -> bool {
+    pub(crate) fn is_scanning(&self) -> bool {
         match self {
             Source::Generated(season) => season.catalogue().is_scanning(),
             Source::Trace(_) => false,
@@ -114,7 +116,7 @@ impl Source {
 }
 
 /// The beginning of a trace. Its own times are left aside: its requests are spread evenly.
-pub(super) struct Lines {
+pub struct Lines {
     trace: Trace,
     batch: Vec<Request>,
     at: usize,

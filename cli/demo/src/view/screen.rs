@@ -1,10 +1,10 @@
-//! The terminal while the view has it: raw, on the alternate screen, and given back whatever happens.
+//! Owns the terminal while the view is open (raw mode, alternate screen) and always restores it.
 //!
-//! A panic of the view gives the terminal back before it is reported; one of any other thread is an event, because
-//! its report would tear the picture. Does not know what is drawn.
+//! A panic in the view restores the terminal before it is reported. A panic on any other thread becomes a journal
+//! entry, because printing it would corrupt the screen.
 
 use super::{Scene, draw};
-use crate::demo::journal::{Journal, Weight};
+use crate::journal::{Journal, Severity};
 use ratatui::{
     DefaultTerminal,
     crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers},
@@ -19,24 +19,24 @@ use std::{
     time::Duration,
 };
 
-/// What whoever looks wants.
+/// What the view should do after waiting for the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::demo) enum Wish {
-    /// To go on looking.
-    Look,
-    /// To end.
+pub(crate) enum Input {
+    /// Draw the next frame.
+    Redraw,
+    /// End the demo.
     Quit,
 }
 
 /// The terminal.
-pub(in crate::demo) struct Screen {
+pub(crate) struct Screen {
     terminal: DefaultTerminal,
-    wishes: Receiver<Wish>,
+    inputs: Receiver<Input>,
 }
 
 impl Screen {
     /// Takes the terminal.
-    pub(in crate::demo) fn open(journal: Arc<Journal>) -> io::Result<Screen> {
+    pub(crate) fn open(journal: Arc<Journal>) -> io::Result<Screen> {
         let terminal = ratatui::try_init()?;
         // The hook that gives the terminal back first.
         let restoring = panic::take_hook();
@@ -45,50 +45,50 @@ impl Screen {
             if thread::current().id() == viewer {
                 restoring(info);
             } else {
-                journal.note(Weight::Bad, info.to_string().replace('\n', " "));
+                journal.note(Severity::Bad, info.to_string().replace('\n', " "));
             }
         }));
-        Ok(Screen { terminal, wishes: read_keys() })
+        Ok(Screen { terminal, inputs: read_keys() })
     }
 
     /// Draws a picture, as large as the terminal is now.
-    pub(in crate::demo) fn draw(&mut self, scene: &Scene<'_>) -> io::Result<()> {
+    pub(crate) fn draw(&mut self, scene: &Scene<'_>) -> io::Result<()> {
         self.terminal.draw(|frame| draw(frame, scene)).map(|_| ())
     }
 
     /// Waits until it is time for the next picture, or for one at once because the terminal has another size, or until
     /// somebody wants to end.
-    pub(in crate::demo) fn wait(&mut self, limit: Duration) -> Wish {
-        match self.wishes.recv_timeout(limit) {
-            Ok(wish) => wish,
-            Err(RecvTimeoutError::Timeout) => Wish::Look,
-            Err(RecvTimeoutError::Disconnected) => Wish::Quit,
+    pub(crate) fn wait(&mut self, limit: Duration) -> Input {
+        match self.inputs.recv_timeout(limit) {
+            Ok(input) => input,
+            Err(RecvTimeoutError::Timeout) => Input::Redraw,
+            Err(RecvTimeoutError::Disconnected) => Input::Quit,
         }
     }
 }
 
 /// Reads the keyboard on a thread of its own: where the terminal is gone, reading it never returns.
-fn read_keys() -> Receiver<Wish> {
-    let (sender, wishes) = mpsc::channel();
+fn read_keys() -> Receiver<Input> {
+    let (sender, inputs) = mpsc::channel();
     thread::spawn(move || {
         while let Ok(event) = event::read() {
             // Nobody listens any more when the view is closed.
-            if let Some(wish) = wish(&event)
-                && sender.send(wish).is_err()
+            if let Some(input) = input(&event)
+                && sender.send(input).is_err()
             {
                 return;
             }
         }
     });
-    wishes
+    inputs
 }
 
-fn wish(event: &Event) -> Option<Wish> {
+fn input(event: &Event) -> Option<Input> {
     match event {
-        Event::Resize(..) => Some(Wish::Look),
+        Event::Resize(..) => Some(Input::Redraw),
         Event::Key(key) if key.kind == KeyEventKind::Press => match key.code {
-            KeyCode::Char('q' | 'Q') | KeyCode::Esc => Some(Wish::Quit),
-            KeyCode::Char('c' | 'd') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Wish::Quit),
+            KeyCode::Char('q' | 'Q') | KeyCode::Esc => Some(Input::Quit),
+            KeyCode::Char('c' | 'd') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Input::Quit),
             _ => None,
         },
         _ => None,
@@ -113,14 +113,14 @@ mod tests {
 
     #[test]
     fn a_few_keys_end_the_view_and_others_do_not() {
-        let key = |code, modifiers| wish(&Event::Key(KeyEvent::new(code, modifiers)));
+        let key = |code, modifiers| input(&Event::Key(KeyEvent::new(code, modifiers)));
         for code in [KeyCode::Char('q'), KeyCode::Char('Q'), KeyCode::Esc] {
-            assert_eq!(key(code, KeyModifiers::NONE), Some(Wish::Quit));
+            assert_eq!(key(code, KeyModifiers::NONE), Some(Input::Quit));
         }
-        assert_eq!(key(KeyCode::Char('c'), KeyModifiers::CONTROL), Some(Wish::Quit));
+        assert_eq!(key(KeyCode::Char('c'), KeyModifiers::CONTROL), Some(Input::Quit));
         for code in [KeyCode::Char('c'), KeyCode::Enter, KeyCode::Char('x')] {
             assert_eq!(key(code, KeyModifiers::NONE), None);
         }
-        assert_eq!(wish(&Event::Resize(80, 24)), Some(Wish::Look));
+        assert_eq!(input(&Event::Resize(80, 24)), Some(Input::Redraw));
     }
 }

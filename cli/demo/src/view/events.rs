@@ -1,7 +1,7 @@
-//! What happened, the newest at the bottom. Pure.
+//! Draws the most recent events, newest at the bottom.
 
 use super::{Scene, part, title};
-use crate::demo::journal::{Entry, Weight};
+use crate::journal::{Entry, Severity};
 use ratatui::{
     Frame,
     layout::Rect,
@@ -15,11 +15,11 @@ fn line(entry: &Entry, scene: &Scene<'_>) -> Line<'static> {
         Some(at) => format!("{:>7.2} s  ", at.as_secs_f64()),
         None => " ".repeat(11),
     };
-    let style = match entry.weight {
-        Weight::Plain => Style::new(),
-        Weight::Bad => Style::new().fg(Color::Red).bold(),
-        Weight::Good => Style::new().fg(Color::Green),
-        Weight::Log => Style::new().fg(Color::Gray),
+    let style = match entry.severity {
+        Severity::Plain => Style::new(),
+        Severity::Bad => Style::new().fg(Color::Red).bold(),
+        Severity::Good => Style::new().fg(Color::Green),
+        Severity::Log => Style::new().fg(Color::Gray),
     };
     Line::from(vec![at.dark_gray(), Span::styled(entry.text.clone(), style)])
 }

@@ -1,14 +1,10 @@
-//! The demo without a live view: one request after the other, so that the same seed gives the same result.
-//!
-//! ```text
-//!   request --> shadows, client --> score        at half time: kill a node, between two requests
-//! ```
-//! Does not know how a result is shown.
+//! The demo without the live view. Requests are sent one at a time and the node is killed between two of them, so the
+//! same seed gives the same result.
 
-use super::{
+use crate::{
     client::{Client, Served},
     cluster::Cluster,
-    journal::{Journal, Weight},
+    journal::{Journal, Severity},
     learning::Driven,
     recovery::{Recovered, observe},
     report::{Killed, LatencyReport, Measured, Outcome},
@@ -25,32 +21,32 @@ use std::{
 
 /// Which node dies when.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kill {
+pub(crate) struct Kill {
     /// Its place.
-    pub(super) index: usize,
+    pub(crate) index: usize,
     /// After how many requests.
-    pub(super) after_requests: u64,
+    pub(crate) after_requests: u64,
 }
 
 /// A run on its way.
-pub(super) struct Headless<'a> {
-    pub(super) cluster: &'a mut Cluster,
-    pub(super) source: Source,
-    pub(super) requests: u64,
-    pub(super) shadows: Shadows,
-    pub(super) kill: Kill,
+pub(crate) struct Headless<'a> {
+    pub(crate) cluster: &'a mut dyn Cluster,
+    pub(crate) source: Source,
+    pub(crate) requests: u64,
+    pub(crate) shadows: Shadows,
+    pub(crate) kill: Kill,
     /// How it learns, if it does.
-    pub(super) learning: Option<Driven>,
+    pub(crate) learning: Option<Driven>,
     /// A bad model to be tried.
-    pub(super) sabotage: Option<String>,
-    pub(super) journal: &'a Arc<Journal>,
+    pub(crate) sabotage: Option<String>,
+    pub(crate) journal: &'a Arc<Journal>,
 }
 
 impl Headless<'_> {
     /// Sends all requests.
-    pub(super) async fn run(mut self) -> Result<Outcome, Failure> {
-        let watch = self.cluster.watch();
-        let mut client = Client::new(watch.addrs(), MAX_VALUE_BYTES as usize).await;
+    pub(crate) async fn run(mut self) -> Result<Outcome, Failure> {
+        let observer = self.cluster.observer();
+        let mut client = Client::new(observer.addrs(), MAX_VALUE_BYTES as usize).await;
         let (mut score, mut latencies) = (Score::default(), Latencies::default());
         let (mut retries, mut retries_before) = (0, 0);
         let mut death: Option<(Killed, Receiver<Recovered>)> = None;
@@ -93,7 +89,7 @@ impl Headless<'_> {
             unserved: 0,
             retries,
             // While all nodes live, nothing is to be sent twice.
-            disturbed: watch.look().disturbed || retries_before > 0,
+            disturbed: observer.snapshot().disturbed || retries_before > 0,
         };
         let learned = self.learning.map(|learning| learning.learned).unwrap_or_default();
         Ok(Outcome { score, killed, learned, measured })
@@ -102,10 +98,10 @@ impl Headless<'_> {
     fn kill(&mut self) -> (Killed, Receiver<Recovered>) {
         let Kill { index, after_requests } = self.kill;
         let lost = self.cluster.kill(index);
-        let watch = self.cluster.watch();
-        let node = watch.name(index).to_owned();
-        self.journal.note(Weight::Bad, lost.describe(&node));
-        let recovery = observe(watch, self.journal.clone());
+        let observer = self.cluster.observer();
+        let node = observer.name(index).to_owned();
+        self.journal.note(Severity::Bad, lost.describe(&node));
+        let recovery = observe(observer, self.journal.clone());
         (Killed { node, after_requests, lost, recovered: None }, recovery)
     }
 
@@ -116,10 +112,14 @@ impl Headless<'_> {
             score.end_window();
         }
         if total.requests.is_multiple_of(self.requests.div_ceil(10).max(1)) {
-            let alone = SHADOWS.map(|kind| format!("{} {:.3}", kind.name(), total.shadow_ratio(kind)));
+            let baselines = SHADOWS.map(|kind| format!("{} {:.3}", kind.name(), total.shadow_ratio(kind)));
             let percent = 100 * total.requests / self.requests.max(1);
-            let text = format!("{percent:>3} %  hit ratio {:.3}; alone: {}", total.ratio(), alone.join(", "));
-            self.journal.note(Weight::Plain, text);
+            let text = format!(
+                "{percent:>3} %  hit ratio {:.3}; baselines: {}",
+                total.ratio(),
+                baselines.join(", ")
+            );
+            self.journal.note(Severity::Plain, text);
         }
     }
 }

@@ -1,6 +1,6 @@
-//! What the load has come to so far, as those who send it and those who look at it share it. Does not know either.
+//! The counters that the load workers update and the view samples.
 
-use crate::demo::score::{Hits, POLICIES};
+use crate::score::{Hits, POLICIES};
 use predis_load::latencies::Latencies;
 use predis_types::lock;
 use std::sync::{Mutex, MutexGuard};
@@ -18,13 +18,17 @@ pub(super) struct Served {
     pub(super) latencies: Latencies,
 }
 
-/// The load so far, and what was new in it since the last look.
+/// One reading of a [`Board`].
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sample {
-    pub(super) total: Hits,
-    pub(super) unserved: u64,
-    pub(super) p50_us: f64,
-    pub(super) p99_us: f64,
+pub struct Sample {
+    /// The hit counts since the start.
+    pub total: Hits,
+    /// The number of requests that failed since the start.
+    pub unserved: u64,
+    /// The median GET latency since the previous sample.
+    pub p50_us: f64,
+    /// The 99th percentile of GET latency since the previous sample.
+    pub p99_us: f64,
 }
 
 #[derive(Default)]
@@ -37,9 +41,9 @@ struct Inner {
     earlier: Latencies,
 }
 
-/// The load so far.
+/// The shared counters of a running load.
 #[derive(Default)]
-pub(super) struct Board(Mutex<Inner>);
+pub struct Board(Mutex<Inner>);
 
 impl Board {
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -57,8 +61,8 @@ impl Board {
         inner.recent.add(&served.latencies);
     }
 
-    /// Everything so far; latencies are those since the last call.
-    pub(super) fn sample(&self) -> Sample {
+    /// Returns the totals so far, and the latencies since the previous call.
+    pub fn sample(&self) -> Sample {
         let mut guard = self.lock();
         let inner = &mut *guard;
         let recent = std::mem::take(&mut inner.recent);

@@ -1,14 +1,14 @@
-//! Pictures of made-up scenes: everything is in them, in every size.
+//! Renders made-up scenes at many terminal sizes and checks that nothing is missing.
 
 use super::*;
-use crate::demo::{
-    cluster::{NodeLook, NodeState},
-    journal::Weight,
+use crate::{
+    cluster::{NodeSnapshot, NodeState},
+    journal::Severity,
 };
 use ratatui::{Terminal, backend::TestBackend};
 
-fn look() -> Look {
-    let node = |number: usize, state| NodeLook {
+fn snapshot() -> Snapshot {
+    let node = |number: usize, state| NodeSnapshot {
         name: format!("node-{number}"),
         addr: format!("127.0.0.1:4000{number}"),
         state,
@@ -17,8 +17,8 @@ fn look() -> Look {
         used_bytes: 3 << 20,
         limit_bytes: 4 << 20,
     };
-    Look {
-        nodes: vec![node(1, NodeState::Leads), node(2, NodeState::Serves), node(3, NodeState::Killed)],
+    Snapshot {
+        nodes: vec![node(1, NodeState::Leader), node(2, NodeState::Serving), node(3, NodeState::Killed)],
         served_by: (0..256).map(|at| (at != 77).then_some(at % 2)).collect(),
         lost: 85,
         disturbed: false,
@@ -44,15 +44,15 @@ fn moments() -> Vec<Moment> {
 fn picture(width: u16, height: u16, moments: &[Moment]) -> String {
     let journal = Journal::begin();
     journal.echo(false);
-    journal.note(Weight::Bad, "node-3 is killed, with 85 partitions and 4321 keys");
-    let look = look();
+    journal.note(Severity::Bad, "killed node-3, which held 85 partitions and 4321 keys");
+    let snapshot = snapshot();
     let scene = Scene {
         policy: PolicyKind::S3fifo,
         now_s: 40.0,
         seconds: 75.0,
         has_days: true,
         moments,
-        look: &look,
+        snapshot: &snapshot,
         journal: &journal,
         begins_at: Duration::ZERO,
         killed_at_s: Some(37.5),
@@ -71,25 +71,25 @@ fn everything_is_in_the_picture_of_a_small_and_a_large_terminal() {
             "predis demo",
             "40 of 75 s",
             "day 2, 01:00",
-            "slots are without a node",
+            "some slots are unavailable",
             "cluster s3fifo",
             "0.600",
-            "s3fifo alone",
+            "s3fifo baseline",
             "0.650",
-            "lru alone",
+            "lru baseline",
             "0.500",
-            "fifo alone",
+            "fifo baseline",
             "0.400",
             "16,000 ops/s",
             "p50 210 us, p99 1.9 ms",
-            "1,234 unserved",
+            "1,234 failed",
             "node-1",
-            "serves, leads",
+            "up, leader",
             "12,345",
             "3.0 of 4.0 MiB",
             "killed",
             "256 partitions",
-            "1 unserved",
+            "1 unavailable",
             "121212",
             "85 partitions and 4321 keys",
             "q quits",

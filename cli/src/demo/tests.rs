@@ -1,12 +1,10 @@
-//! The load on three real nodes, one of which dies.
+//! Runs the live demo's load against three real nodes and kills one of them.
 
-use super::{board::Sample, load::Load};
-use crate::demo::{
-    cluster::{Cluster, Settings},
-    journal::Journal,
-    recovery::observe,
-    shadows::Shadows,
-    workload::Workload,
+use super::InProcess;
+use predis_demo::{
+    Journal, Load, Sample, Shadows, Workload,
+    cluster::{Host, Settings},
+    observe,
 };
 use predis_policy::PolicyKind;
 use std::{
@@ -14,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Waits until the load is as it should be.
+/// Polls the load until a sample satisfies `is_so`.
 fn until(load: &Load, what: &str, mut is_so: impl FnMut(&Sample) -> bool) -> Sample {
     let began = Instant::now();
     loop {
@@ -34,10 +32,10 @@ fn a_death_leaves_requests_unserved_for_a_while_and_then_none() {
     journal.echo(false);
     let policy = PolicyKind::S3fifo;
     let settings = Settings { policy, memory_bytes: 1 << 20, seed: 1, distinct_ticks: false };
-    let mut cluster = Cluster::boot(&settings, &runtime, |_| {}).unwrap();
+    let mut cluster = InProcess.boot(&settings, &runtime, &mut |_| {}).unwrap();
     let source = Workload::Generated { seed: 1 }.open(100_000, 200.0).unwrap();
-    let watch = cluster.watch();
-    let load = Load::start(source, Shadows::new(3 << 20), &watch.addrs(), journal.clone()).unwrap();
+    let observer = cluster.observer();
+    let load = Load::start(source, Shadows::new(3 << 20), &observer.addrs(), journal.clone()).unwrap();
 
     let before = until(&load, "requests are served", |sample| sample.total.requests > 300);
     assert_eq!(before.unserved, 0);
@@ -45,8 +43,8 @@ fn a_death_leaves_requests_unserved_for_a_while_and_then_none() {
     let lost = cluster.kill(1);
     assert!((85..=86).contains(&lost.partitions) && lost.keys > 0, "{lost:?}");
     until(&load, "a third is unserved", |sample| sample.unserved > 20);
-    let recovered = observe(watch, journal).recv().expect("every slot is served again");
-    assert_eq!(recovered.look.placement(), [128, 0, 128]);
+    let recovered = observe(observer, journal).recv().expect("every slot is served again");
+    assert_eq!(recovered.snapshot.placement(), [128, 0, 128]);
     // All workers find their way back, and stay on it.
     let mut last = (load.board().sample().unserved, 0);
     until(&load, "nothing is unserved any more", |sample| {

@@ -1,10 +1,9 @@
-//! What the demo found, as JSON or as a summary. The order and the names of the JSON's fields are stable.
+//! The result of the demo, as JSON or as a text summary. The names and order of the JSON fields are stable.
 //!
-//! What was measured by the clock is in `measured`; without a live view everything else is the same whenever the same
-//! seed runs.
+//! Timing-dependent values are in `measured`. In a headless run, everything else is the same for the same seed.
 
-use super::{
-    cluster::{Look, Lost, NODES},
+use crate::{
+    cluster::{Lost, NODES, Snapshot},
     learning::Learned,
     recovery::Recovered,
     score::{Dip, Hits, POLICIES, SHADOWS, Score},
@@ -17,62 +16,62 @@ use std::fmt;
 
 /// The whole result.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Report {
-    pub(super) mode: &'static str,
-    pub(super) seed: u64,
-    pub(super) workload: WorkloadReport,
-    pub(super) cluster: ClusterReport,
-    pub(super) requests: u64,
-    pub(super) hits: u64,
-    pub(super) hit_ratio: f64,
-    pub(super) shadows: Vec<ShadowReport>,
-    pub(super) kill: Option<KillReport>,
+pub(crate) struct Report {
+    pub(crate) mode: &'static str,
+    pub(crate) seed: u64,
+    pub(crate) workload: WorkloadReport,
+    pub(crate) cluster: ClusterReport,
+    pub(crate) requests: u64,
+    pub(crate) hits: u64,
+    pub(crate) hit_ratio: f64,
+    pub(crate) shadows: Vec<ShadowReport>,
+    pub(crate) kill: Option<KillReport>,
     /// What the cluster has learned, and what was made of it.
-    pub(super) learning: Vec<Learned>,
-    pub(super) windows: Vec<WindowReport>,
-    pub(super) measured: Measured,
+    pub(crate) learning: Vec<Learned>,
+    pub(crate) windows: Vec<WindowReport>,
+    pub(crate) measured: Measured,
 }
 
 /// What was asked.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct WorkloadReport {
-    pub(super) source: String,
-    pub(super) requests: u64,
-    pub(super) footprint_bytes: u64,
+pub(crate) struct WorkloadReport {
+    pub(crate) source: String,
+    pub(crate) requests: u64,
+    pub(crate) footprint_bytes: u64,
 }
 
 /// Who was asked.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct ClusterReport {
-    pub(super) nodes: usize,
-    pub(super) policy: &'static str,
-    pub(super) memory_bytes_per_node: u64,
-    pub(super) partitions: Vec<usize>,
+pub(crate) struct ClusterReport {
+    pub(crate) nodes: usize,
+    pub(crate) policy: &'static str,
+    pub(crate) memory_bytes_per_node: u64,
+    pub(crate) partitions: Vec<usize>,
 }
 
 /// What a plain policy scored.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct ShadowReport {
-    pub(super) policy: &'static str,
-    pub(super) memory_bytes: u64,
-    pub(super) hits: u64,
-    pub(super) hit_ratio: f64,
+pub(crate) struct ShadowReport {
+    pub(crate) policy: &'static str,
+    pub(crate) memory_bytes: u64,
+    pub(crate) hits: u64,
+    pub(crate) hit_ratio: f64,
 }
 
 /// What the death of a node did.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct KillReport {
-    pub(super) node: String,
-    pub(super) after_requests: u64,
-    pub(super) partitions_lost: usize,
-    pub(super) keys_lost: u64,
-    pub(super) partitions: Vec<usize>,
-    pub(super) hit_ratio: Dip,
+pub(crate) struct KillReport {
+    pub(crate) node: String,
+    pub(crate) after_requests: u64,
+    pub(crate) partitions_lost: usize,
+    pub(crate) keys_lost: u64,
+    pub(crate) partitions: Vec<usize>,
+    pub(crate) hit_ratio: Dip,
 }
 
 /// A stretch of the run.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct WindowReport {
+pub(crate) struct WindowReport {
     requests: u64,
     hit_ratio: f64,
     shadows: [f64; POLICIES],
@@ -80,32 +79,32 @@ pub(super) struct WindowReport {
 
 /// What depends on the machine and the moment.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Measured {
-    pub(super) boot_seconds: f64,
-    pub(super) seconds: f64,
-    pub(super) requests_per_second: f64,
-    pub(super) latency_us: LatencyReport,
+pub(crate) struct Measured {
+    pub(crate) boot_seconds: f64,
+    pub(crate) seconds: f64,
+    pub(crate) requests_per_second: f64,
+    pub(crate) latency_us: LatencyReport,
     /// From the death of the node until every slot was served again.
-    pub(super) recovery_seconds: Option<f64>,
+    pub(crate) recovery_seconds: Option<f64>,
     /// How many requests nobody served: each counts as a miss.
-    pub(super) unserved: u64,
+    pub(crate) unserved: u64,
     /// How often something was sent in vain and sent again.
-    pub(super) retries: u64,
+    pub(crate) retries: u64,
     /// Whether a node that was not killed was taken to be dead, as when the machine stood still: nothing of this run
     /// compares with another one then.
-    pub(super) disturbed: bool,
+    pub(crate) disturbed: bool,
 }
 
 /// GETs, in microseconds.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct LatencyReport {
+pub(crate) struct LatencyReport {
     p50: f64,
     p99: f64,
     max: f64,
 }
 
 impl LatencyReport {
-    pub(super) fn of(latencies: &Latencies) -> LatencyReport {
+    pub(crate) fn of(latencies: &Latencies) -> LatencyReport {
         LatencyReport {
             p50: latencies.percentile_us(50.0),
             p99: latencies.percentile_us(99.0),
@@ -122,44 +121,44 @@ impl WindowReport {
 }
 
 /// What a run was told.
-pub(super) struct Run<'a> {
-    pub(super) mode: &'static str,
-    pub(super) seed: u64,
-    pub(super) source: String,
-    pub(super) survey: Survey,
-    pub(super) policy: PolicyKind,
-    pub(super) memory_bytes: u64,
-    pub(super) placed: &'a Look,
+pub(crate) struct Run<'a> {
+    pub(crate) mode: &'static str,
+    pub(crate) seed: u64,
+    pub(crate) source: String,
+    pub(crate) survey: Survey,
+    pub(crate) policy: PolicyKind,
+    pub(crate) memory_bytes: u64,
+    pub(crate) placed: &'a Snapshot,
 }
 
 /// The death of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Killed {
-    pub(super) node: String,
-    pub(super) after_requests: u64,
-    pub(super) lost: Lost,
+pub(crate) struct Killed {
+    pub(crate) node: String,
+    pub(crate) after_requests: u64,
+    pub(crate) lost: Lost,
     /// `None`: not every slot was served again.
-    pub(super) recovered: Option<Recovered>,
+    pub(crate) recovered: Option<Recovered>,
 }
 
 impl Killed {
     /// From the death until every slot was served again.
-    pub(super) fn recovery_seconds(&self) -> Option<f64> {
+    pub(crate) fn recovery_seconds(&self) -> Option<f64> {
         self.recovered.as_ref().map(|recovered| recovered.after.as_secs_f64())
     }
 }
 
 /// What came of a run.
-pub(super) struct Outcome {
-    pub(super) score: Score,
-    pub(super) killed: Option<Killed>,
+pub(crate) struct Outcome {
+    pub(crate) score: Score,
+    pub(crate) killed: Option<Killed>,
     /// What was learned; told only where nobody has seen it.
-    pub(super) learned: Vec<Learned>,
-    pub(super) measured: Measured,
+    pub(crate) learned: Vec<Learned>,
+    pub(crate) measured: Measured,
 }
 
 impl Report {
-    pub(super) fn new(run: &Run<'_>, outcome: Outcome) -> Report {
+    pub(crate) fn new(run: &Run<'_>, outcome: Outcome) -> Report {
         let Outcome { score, killed, learned, measured } = outcome;
         let (total, windows) = (score.total(), score.windows());
         let shadow = |(at, kind): (usize, PolicyKind)| ShadowReport {
@@ -173,7 +172,7 @@ impl Report {
             after_requests: killed.after_requests,
             partitions_lost: killed.lost.partitions,
             keys_lost: killed.lost.keys,
-            partitions: killed.recovered.as_ref().map_or_else(Vec::new, |at| at.look.placement()),
+            partitions: killed.recovered.as_ref().map_or_else(Vec::new, |at| at.snapshot.placement()),
             hit_ratio: Dip::of(&windows, killed.after_requests),
         };
         Report {
@@ -220,26 +219,29 @@ impl Report {
     fn write_kill(&self, f: &mut fmt::Formatter<'_>, kill: &KillReport) -> fmt::Result {
         writeln!(
             f,
-            "\n{} was killed after {} requests, with {} partitions and {} keys.",
+            "\n{} was killed after {} requests. It held {} partitions and {} keys.",
             kill.node, kill.after_requests, kill.partitions_lost, kill.keys_lost
         )?;
         match self.measured.recovery_seconds {
             Some(seconds) => {
-                writeln!(f, "Every slot was served again after {seconds:.2} s, the lost ones empty.")?;
+                writeln!(
+                    f,
+                    "Every slot was served again after {seconds:.2} s. The lost partitions restarted empty."
+                )?;
             }
-            None => writeln!(f, "Not every slot was served again before the end.")?,
+            None => writeln!(f, "Some slots were still unavailable at the end of the run.")?,
         }
         let dip = &kill.hit_ratio;
         writeln!(
             f,
-            "The hit ratio was {:.3} before, {:.3} at its worst, and {:.3} at the end,\n\
+            "The hit ratio was {:.3} before the kill, {:.3} at its lowest, and {:.3} at the end,\n\
              with a third of the memory gone.",
             dip.before(),
             dip.lowest(),
             dip.end()
         )?;
         if self.measured.unserved > 0 {
-            writeln!(f, "{} requests were served by nobody and count as misses.", self.measured.unserved)?;
+            writeln!(f, "{} requests failed and count as misses.", self.measured.unserved)?;
         }
         Ok(())
     }
@@ -257,13 +259,13 @@ impl fmt::Display for Report {
             / self.workload.footprint_bytes.max(1) as f64;
         writeln!(
             f,
-            "{} nodes with {} KiB each: {:.0} % of all that was asked for\n",
+            "{} nodes with {} KiB each: {:.0} % of the working set\n",
             self.cluster.nodes,
             self.cluster.memory_bytes_per_node / 1024,
             100.0 * share,
         )?;
         let before = self.kill.as_ref().map(|kill| self.before(kill.after_requests));
-        let head = if before.is_some() { "altogether   before the death" } else { "altogether" };
+        let head = if before.is_some() { "overall      before the kill" } else { "overall" };
         writeln!(f, "{:<20}{head}", "hit ratio")?;
         let row = |f: &mut fmt::Formatter<'_>, name: &str, all: f64, before: Option<f64>| {
             write!(f, "  {name:<18}{all:.4}")?;
@@ -273,12 +275,12 @@ impl fmt::Display for Report {
         let name = format!("cluster, {}", self.cluster.policy);
         row(f, &name, self.hit_ratio, before.map(|(cluster, _)| cluster))?;
         for (at, shadow) in self.shadows.iter().enumerate() {
-            let name = format!("{} alone", shadow.policy);
+            let name = format!("{} baseline", shadow.policy);
             row(f, &name, shadow.hit_ratio, before.map(|(_, shadows)| shadows[at]))?;
         }
-        writeln!(f, "  alone: one cache with the memory of all nodes, same requests, no death")?;
+        writeln!(f, "  baseline: one cache with the memory of all nodes, the same requests and no failure")?;
         if !self.learning.is_empty() {
-            writeln!(f, "\nWhat it learned:")?;
+            writeln!(f, "\nTrainer decisions, by request count:")?;
         }
         for Learned { after_requests, words, .. } in &self.learning {
             writeln!(f, "  {after_requests:>8}  {words}")?;
@@ -287,14 +289,14 @@ impl fmt::Display for Report {
             self.write_kill(f, kill)?;
         }
         if self.measured.disturbed {
-            writeln!(f, "\nThe machine stood still for so long that a living node was taken to be dead.")?;
+            writeln!(f, "\nThe machine stalled for so long that a live node was declared dead.")?;
         }
         write!(
             f,
             "\nNext:\n  \
-             predis up                                     such a cluster, to work with\n  \
-             predis bench --addr 127.0.0.1:7001 --cluster  how fast it is\n  \
-             predis replay TRACE --cache-size 10%          the policies on your trace"
+             predis up                                     start a local cluster\n  \
+             predis bench --addr 127.0.0.1:7001 --cluster  benchmark that cluster\n  \
+             predis replay TRACE --cache-size 10%          compare policies on your trace"
         )
     }
 }

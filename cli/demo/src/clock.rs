@@ -1,8 +1,7 @@
-//! A clock that never tells the same microsecond twice.
+//! A monotonic clock that never returns the same microsecond twice.
 //!
-//! Policies order events by the microsecond. Two events within one would be ordered by where they happened instead,
-//! and which two share one is chance: with this clock a run that does one thing after the other has one order. Does
-//! not know who asks.
+//! Eviction policies order events by microsecond and break ties by where the events happened. Which events tie is a
+//! matter of chance, so a sequential run is only reproducible if there are no ties.
 
 use predis_types::Clock;
 use std::sync::{
@@ -10,15 +9,15 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// The clock.
-pub(super) struct DistinctTicks {
+/// Wraps a clock so that its monotonic time strictly increases.
+pub struct DistinctTicks {
     clock: Arc<dyn Clock>,
     last_us: AtomicU64,
 }
 
 impl DistinctTicks {
-    /// The time of another clock, or a moment later.
-    pub(super) fn new(clock: Arc<dyn Clock>) -> DistinctTicks {
+    /// Returns a clock that follows `clock`, running ahead of it only to avoid a repeated value.
+    pub fn new(clock: Arc<dyn Clock>) -> DistinctTicks {
         DistinctTicks { clock, last_us: AtomicU64::new(0) }
     }
 }

@@ -1,7 +1,7 @@
-//! The nodes: how each is, what it serves and holds. Pure.
+//! Draws the table of nodes: state, partitions, keys and memory.
 
 use super::{Scene, node_colour, part, text, title};
-use crate::demo::cluster::{NodeLook, NodeState};
+use crate::cluster::{NodeSnapshot, NodeState};
 use ratatui::{
     Frame,
     layout::{Constraint, Rect},
@@ -18,14 +18,14 @@ const BAR: usize = 8;
 
 fn state(state: NodeState) -> Span<'static> {
     match state {
-        NodeState::Leads => "serves, leads".green(),
-        NodeState::Serves => "serves".green(),
-        NodeState::Waits => "no lease".yellow(),
+        NodeState::Leader => "up, leader".green(),
+        NodeState::Serving => "up".green(),
+        NodeState::NoLease => "no lease".yellow(),
         NodeState::Killed => "killed".red().bold(),
     }
 }
 
-fn row<'a>(index: usize, node: &NodeLook) -> Row<'a> {
+fn row<'a>(index: usize, node: &NodeSnapshot) -> Row<'a> {
     let colour = node_colour(index);
     let alive = node.state != NodeState::Killed;
     let or_dash = |text: String| if alive { text } else { "-".to_owned() };
@@ -68,7 +68,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, scene: &Scene<'_>) {
         Constraint::Min(27),
         Constraint::Length(if area.width > WIDTH { 15 } else { 0 }),
     ];
-    let rows = scene.look.nodes.iter().enumerate().map(|(index, node)| row(index, node));
+    let rows = scene.snapshot.nodes.iter().enumerate().map(|(index, node)| row(index, node));
     let table = Table::new(rows, widths)
         .header(header.style(Style::new().fg(Color::DarkGray)))
         .column_spacing(1)

@@ -1,11 +1,12 @@
-//! A workload that changes: half of the requests are for something else than the catalogue, and after a part of the run for
-//! something else again.
+//! Adds a workload shift: every other request is replaced by one that follows a pattern which changes partway through.
 //!
 //! ```text
-//!   before   tickets: each is asked for twice, some time apart
-//!   after    searches, each asked for once, and reports, which come back at long intervals
+//!   before   tickets: each is requested twice, some time apart
+//!   after    searches, each requested once, and reports, which recur at long intervals
 //! ```
-//! Tickets teach a cache to wait for new keys: it then keeps searches in the room that reports need. Does not know the catalogue.
+//!
+//! Tickets teach a cache to keep new keys for a while. After the shift, that habit wastes memory on searches that the
+//! reports need.
 
 use bytes::Bytes;
 use predis_trace::Request;
@@ -21,7 +22,7 @@ const REPORT_PARTS: u64 = 40;
 const SIZE_BYTES: u64 = 768;
 
 /// The requests of a catalogue, with others among them.
-pub(super) struct Season<I> {
+pub struct Season<I> {
     catalogue: I,
     requests: u64,
     issued: u64,
@@ -29,17 +30,17 @@ pub(super) struct Season<I> {
 
 impl<I: Iterator<Item = Request>> Season<I> {
     /// A run of so many requests.
-    pub(super) fn new(catalogue: I, requests: u64) -> Season<I> {
+    pub(crate) fn new(catalogue: I, requests: u64) -> Season<I> {
         Season { catalogue, requests, issued: 0 }
     }
 
     /// What is asked for besides.
-    pub(super) fn catalogue(&self) -> &I {
+    pub(crate) fn catalogue(&self) -> &I {
         &self.catalogue
     }
 
     /// Whether the last request was the first after the change.
-    pub(super) fn has_just_changed(&self) -> bool {
+    pub(crate) fn has_just_changed(&self) -> bool {
         self.issued == self.changes_at() + 1
     }
 

@@ -1,6 +1,6 @@
-//! A cache's client, one request at a time: GET from the node that serves the slot, and on a miss SET the object.
+//! The cache-aside client of the headless demo: it sends GET to the node that serves the slot, and SET after a miss.
 //!
-//! A request that nobody can serve at the moment is sent again until somebody can. Does not know why a node is gone.
+//! It sends one request at a time and retries while the slot is unavailable.
 
 use bytes::{Bytes, BytesMut};
 use predis_load::wire::{SlotMap, WireError, Wires, is_passing};
@@ -17,9 +17,9 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// A request that could not be served.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ClientError {
+pub(crate) enum ClientError {
     /// It took too long.
-    #[error("slot {slot} was served by nobody for {} s; the last answer: {last}", LIMIT.as_secs())]
+    #[error("slot {slot} was unavailable for {} s; last error: {last}", LIMIT.as_secs())]
     Unserved {
         /// Its slot.
         slot: Slot,
@@ -27,7 +27,7 @@ pub(super) enum ClientError {
         last: String,
     },
     /// The server refused what must be right.
-    #[error("{addr} answered {command} with: {message}")]
+    #[error("unexpected reply to {command} from {addr}: {message}")]
     Refused {
         /// Who.
         addr: String,
@@ -40,17 +40,17 @@ pub(super) enum ClientError {
 
 /// What came of a request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Served {
+pub(crate) struct Served {
     /// Whether the object was there.
-    pub(super) hit: bool,
+    pub(crate) hit: bool,
     /// How long the GET took.
-    pub(super) latency: Duration,
+    pub(crate) latency: Duration,
     /// How often something was sent in vain.
-    pub(super) retries: u64,
+    pub(crate) retries: u64,
 }
 
 /// The client.
-pub(super) struct Client {
+pub(crate) struct Client {
     seeds: Vec<String>,
     wires: Wires,
     map: SlotMap,
@@ -60,7 +60,7 @@ pub(super) struct Client {
 
 impl Client {
     /// A client that asks these addresses who serves what, and stores values of up to `value_bytes`.
-    pub(super) async fn new(seeds: Vec<String>, value_bytes: usize) -> Client {
+    pub(crate) async fn new(seeds: Vec<String>, value_bytes: usize) -> Client {
         let map = SlotMap::single(seeds.first().map_or("", String::as_str));
         let value = Bytes::from(vec![b'.'; value_bytes]);
         let mut client = Client { seeds, wires: Wires::default(), map, value, out: BytesMut::new() };
@@ -69,7 +69,7 @@ impl Client {
     }
 
     /// Serves one request.
-    pub(super) async fn request(&mut self, request: &Request) -> Result<Served, ClientError> {
+    pub(crate) async fn request(&mut self, request: &Request) -> Result<Served, ClientError> {
         let slot = key_slot(&request.key);
         let mut retries = 0;
         let began = Instant::now();
@@ -125,7 +125,7 @@ impl Client {
 
     async fn attempt(&mut self, slot: Slot, args: &[Bytes]) -> Result<Reply, WireError> {
         let Some(addr) = self.map.node_of(slot).map(|node| self.map.nodes()[node].clone()) else {
-            return Ok(Reply::error("CLUSTERDOWN nobody serves the slot"));
+            return Ok(Reply::error("CLUSTERDOWN no node serves the slot"));
         };
         self.out.clear();
         encode_command(args, &mut self.out);

@@ -1,15 +1,17 @@
-//! The load of the live demo: a few workers, each of which takes what is due, asks the shadows, then the cluster.
+//! The load of the live demo. Each worker takes the requests that are due and sends them to the shadows and then to the
+//! cluster.
 //!
 //! ```text
-//!   Feed --what is due, up to a batch--> worker --GETs--> nodes --misses--> SETs --> Board
+//!   Feed --due requests, up to a batch--> worker --GETs--> nodes --misses--> SETs --> Board
 //!     '--> shadows
 //! ```
-//! A request that nobody serves at the moment is a miss and is not sent again: whoever asks a cache goes to the origin
-//! then. Does not know the view.
+//!
+//! A request to an unavailable slot counts as a miss and is not retried, because an application would go to its origin
+//! instead.
 
 use super::board::{Board, Served};
-use crate::demo::{
-    journal::{Journal, Weight},
+use crate::{
+    journal::{Journal, Severity},
     score::POLICIES,
     shadows::Shadows,
     workload::{MAX_VALUE_BYTES, Source},
@@ -98,23 +100,22 @@ impl Feed {
         let scanning = self.source.is_scanning();
         if scanning != self.scanning {
             self.scanning = scanning;
-            let text =
-                if scanning { "a scan reads a part of the catalogue in order" } else { "the scan is over" };
-            self.journal.note(Weight::Plain, text);
+            let text = if scanning { "a sequential scan starts" } else { "the scan has finished" };
+            self.journal.note(Severity::Plain, text);
         }
     }
 }
 
-/// The load while it is sent.
-pub(super) struct Load {
+/// A running load.
+pub struct Load {
     runtime: Runtime,
     feed: Arc<Mutex<Feed>>,
     board: Arc<Board>,
 }
 
 impl Load {
-    /// Begins to send.
-    pub(super) fn start(
+    /// Starts the workers, which send the requests of `source` to the nodes at `addrs`.
+    pub fn start(
         source: Source,
         shadows: Shadows,
         addrs: &[String],
@@ -152,23 +153,23 @@ impl Load {
         lock(&self.feed)
     }
 
-    /// Whether everything is sent, or cannot be.
-    pub(super) fn is_over(&self) -> bool {
+    /// Returns true once all requests are sent or the trace could not be read.
+    pub fn is_over(&self) -> bool {
         self.feed().over
     }
 
-    /// What it has come to so far.
-    pub(super) fn board(&self) -> &Arc<Board> {
+    /// Returns the counters of the load.
+    pub fn board(&self) -> &Arc<Board> {
         &self.board
     }
 
-    /// Where its work is done, for what else belongs to it.
+    /// Returns the workers' runtime, for tasks that should end with the load.
     pub(super) fn runtime(&self) -> &Runtime {
         &self.runtime
     }
 
-    /// Ends it; the board has what was counted until then.
-    pub(super) fn stop(self) -> Result<Arc<Board>, TraceError> {
+    /// Stops the workers and returns the final counters.
+    pub fn stop(self) -> Result<Arc<Board>, TraceError> {
         self.feed().over = true;
         let failed = self.feed().failed.take();
         self.runtime.shutdown_background();

@@ -1,35 +1,33 @@
-//! The demo with a live view: the load, the death of a node at half time, and a picture of it ten times a second.
+//! The demo with the live view: runs the load, kills a node halfway through, and redraws the screen ten times a second.
 //!
 //! ```text
 //!   Load --> Board --sample--> samples --.
-//!   Watch ------------look----------------> Scene --> Screen
-//!   Journal ------------------------------'
+//!   Observer --------snapshot-------------> Scene --> Screen
+//!   Journal -----------------------------'
 //! ```
-//! Does not know how a picture is drawn nor how a request is sent.
 
 mod board;
 mod load;
-#[cfg(test)]
-mod tests;
+
+pub use board::{Board, Sample};
+pub use load::Load;
 
 use super::{
-    cluster::{Cluster, Look},
-    journal::{Journal, Weight},
+    cluster::{Cluster, Observer, Snapshot},
+    journal::{Journal, Severity},
     learning,
     recovery::{Recovered, observe},
     report::{Killed, LatencyReport, Measured, Outcome},
     score::{Hits, Score, WINDOWS},
     shadows::Shadows,
-    view::{Moment, Scene, Screen, Wish},
+    view::{Input, Moment, Scene, Screen},
     workload::Source,
 };
 use anyhow::Context;
-use board::Sample;
-use load::Load;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::stop::Signals;
-use predis_node::system::SystemClock;
 use predis_policy::PolicyKind;
+use predis_types::Clock;
 use std::{
     sync::{
         Arc,
@@ -47,7 +45,7 @@ const SAMPLE: Duration = Duration::from_millis(500);
 
 /// A run on its way.
 pub(super) struct Live<'a> {
-    pub(super) cluster: &'a mut Cluster,
+    pub(super) cluster: &'a mut dyn Cluster,
     pub(super) source: Source,
     pub(super) shadows: Shadows,
     pub(super) policy: PolicyKind,
@@ -60,8 +58,10 @@ pub(super) struct Live<'a> {
     /// A bad model to be tried.
     pub(super) sabotage: Option<String>,
     pub(super) journal: &'a Arc<Journal>,
-    /// They end it.
+    /// The signals that end the run.
     pub(super) signals: Signals,
+    /// The trainer's clock.
+    pub(super) clock: Arc<dyn Clock>,
 }
 
 /// What has been seen so far.
@@ -82,19 +82,20 @@ struct Death {
 impl Live<'_> {
     /// Shows the demo until it is over or somebody has seen enough.
     pub(super) fn run(self) -> Result<Outcome, Failure> {
-        let watch = self.cluster.watch();
-        let load = Load::start(self.source, self.shadows, &watch.addrs(), self.journal.clone())?;
+        let observer = self.cluster.observer();
+        let load = Load::start(self.source, self.shadows, &observer.addrs(), self.journal.clone())?;
         let stop = on_signal(&load, self.signals);
         let learns = self.policy == PolicyKind::Learned;
-        let learned =
-            learns.then(|| train(&load, &watch, self.seed, self.sabotage, self.journal)).transpose()?;
+        let learned = learns
+            .then(|| train(&load, observer.as_ref(), self.clock, self.seed, self.sabotage, self.journal))
+            .transpose()?;
         let mut screen =
             Screen::open(self.journal.clone()).context("cannot use the terminal").map_err(Failure::failed)?;
         self.journal.echo(false);
         let (began, begins_at) = (Instant::now(), self.journal.elapsed());
         let mut seen = Seen::default();
         let mut death: Option<Death> = None;
-        let mut look = watch.look();
+        let mut snapshot = observer.snapshot();
         loop {
             let now_s = began.elapsed().as_secs_f64();
             if now_s >= SAMPLE.as_secs_f64() * (seen.moments.len() + 1) as f64 {
@@ -108,22 +109,22 @@ impl Live<'_> {
             {
                 death.killed.recovered = death.recovery.try_recv().ok();
             }
-            look = with_peaks(watch.look(), &look);
+            snapshot = with_peaks(observer.snapshot(), &snapshot);
             let scene = Scene {
                 policy: self.policy,
                 now_s,
                 seconds: self.seconds,
                 has_days: self.has_days,
                 moments: &seen.moments,
-                look: &look,
+                snapshot: &snapshot,
                 journal: self.journal,
                 begins_at,
                 killed_at_s: death.as_ref().map(|death| death.at_s),
                 recovered_s: death.as_ref().and_then(|death| death.killed.recovery_seconds()),
             };
             screen.draw(&scene).context("cannot draw").map_err(Failure::failed)?;
-            let wish = screen.wait(FRAME);
-            if wish == Wish::Quit || stop.load(Relaxed) || now_s >= self.seconds || load.is_over() {
+            let input = screen.wait(FRAME);
+            if input == Input::Quit || stop.load(Relaxed) || now_s >= self.seconds || load.is_over() {
                 break;
             }
         }
@@ -141,7 +142,7 @@ impl Live<'_> {
             recovery_seconds: killed.as_ref().and_then(Killed::recovery_seconds),
             unserved: sample.unserved,
             retries: 0,
-            disturbed: look.disturbed,
+            disturbed: snapshot.disturbed,
         };
         let learned = learned.iter().flat_map(Receiver::try_iter).collect();
         Ok(Outcome { score: seen.score, killed, learned, measured })
@@ -151,16 +152,19 @@ impl Live<'_> {
 /// Starts a trainer beside the load; what it does.
 fn train(
     load: &Load,
-    watch: &super::cluster::Watch,
+    observer: &dyn Observer,
+    clock: Arc<dyn Clock>,
     seed: u64,
     bad: Option<String>,
     journal: &Arc<Journal>,
 ) -> Result<Receiver<learning::Learned>, Failure> {
-    let trainer = learning::trainer(watch, seed, Arc::new(SystemClock))?;
-    let ((tell, learned), board) = (std::sync::mpsc::channel(), load.board().clone());
+    let trainer = learning::trainer(observer, seed, clock)?;
+    let (tell, learned) = std::sync::mpsc::channel();
+    let board = load.board().clone();
     load.runtime().spawn(learning::beside(
         trainer,
-        (watch.admin_addr(), bad),
+        observer.admin_addr(),
+        bad,
         journal.clone(),
         move || board.requests(),
         tell,
@@ -187,19 +191,19 @@ impl Seen {
     }
 }
 
-fn kill(cluster: &mut Cluster, victim: usize, seen: &Seen, now_s: f64, journal: &Arc<Journal>) -> Death {
-    let watch = cluster.watch();
+fn kill(cluster: &mut dyn Cluster, victim: usize, seen: &Seen, now_s: f64, journal: &Arc<Journal>) -> Death {
+    let observer = cluster.observer();
     let lost = cluster.kill(victim);
-    let node = watch.name(victim).to_owned();
-    journal.note(Weight::Bad, lost.describe(&node));
-    let recovery = observe(watch, journal.clone());
+    let node = observer.name(victim).to_owned();
+    journal.note(Severity::Bad, lost.describe(&node));
+    let recovery = observe(observer, journal.clone());
     let killed = Killed { node, after_requests: seen.last.requests, lost, recovered: None };
     Death { killed, at_s: now_s, recovery }
 }
 
 /// A look at the cluster that remembers that it was disturbed.
-fn with_peaks(look: Look, before: &Look) -> Look {
-    Look { disturbed: look.disturbed || before.disturbed, ..look }
+fn with_peaks(snapshot: Snapshot, before: &Snapshot) -> Snapshot {
+    Snapshot { disturbed: snapshot.disturbed || before.disturbed, ..snapshot }
 }
 
 /// Turns true when a signal asks the process to end, or the terminal is gone: the terminal must be given back, and the

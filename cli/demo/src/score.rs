@@ -1,36 +1,36 @@
-//! Who found how much: the cluster and each shadow, altogether and window by window. Pure.
+//! Counts the hits of the cluster and of each shadow, in total and per window.
 
 use predis_policy::PolicyKind;
 use serde::Serialize;
 
 /// How many windows a run is cut into.
-pub(super) const WINDOWS: u64 = 40;
+pub(crate) const WINDOWS: u64 = 40;
 
 /// The policies that have a shadow: the plain ones that people know, and the default.
-pub(super) const SHADOWS: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Fifo, PolicyKind::S3fifo];
+pub(crate) const SHADOWS: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Fifo, PolicyKind::S3fifo];
 
 /// How many there are.
-pub(super) const POLICIES: usize = SHADOWS.len();
+pub(crate) const POLICIES: usize = SHADOWS.len();
 
-/// Hits in some stretch of the run.
+/// Hit counts for part of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Hits {
-    /// How many requests there were.
-    pub(super) requests: u64,
-    /// How many of them the cluster found.
-    pub(super) cluster: u64,
-    /// How many each shadow found, in the order of [`SHADOWS`].
-    pub(super) shadows: [u64; POLICIES],
+pub struct Hits {
+    /// The number of requests.
+    pub requests: u64,
+    /// The cluster's hits.
+    pub cluster: u64,
+    /// The hits of the LRU, FIFO and S3-FIFO shadows, in that order.
+    pub shadows: [u64; POLICIES],
 }
 
 impl Hits {
     /// The cluster's hit ratio; 0 without requests.
-    pub(super) fn ratio(&self) -> f64 {
+    pub(crate) fn ratio(&self) -> f64 {
         ratio(self.cluster, self.requests)
     }
 
     /// A shadow's hit ratio; 0 without requests.
-    pub(super) fn shadow_ratio(&self, kind: PolicyKind) -> f64 {
+    pub(crate) fn shadow_ratio(&self, kind: PolicyKind) -> f64 {
         SHADOWS
             .iter()
             .zip(self.shadows)
@@ -39,7 +39,7 @@ impl Hits {
     }
 
     /// What was counted since `before`.
-    pub(super) fn since(&self, before: &Hits) -> Hits {
+    pub(crate) fn since(&self, before: &Hits) -> Hits {
         Hits {
             requests: self.requests - before.requests,
             cluster: self.cluster - before.cluster,
@@ -54,7 +54,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
 
 /// The score of a run so far.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Score {
+pub(crate) struct Score {
     total: Hits,
     /// The total at each window's end.
     ends: Vec<Hits>,
@@ -62,31 +62,31 @@ pub(super) struct Score {
 
 impl Score {
     /// Takes note of everything counted so far, altogether.
-    pub(super) fn set(&mut self, total: Hits) {
+    pub(crate) fn set(&mut self, total: Hits) {
         self.total = total;
     }
 
     /// Counts a request, given what all shadows found so far.
-    pub(super) fn count(&mut self, hit: bool, shadows: [u64; POLICIES]) {
+    pub(crate) fn count(&mut self, hit: bool, shadows: [u64; POLICIES]) {
         self.total.requests += 1;
         self.total.cluster += u64::from(hit);
         self.total.shadows = shadows;
     }
 
     /// Ends a window, unless it is empty.
-    pub(super) fn end_window(&mut self) {
+    pub(crate) fn end_window(&mut self) {
         if self.ends.last().is_none_or(|last| last.requests < self.total.requests) {
             self.ends.push(self.total);
         }
     }
 
     /// Altogether.
-    pub(super) fn total(&self) -> Hits {
+    pub(crate) fn total(&self) -> Hits {
         self.total
     }
 
     /// Window by window; the last one may be short.
-    pub(super) fn windows(&self) -> Vec<Hits> {
+    pub(crate) fn windows(&self) -> Vec<Hits> {
         let ended = self.ends.last().map_or(0, |last| last.requests);
         let rest = ended < self.total.requests;
         let ends = self.ends.iter().copied().chain(rest.then_some(self.total));
@@ -102,7 +102,7 @@ impl Score {
 
 /// How the cluster's hit ratio went down with a node and up again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub(super) struct Dip {
+pub(crate) struct Dip {
     /// Over the windows before.
     before: f64,
     /// Of the worst window after.
@@ -122,7 +122,7 @@ const CLIMBED: f64 = 0.05;
 
 impl Dip {
     /// From the windows of a run in which a node died after `at` requests.
-    pub(super) fn of(windows: &[Hits], at: u64) -> Dip {
+    pub(crate) fn of(windows: &[Hits], at: u64) -> Dip {
         let mut end = 0;
         let ends: Vec<(u64, &Hits)> = windows
             .iter()
@@ -149,17 +149,17 @@ impl Dip {
     }
 
     /// Over the windows before.
-    pub(super) fn before(&self) -> f64 {
+    pub(crate) fn before(&self) -> f64 {
         self.before
     }
 
     /// Of the worst window after.
-    pub(super) fn lowest(&self) -> f64 {
+    pub(crate) fn lowest(&self) -> f64 {
         self.lowest
     }
 
     /// Over the last windows.
-    pub(super) fn end(&self) -> f64 {
+    pub(crate) fn end(&self) -> f64 {
         self.end
     }
 }

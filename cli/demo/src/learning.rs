@@ -1,14 +1,11 @@
-//! How the demo's cluster learns: a trainer that looks often, and what it does.
+//! Runs the trainer for the demo cluster and records its decisions.
 //!
-//! ```text
-//!   live       the trainer runs beside the load, nodes learn when they keep house
-//!   headless   nodes learn, and the trainer looks, after every so many requests: the same for the same seed
-//! ```
-//! Does not know what is asked for.
+//! In the live demo the trainer runs alongside the load and the nodes learn in the background. In a headless run both
+//! advance after a fixed number of requests, so the same seed gives the same result.
 
-use super::{
-    cluster::Watch,
-    journal::{Journal, Weight},
+use crate::{
+    cluster::Observer,
+    journal::{Journal, Severity},
 };
 use predis_cli_common::failure::Failure;
 use predis_client::connect_admin;
@@ -26,7 +23,7 @@ use std::{
 
 /// After how many requests nodes learn, and after how many the trainer looks, where both are driven.
 const LEARN_EVERY: u64 = 64;
-const LOOK_EVERY: u64 = 640;
+const POLL_EVERY: u64 = 640;
 
 /// How often it looks in the live demo, and when a bad model comes there.
 const LIVE: Duration = Duration::from_millis(100);
@@ -38,36 +35,36 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// Something that the cluster has learned, or given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Learned {
+pub(crate) struct Learned {
     /// How many requests there had been.
-    pub(super) after_requests: u64,
+    pub(crate) after_requests: u64,
     /// What was done: learn, try, promote, refuse or roll_back.
-    pub(super) step: &'static str,
+    pub(crate) step: &'static str,
     /// The same in words.
-    pub(super) words: String,
+    pub(crate) words: String,
 }
 
 /// The demo's trainer. The run is short, and shares its cores with the load: it pauses less, and latency says nothing.
-pub(super) fn trainer(watch: &Watch, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
+pub(crate) fn trainer(observer: &dyn Observer, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
     let terms = Terms { pause_ms: 20_000, heeds_health: false, ..Terms::default() };
-    Ok(Trainer::new(open_members(watch.admin_addr())?, key_of_seed(seed), clock, terms))
+    Ok(Trainer::new(open_members(observer.admin_addr())?, key_of_seed(seed), clock, terms))
 }
 
 /// Notes what the trainer did after so many requests.
 fn note(journal: &Journal, step: &Step, after_requests: u64) -> Learned {
-    let (name, weight) = match step {
-        Step::Learn { .. } => ("learn", Weight::Plain),
-        Step::Try { .. } => ("try", Weight::Plain),
-        Step::Promote { .. } => ("promote", Weight::Good),
-        Step::Refuse { .. } => ("refuse", Weight::Bad),
-        Step::RollBack { .. } => ("roll_back", Weight::Bad),
+    let (name, severity) = match step {
+        Step::Learn { .. } => ("learn", Severity::Plain),
+        Step::Try { .. } => ("try", Severity::Plain),
+        Step::Promote { .. } => ("promote", Severity::Good),
+        Step::Refuse { .. } => ("refuse", Severity::Bad),
+        Step::RollBack { .. } => ("roll_back", Severity::Bad),
     };
-    journal.note(weight, step.words());
+    journal.note(severity, step.words());
     Learned { after_requests, step: name, words: step.words() }
 }
 
 /// A model that is wrong in everything: what comes back soon goes first.
-pub(super) fn sabotage(seed: u64) -> Result<String, Failure> {
+pub(crate) fn sabotage(seed: u64) -> Result<String, Failure> {
     let draft = Draft { source: "sabotage".to_owned(), intervals: 1, ..Draft::default() };
     sign(&draft, &Model::wrong(), &key_of_seed(seed)).map_err(Failure::failed)
 }
@@ -77,14 +74,15 @@ async fn add(addr: &str, document: String, journal: &Journal) -> Result<(), Fail
     let channel = connect_admin(addr, None, None, LIMIT).await.map_err(Failure::failed)?;
     let request = AddModelRequest { tenant: String::new(), document, token: 0 };
     let added = ModelsClient::new(channel).add(request).await.map_err(Failure::failed)?.into_inner();
-    journal.note(Weight::Bad, format!("somebody adds a bad model, {}", short(&added.id)));
+    journal.note(Severity::Bad, format!("submitted a deliberately bad model, {}", short(&added.id)));
     Ok(())
 }
 
 /// Trains beside the load for as long as that lasts; adds a bad model early, if there is one.
-pub(super) async fn beside(
+pub(crate) async fn beside(
     mut trainer: Trainer,
-    (addr, bad): (String, Option<String>),
+    addr: String,
+    bad: Option<String>,
     journal: Arc<Journal>,
     requests: impl Fn() -> u64,
     learned: Sender<Learned>,
@@ -92,7 +90,7 @@ pub(super) async fn beside(
     if let Some(document) = bad {
         tokio::time::sleep(BAD_AFTER).await;
         if let Err(failure) = add(&addr, document, &journal).await {
-            journal.note(Weight::Bad, failure.to_string());
+            journal.note(Severity::Bad, failure.to_string());
         }
     }
     loop {
@@ -107,42 +105,46 @@ pub(super) async fn beside(
 }
 
 /// The learning of a run that is driven by its requests.
-pub(super) struct Driven {
+pub(crate) struct Driven {
     trainer: Trainer,
     clock: Arc<ManualClock>,
-    watch: Arc<Watch>,
+    observer: Arc<dyn Observer>,
     journal: Arc<Journal>,
     /// What was done so far.
-    pub(super) learned: Vec<Learned>,
+    pub(crate) learned: Vec<Learned>,
 }
 
 impl Driven {
     /// Begins.
-    pub(super) fn new(watch: Arc<Watch>, journal: Arc<Journal>, seed: u64) -> Result<Driven, Failure> {
+    pub(crate) fn new(
+        observer: Arc<dyn Observer>,
+        journal: Arc<Journal>,
+        seed: u64,
+    ) -> Result<Driven, Failure> {
         let clock = Arc::new(ManualClock::new(0));
-        let trainer = trainer(&watch, seed, clock.clone())?;
-        watch.drive_learning();
-        watch.learn();
-        Ok(Driven { trainer, clock, watch, journal, learned: Vec::new() })
+        let trainer = trainer(observer.as_ref(), seed, clock.clone())?;
+        observer.drive_learning();
+        observer.learn();
+        Ok(Driven { trainer, clock, observer, journal, learned: Vec::new() })
     }
 
     /// Somebody adds a bad model.
-    pub(super) async fn sabotage(&mut self, document: String) -> Result<(), Failure> {
-        add(&self.watch.admin_addr(), document, &self.journal).await?;
+    pub(crate) async fn sabotage(&mut self, document: String) -> Result<(), Failure> {
+        add(&self.observer.admin_addr(), document, &self.journal).await?;
         self.settle().await;
         Ok(())
     }
 
     /// After a request; `requests` is how many there have been, `time_ms` when the last one was made.
-    pub(super) async fn after(&mut self, requests: u64, time_ms: u64) -> Result<(), Failure> {
+    pub(crate) async fn after(&mut self, requests: u64, time_ms: u64) -> Result<(), Failure> {
         if requests.is_multiple_of(LEARN_EVERY) {
-            self.watch.learn();
+            self.observer.learn();
         }
-        if !requests.is_multiple_of(LOOK_EVERY) {
+        if !requests.is_multiple_of(POLL_EVERY) {
             return Ok(());
         }
         self.clock.advance_ms(time_ms.saturating_sub(self.clock.wall_ms()));
-        let steps = self.look().await?;
+        let steps = self.step_trainer().await?;
         self.learned.extend(steps.iter().map(|step| note(&self.journal, step, requests)));
         if !steps.is_empty() {
             self.settle().await;
@@ -151,7 +153,7 @@ impl Driven {
     }
 
     /// Has the trainer look, as soon as the cluster can answer.
-    async fn look(&mut self) -> Result<Vec<Step>, Failure> {
+    async fn step_trainer(&mut self) -> Result<Vec<Step>, Failure> {
         let asked = tokio::time::timeout(LIMIT, async {
             loop {
                 match self.trainer.step().await {
@@ -160,13 +162,15 @@ impl Driven {
                 }
             }
         });
-        asked.await.map_err(|_| Failure::failed(anyhow::anyhow!("the cluster does not answer its trainer")))
+        asked
+            .await
+            .map_err(|_| Failure::failed(anyhow::anyhow!("the trainer timed out waiting for the cluster")))
     }
 
     /// Waits until all nodes go by what was agreed on.
-    pub(super) async fn settle(&self) {
+    pub(crate) async fn settle(&self) {
         let settled = async {
-            while !self.watch.goes_by_what_is_agreed() {
+            while !self.observer.models_are_applied() {
                 tokio::time::sleep(PAUSE).await;
             }
         };

@@ -1,4 +1,4 @@
-//! Numbers as people read them. Pure.
+//! Formats numbers and bars for the view.
 
 /// A number with its thousands set apart.
 pub(super) fn grouped(number: u64) -> String {

@@ -1,7 +1,7 @@
-//! The numbers beside the chart: hit ratios now and altogether, throughput, latencies. Pure.
+//! Draws the figures next to the chart: current and overall hit ratios, throughput and latency.
 
 use super::{CLUSTER, Scene, chart, part, shadow_colour, text, title};
-use crate::demo::score::{Hits, SHADOWS};
+use crate::score::{Hits, SHADOWS};
 use ratatui::{
     Frame,
     layout::{Constraint, Layout, Rect},
@@ -25,9 +25,9 @@ const NUMBERS: u16 = 25;
 fn row(name: &str, colour: Color, now: f64, all: f64) -> Line<'static> {
     let style = Style::new().fg(colour);
     Line::from(vec![
-        Span::styled(format!("{name:<15}"), style),
+        Span::styled(format!("{name:<16}"), style),
         Span::styled(text::bar(now, BAR), style),
-        Span::raw(format!(" {now:>6.3}")),
+        Span::raw(format!("{now:>6.3}")),
         Span::raw(format!("  {all:>6.3}")).dark_gray(),
     ])
 }
@@ -41,7 +41,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, scene: &Scene<'_>) {
     let (own, others): (Vec<_>, Vec<_>) = SHADOWS.into_iter().partition(|kind| *kind == scene.policy);
     for kind in own.into_iter().chain(others) {
         let (now, all) = (now.shadow_ratio(kind), all.shadow_ratio(kind));
-        rows.push(row(&format!("{kind} alone"), shadow_colour(kind), now, all));
+        rows.push(row(&format!("{kind} baseline"), shadow_colour(kind), now, all));
     }
     let block = part(Line::from(vec![title("hit ratio"), Span::raw("         now  so far ").dark_gray()]));
     let inner = block.inner(area);
@@ -78,7 +78,7 @@ fn draw_numbers(frame: &mut Frame<'_>, area: Rect, scene: &Scene<'_>) {
         Line::from(format!("p50 {}, p99 {}", text::latency(p50), text::latency(p99))),
     ];
     if unserved > 0 {
-        rows.push(Line::from(format!("{} unserved", text::grouped(unserved))).red());
+        rows.push(Line::from(format!("{} failed", text::grouped(unserved))).red());
     }
     frame.render_widget(Paragraph::new(rows), area);
 }

@@ -1,11 +1,10 @@
-//! The demo's own workload: requests for the objects of a catalogue, the same for the same seed.
+//! Generates requests for a catalogue of objects. The sequence depends only on the seed and the number of requests.
 //!
 //! ```text
-//!   popularity   rank by Zipf's law --> object of that rank; now and then two objects swap ranks (drift)
-//!   scans        a job reads a stretch of the catalogue in order, every other request while it lasts
-//!   daily wave   the rate swings around its mean, two days in a run
+//!   popularity   ranks follow Zipf's law; occasionally two objects swap ranks (drift)
+//!   scans        a job reads part of the catalogue in order, using every other request
+//!   daily cycle  the rate swings around its mean; a run covers two days
 //! ```
-//! What it asks depends on the seed and the number of requests alone. Does not know caches, clusters or the clock.
 
 use bytes::Bytes;
 use predis_load::zipf::{Zipf, unit};
@@ -49,7 +48,7 @@ struct Scan {
 
 /// The workload.
 #[derive(Clone, Debug)]
-pub(super) struct Generator {
+pub struct Generator {
     seed: u64,
     rng: SplitMix64,
     zipf: Zipf,
@@ -66,7 +65,7 @@ pub(super) struct Generator {
 
 impl Generator {
     /// A run of `requests` requests in `seconds` seconds of its own time.
-    pub(super) fn new(seed: u64, requests: u64, seconds: f64) -> Generator {
+    pub(crate) fn new(seed: u64, requests: u64, seconds: f64) -> Generator {
         let objects = (requests / REQUESTS_PER_OBJECT).clamp(OBJECTS.0, OBJECTS.1);
         let mut rng = SplitMix64::new(mix64(seed));
         let mut of_rank: Vec<u32> = (0..objects as u32).collect();
@@ -135,7 +134,7 @@ impl Generator {
     }
 
     /// Whether a scan is under way.
-    pub(super) fn is_scanning(&self) -> bool {
+    pub(crate) fn is_scanning(&self) -> bool {
         self.scan.is_some()
     }
 

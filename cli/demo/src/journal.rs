@@ -1,11 +1,7 @@
-//! What happened, and when: the demo's own events and the warnings of the nodes, for the view or for standard error.
+//! The event log of the demo: its own events and the nodes' warnings.
 //!
-//! ```text
-//!   note(text) ---------------.
-//!   tracing, of every node --> Journal --> view (the last ones)
-//!                                     '--> standard error, when there is no view
-//! ```
-//! Nodes' log lines come through here, so that they cannot tear the screen. Does not know the view.
+//! The live view shows the most recent entries; without a view they go to standard error. The nodes' log lines are
+//! routed through the journal so that they cannot corrupt the screen.
 
 use predis_cli_common::output;
 use predis_types::lock;
@@ -25,49 +21,49 @@ use tracing_subscriber::{Layer, layer::Context};
 /// How many events are kept.
 const KEPT: usize = 200;
 
-/// How bad an event is.
+/// The kind of an event, which decides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weight {
-    /// It goes as it should.
+pub(crate) enum Severity {
+    /// Normal progress.
     Plain,
     /// Something was lost or is missing.
     Bad,
-    /// Something is well again.
+    /// Something came up, recovered or improved.
     Good,
-    /// A node said so.
+    /// A log line of a node.
     Log,
 }
 
 /// One event.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// Since the journal began.
-    pub(super) at: Duration,
-    pub(super) weight: Weight,
-    pub(super) text: String,
+    pub(crate) at: Duration,
+    pub(crate) severity: Severity,
+    pub(crate) text: String,
 }
 
-/// All events.
-pub(super) struct Journal {
+/// The most recent events of a run.
+pub struct Journal {
     began: Instant,
     entries: Mutex<VecDeque<Entry>>,
     echo: AtomicBool,
 }
 
 impl Journal {
-    /// A journal that begins now and writes to standard error.
-    pub(super) fn begin() -> Arc<Journal> {
+    /// Creates a journal whose clock starts now and which echoes entries to standard error.
+    pub fn begin() -> Arc<Journal> {
         Arc::new(Journal { began: Instant::now(), entries: Mutex::default(), echo: AtomicBool::new(true) })
     }
 
-    /// Writes to standard error from now on, or does not.
-    pub(super) fn echo(&self, echo: bool) {
+    /// Sets whether new entries are also written to standard error.
+    pub fn echo(&self, echo: bool) {
         self.echo.store(echo, Relaxed);
     }
 
     /// Adds an event.
-    pub(super) fn note(&self, weight: Weight, text: impl Into<String>) {
-        let entry = Entry { at: self.began.elapsed(), weight, text: text.into() };
+    pub(crate) fn note(&self, severity: Severity, text: impl Into<String>) {
+        let entry = Entry { at: self.began.elapsed(), severity, text: text.into() };
         if self.echo.load(Relaxed) {
             output::say(&entry);
         }
@@ -79,13 +75,13 @@ impl Journal {
     }
 
     /// The last events, oldest first.
-    pub(super) fn last(&self, how_many: usize) -> Vec<Entry> {
+    pub(crate) fn last(&self, how_many: usize) -> Vec<Entry> {
         let entries = lock(&self.entries);
         entries.iter().skip(entries.len().saturating_sub(how_many)).cloned().collect()
     }
 
     /// How long ago the journal began.
-    pub(super) fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 }
@@ -97,14 +93,14 @@ impl fmt::Display for Entry {
 }
 
 /// Takes the log lines of this process into a journal.
-pub(super) struct Capture(pub(super) Arc<Journal>);
+pub(crate) struct Capture(pub(crate) Arc<Journal>);
 
 impl<S: tracing::Subscriber> Layer<S> for Capture {
     fn on_event(&self, event: &tracing::Event<'_>, _context: Context<'_, S>) {
         // A node's threads have its name.
         let mut line = Line(thread::current().name().map_or_else(String::new, |name| format!("{name}: ")));
         event.record(&mut line);
-        self.0.note(Weight::Log, line.0);
+        self.0.note(Severity::Log, line.0);
     }
 }
 
@@ -139,8 +135,8 @@ mod tests {
         said.unwrap().join().unwrap();
         let entry = journal.last(1).remove(0);
         assert_eq!(
-            (entry.weight, entry.text.as_str()),
-            (Weight::Log, "node-7: partitions were lost lost=85")
+            (entry.severity, entry.text.as_str()),
+            (Severity::Log, "node-7: partitions were lost lost=85")
         );
     }
 
@@ -148,7 +144,7 @@ mod tests {
     fn only_the_last_are_kept() {
         let journal = Journal::begin();
         journal.echo(false);
-        (0..KEPT + 5).for_each(|number| journal.note(Weight::Plain, number.to_string()));
+        (0..KEPT + 5).for_each(|number| journal.note(Severity::Plain, number.to_string()));
         let texts: Vec<String> = journal.last(2).into_iter().map(|entry| entry.text).collect();
         assert_eq!(texts, [(KEPT + 3).to_string(), (KEPT + 4).to_string()]);
         assert_eq!(journal.last(usize::MAX).len(), KEPT);

@@ -1,12 +1,11 @@
-//! The live view: one picture from one scene. Pure but for the terminal in `screen`.
+//! The live view: draws one frame from a [`Scene`]. Only `screen` touches the terminal.
 //!
 //! ```text
 //!   header
 //!   hit ratio over time | hit ratios, ops/s, latencies
-//!   nodes               | who serves what                (side by side where there is room)
+//!   nodes               | partition map                  (side by side if the terminal is wide enough)
 //!   events
 //! ```
-//! Does not know where the numbers come from.
 
 mod chart;
 mod events;
@@ -18,9 +17,9 @@ mod screen;
 mod tests;
 mod text;
 
-pub(super) use screen::{Screen, Wish};
+pub(super) use screen::{Input, Screen};
 
-use super::{cluster::Look, journal::Journal, score::Hits};
+use super::{cluster::Snapshot, journal::Journal, score::Hits};
 use predis_policy::PolicyKind;
 use ratatui::{
     Frame,
@@ -68,7 +67,7 @@ pub(super) struct Scene<'a> {
     /// The load so far, oldest first.
     pub(super) moments: &'a [Moment],
     /// The cluster now.
-    pub(super) look: &'a Look,
+    pub(super) snapshot: &'a Snapshot,
     /// What happened.
     pub(super) journal: &'a Journal,
     /// When the load began, in the journal's time.
@@ -117,7 +116,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, scene: &Scene<'_>) {
         frame.render_widget(Paragraph::new(text).wrap(Default::default()), area);
         return;
     }
-    let node_rows = scene.look.nodes.len() as u16 + 2;
+    let node_rows = scene.snapshot.nodes.len() as u16 + 2;
     let wide = area.width >= WIDE;
     let map_rows = partitions::rows(scene, if wide { area.width - nodes::WIDTH } else { area.width });
     let middle = if wide { node_rows.max(map_rows) } else { node_rows + map_rows };
@@ -154,8 +153,8 @@ fn draw_header(frame: &mut Frame<'_>, area: Rect, scene: &Scene<'_>) {
         left.push(format!("   day {:.0}, {:02.0}:00", day.floor() + 1.0, hour.floor()).into());
     }
     left.push(match (scene.killed_at_s, scene.recovered_s) {
-        (None, _) => format!("   a node is killed at {:.0} s", scene.seconds / 2.0).dark_gray(),
-        (Some(_), None) => "   slots are without a node".red().bold(),
+        (None, _) => format!("   a node will be killed at {:.0} s", scene.seconds / 2.0).dark_gray(),
+        (Some(_), None) => "   some slots are unavailable".red().bold(),
         (Some(_), Some(seconds)) => format!("   recovered in {seconds:.2} s").green(),
     });
     frame.render_widget(Paragraph::new(Line::from(left)), area);

@@ -1,7 +1,7 @@
-//! Hit ratios over time, the cluster's and each shadow's. Pure.
+//! Draws the hit ratios of the cluster and the shadows over time.
 
 use super::{CLUSTER, Scene, part, shadow_colour, title};
-use crate::demo::score::{Hits, SHADOWS};
+use crate::score::{Hits, SHADOWS};
 use ratatui::{
     Frame,
     layout::Rect,
@@ -62,7 +62,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, scene: &Scene<'_>) {
     let y = [format!("{low:.1}"), format!("{:.1}", (low + high) / 2.0), format!("{high:.1}")];
     let axis = || Axis::default().style(Style::new().fg(Color::DarkGray));
     let chart = Chart::new(datasets)
-        .block(part(title("hit ratio, two seconds at a time")))
+        .block(part(title("hit ratio, 2 s moving window")))
         .legend_position(None)
         .x_axis(axis().bounds([0.0, scene.seconds]).labels(x))
         .y_axis(axis().bounds([low, high]).labels(y.map(Span::from)));
