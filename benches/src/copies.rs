@@ -66,9 +66,10 @@ fn round(primary: &Node, replica: Option<&Node>, between: usize, rng: &mut Split
         time(&mut spent.submit, || carry_out(primary, set, &requests, &mut out));
         let Some(replica) = replica else { continue };
         let queue = primary.shards.replication.queue_to(REPLICA).expect("it is seated");
-        let (told, _) = time(&mut spent.tell, || primary.shards.replication.parts(&queue, &due, usize::MAX));
+        let (told, _) =
+            time(&mut spent.tell, || primary.shards.replication.build_message(&queue, &due, usize::MAX));
         let answers = time(&mut spent.receive, || replica.hear(told));
-        time(&mut spent.acknowledge, || primary.shards.replication.acknowledged(&queue, answers));
+        time(&mut spent.acknowledge, || primary.shards.replication.handle_replies(&queue, answers));
     }
     spent
 }

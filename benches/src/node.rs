@@ -2,8 +2,8 @@
 
 use bytes::BytesMut;
 use predis_engine::{
-    Caller, Engine, EngineConfig, Heard, KeyCommand, Lease, Outgoing, PREFETCH_GROUP, Request,
-    steady::SteadyTime,
+    Caller, Engine, EngineConfig, KeyCommand, Lease, PREFETCH_GROUP, PartitionUpdate, ReplicaReply,
+    ReplyBuffer, Request, steady::SteadyTime,
 };
 use predis_node::system::SystemClock;
 use predis_policy::PolicyKind;
@@ -65,7 +65,7 @@ impl Node {
     }
 
     /// Takes in what the primary told; its answers, each with the partition and the epoch that it is of.
-    pub fn hear(&self, told: Vec<Outgoing>) -> Vec<(PartitionId, Epoch, Heard)> {
+    pub fn hear(&self, told: Vec<PartitionUpdate>) -> Vec<(PartitionId, Epoch, ReplicaReply)> {
         let sent: Vec<_> = told.iter().map(|told| (told.partition, told.part.epoch)).collect();
         let heard = self.shards.replicas.receive(PRIMARY, told, None);
         sent.into_iter().zip(heard).map(|((id, epoch), heard)| (id, epoch, heard)).collect()
@@ -81,7 +81,8 @@ impl Node {
         out: &mut BytesMut,
     ) {
         let mut turn = self.shards.executor.batch(Caller::new(TENANT, protocol), SystemClock.mono_us());
-        let mut long = Vec::new();
+        let mut replies = ReplyBuffer::default();
+        replies.bytes = std::mem::take(out);
         let keys: Vec<_> = keys.map(|(partition, key)| (partition, key, turn.hash(key))).collect();
         for (at, &(partition, key, hash)) in keys.iter().enumerate() {
             if at % PREFETCH_GROUP == 0 && keys.len() > 1 {
@@ -94,7 +95,8 @@ impl Node {
             let args = &args[..spec.arity.unsigned_abs() as usize];
             let request = Request { command: spec, args, owned: &[], hash };
             let asked = KeyCommand { partition, request, tracked_reader: None, may_use_replica: false };
-            turn.execute(&asked, (&mut *out, &mut long, &mut Default::default())).expect("it is served");
+            turn.execute(&asked, &mut replies).expect("it is served");
         }
+        *out = replies.bytes;
     }
 }

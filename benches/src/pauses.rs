@@ -89,12 +89,12 @@ fn copy(keys: u64) {
     let mut took = Took::new();
     loop {
         let begun_ns = processor_ns();
-        let (told, _) = primary.shards.replication.parts(&queue, &[(partition, false)], ROOM_BYTES);
+        let (told, _) = primary.shards.replication.build_message(&queue, &[(partition, false)], ROOM_BYTES);
         let Some(part) = told.first() else { break };
         if part.page.is_some() {
             took.since(begun_ns);
         }
-        primary.shards.replication.acknowledged(&queue, replica.hear(told));
+        primary.shards.replication.handle_replies(&queue, replica.hear(told));
     }
     took.print("pages of a copy, of 128 keys at most");
 }

@@ -5,7 +5,9 @@ use crate::server::{boot_failure, profile};
 use crate::threads;
 use anyhow::anyhow;
 use predis_cli_common::failure::Failure;
-use predis_node::{Io, Node, NodeConfig, Start, config::QUERY_BUFFER_BYTES, is_settled, system::SystemClock};
+use predis_node::{
+    Io, Node, NodeConfig, Start, config::DEFAULT_QUERY_BUFFER_BYTES, is_settled, system::SystemClock,
+};
 use predis_types::Clock;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -54,7 +56,7 @@ pub(crate) fn config(
         start,
         max_clients,
         timeout_s: 0,
-        query_buffer_bytes: QUERY_BUFFER_BYTES,
+        query_buffer_bytes: DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
         proxy_listen: ports.proxy,
         profile: profile(),

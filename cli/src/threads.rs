@@ -29,7 +29,7 @@ pub(crate) fn start(name: &str) -> anyhow::Result<Runtime> {
     builder.on_thread_park(move || {
         crate::allocator::collect_if_asked();
         parks.sleeps();
-        if predis_server::expects_company() {
+        if predis_server::should_coalesce_wakeups() {
             thread::sleep(NAP);
         }
     });

@@ -54,7 +54,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     // Until the node belongs to a cluster, clients are told so instead of waiting.
     let mut identity = tokio::select! {
         identity = joining::identify(&config, &addrs, &io) => identity?,
-        never = predis_server::refuse_all(&resp, proxy.as_ref()) => match never {},
+        never = predis_server::reject_all_commands(&resp, proxy.as_ref()) => match never {},
     };
     config.profile = config.profile.over(Duration::from_millis(identity.round_trip_ms.into()));
     let incarnation = identity.boot(io.disk.as_ref()).await?;

@@ -6,7 +6,7 @@
 pub use crate::links::MOST_ROUND_TRIP_MS;
 pub use predis_meta::{Ack, limits::MAX_WEIGHT};
 
-pub use predis_server::tunables::{LEAST_QUERY_BUFFER_BYTES, QUERY_BUFFER_BYTES};
+pub use predis_server::tunables::{DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES};
 
 use crate::{links, supervisor::Damping, tls::TlsConfig};
 use predis_meta::ClusterState;

@@ -149,7 +149,7 @@ impl Lives {
         self.status.doing("registering with the cluster");
         let Some(published) = self.announce(incarnation).await? else { return Ok(None) };
         self.access.update(&published);
-        if self.config.exposed && !access::is_required(&published.state) {
+        if self.config.exposed && !access::requires_auth(&published.state) {
             return Err(OPEN.to_owned());
         }
         let identity = Replica { node: self.identity.node, incarnation };
@@ -247,7 +247,7 @@ impl Lives {
         agents.spawn(agent::give_away(serving.clone(), wanted));
         agents.spawn(replication::send(serving.clone()));
         agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
-        agents.spawn(predis_server::cluster_bus::relay(serving.context.clone()));
+        agents.spawn(predis_server::cluster_bus::run(serving.context.clone()));
         agents.spawn(saving::keep(serving.clone()));
         agents.spawn(agent::expire(serving.clone()));
         agents.spawn(agent::budget(serving.clone()));
@@ -281,10 +281,10 @@ impl Lives {
             hand_over: self.config.profile.hand_over,
             stream: self.config.profile.stream,
             device: self.io.device.clone(),
-            sink: Some(Box::new(Subscribers(tracking.clone(), channels.clone()))),
+            sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
         };
         let shards = Arc::new(Engine::after(previous, config, clock.clone(), lease.clone(), self.rng()));
-        let topology = topology::of(published).ok_or("the cluster metadata is not available")?;
+        let topology = topology::from_metadata(published).ok_or("the cluster metadata is not available")?;
         Ok(Arc::new(NodeState::new(
             NodeContext {
                 identity,

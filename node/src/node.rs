@@ -144,7 +144,7 @@ impl Pages for Status {
         }
         let lease = &running.serving.lease;
         if !lease.is_valid() {
-            return Err(lease.missing());
+            return Err(lease.not_ready_reason());
         }
         let state = self.meta.published().state;
         readiness::missing(&state).map_or(Ok(()), Err)?;
@@ -291,7 +291,7 @@ impl Node {
         self.tasks.shutdown().await;
         self.status.set_running(None);
         let Some(serving) = self.status.latest.swap(None) else { return Ok(()) };
-        serving.lease.give_up();
+        serving.lease.release_permanently();
         agent::retain_replicas(&serving).await;
         crate::saving::at_stop(&serving).await
     }

@@ -28,8 +28,8 @@ pub(crate) fn of(Running { front, serving }: &Running) -> VitalsReply {
         misses: counters.misses,
     });
     VitalsReply {
-        calls: stats.commands_processed() + rejected + stats.connections_refused(),
-        errors: errors + stats.connections_refused(),
+        calls: stats.commands_processed() + rejected + stats.connections_rejected(),
+        errors: errors + stats.connections_rejected(),
         latency,
         reads: reads.collect(),
     }

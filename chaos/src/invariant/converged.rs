@@ -40,7 +40,7 @@ impl Invariant for Converged {
             let look = host.with(|running| {
                 let serving = running.status().running().ok_or("it does not serve")?.serving.clone();
                 if !serving.lease.is_valid() {
-                    return Err(format!("node {node}: {}", serving.lease.missing()));
+                    return Err(format!("node {node}: {}", serving.lease.not_ready_reason()));
                 }
                 let published = running.meta().published();
                 if !is_settled(&published.state, &DAMPING, host.clock().wall_ms()) {

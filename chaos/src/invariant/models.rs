@@ -2,7 +2,7 @@
 
 use super::Invariant;
 use crate::world::World;
-use predis_engine::InForce;
+use predis_engine::ActiveModels;
 use predis_meta::{ClusterState, ModelStatus};
 use predis_model::{Document, document::short};
 use predis_node::NodeState;
@@ -26,9 +26,9 @@ fn nodes(world: &World) -> impl Iterator<Item = (u64, Arc<NodeState>, Arc<Cluste
     })
 }
 
-fn in_force(serving: &NodeState) -> impl Iterator<Item = (TenantId, InForce)> {
+fn in_force(serving: &NodeState) -> impl Iterator<Item = (TenantId, ActiveModels)> {
     let memory = &serving.engine.memory;
-    memory.tenants().into_iter().filter_map(|tenant| Some((tenant, memory.in_force(tenant)?)))
+    memory.tenants().into_iter().filter_map(|tenant| Some((tenant, memory.active_models(tenant)?)))
 }
 
 /// Which models are whole and signed, as found here and not by a node.
@@ -91,12 +91,12 @@ impl Invariant for OnlyCheckedModels {
 
     fn look(&mut self, world: &World) -> Result<(), String> {
         for (node, serving, state) in nodes(world) {
-            for (_, InForce { models, .. }) in in_force(&serving) {
+            for (_, ActiveModels { models, .. }) in in_force(&serving) {
                 let mut all = models
                     .production
                     .iter()
                     .chain(&models.candidate)
-                    .chain(models.trial.iter().map(|tried| &tried.known));
+                    .chain(models.experiment.iter().map(|tried| &tried.treatment));
                 if let Some(known) = all.find(|known| self.0.holds(&state, &known.id) == Some(false)) {
                     return Err(format!("node {node} goes by model {}, which is damaged", short(&known.id)));
                 }

@@ -174,7 +174,7 @@ fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConf
         start,
         max_clients: 1000,
         timeout_s: 0,
-        query_buffer_bytes: predis_node::config::QUERY_BUFFER_BYTES,
+        query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
         proxy_listen: Some(format!("0.0.0.0:{PROXY_PORT}")),
         profile,

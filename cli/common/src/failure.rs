@@ -25,8 +25,7 @@ impl Failure {
     }
 
     /// Rewrites the message with `words` and keeps the exit status.
-    #[deprecated = "map_message"]
-    pub fn say(self, words: impl FnOnce(String) -> String) -> Self {
+    pub fn map_message(self, words: impl FnOnce(String) -> String) -> Self {
         match self {
             Failure::Usage(error) => Failure::usage(anyhow::anyhow!(words(format!("{error:#}")))),
             Failure::Failed(error) => Failure::failed(anyhow::anyhow!(words(format!("{error:#}")))),

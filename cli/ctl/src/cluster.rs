@@ -112,7 +112,7 @@ pub(crate) async fn run(session: &Session, command: &ClusterCommand) -> Result<O
                 let failure = session.failure(&status);
                 match blocked::forget_hint(&cluster, node.id) {
                     Some(hint) if status.code() == Code::FailedPrecondition => {
-                        failure.say(|message| format!("{message}; {hint}"))
+                        failure.map_message(|message| format!("{message}; {hint}"))
                     }
                     _ => failure,
                 }

@@ -95,7 +95,7 @@ impl<'a> Draining<'a> {
         loop {
             let looked = self.follow.poll().await;
             let status = looked.map_err(|failure| {
-                failure.say(|words| format!("{words}; node {} is still {}", self.node.id, self.mode))
+                failure.map_message(|words| format!("{words}; node {} is still {}", self.node.id, self.mode))
             })?;
             let Some(node) = status.nodes.iter().find(|node| node.id == self.node.id) else { return Ok(()) };
             if node.mode() != self.mode {
@@ -112,7 +112,7 @@ impl<'a> Draining<'a> {
                 Some([what, remedy]) if progressed.elapsed() >= BLOCKED_LIMIT => {
                     return Err(self
                         .unfinished(&what)
-                        .say(|words| format!("{words}; to continue, {remedy}")));
+                        .map_message(|words| format!("{words}; to continue, {remedy}")));
                 }
                 Some(_) => {}
                 None => progressed = Instant::now(),

@@ -14,7 +14,7 @@ use predis_cli_common::logging;
 use predis_kernels::Layout;
 use predis_node::{
     Founding,
-    config::{DEFAULT_GROUP, LEAST_QUERY_BUFFER_BYTES, MAX_WEIGHT, MOST_ROUND_TRIP_MS},
+    config::{DEFAULT_GROUP, MAX_WEIGHT, MIN_QUERY_BUFFER_BYTES, MOST_ROUND_TRIP_MS},
 };
 use predis_policy::PolicyKind;
 use predis_types::{SLOTS, limits::MAX_COPIES};
@@ -127,7 +127,7 @@ pub(crate) struct File {
     pub(crate) timeout: u32,
     /// Maximum input buffered for a client that is not reading its replies, as a size such as 64mb. A client that
     /// exceeds it is disconnected.
-    #[schemars(regex(pattern = SIZE), extend("minimum" = LEAST_QUERY_BUFFER_BYTES, "x-value" = "SIZE", "x-change" = "reload",
+    #[schemars(regex(pattern = SIZE), extend("minimum" = MIN_QUERY_BUFFER_BYTES, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "at least 1mb: a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) client_query_buffer_limit: String,
     /// Region that the node runs in.

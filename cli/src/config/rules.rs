@@ -12,7 +12,7 @@ use crate::server::{
 };
 use predis_cli_common::logging;
 use predis_kernels::Layout;
-use predis_node::config::LEAST_QUERY_BUFFER_BYTES;
+use predis_node::config::MIN_QUERY_BUFFER_BYTES;
 use predis_types::{PartitionCount, limits::MAX_NAME_BYTES};
 use serde_json::Value;
 
@@ -62,7 +62,7 @@ fn text_fits(key: &str, text: &str) -> bool {
         "device" => Choice::of(text).is_some(),
         "device_memory" => parse_size(text).is_ok_and(|bytes| Layout::BYTES.contains(&bytes)),
         "client_query_buffer_limit" => {
-            parse_size(text).is_ok_and(|bytes| bytes >= LEAST_QUERY_BUFFER_BYTES as u64)
+            parse_size(text).is_ok_and(|bytes| bytes >= MIN_QUERY_BUFFER_BYTES as u64)
         }
         "log" => !text.is_empty() && logging::filter(text).is_ok(),
         _ => !text.is_empty(),

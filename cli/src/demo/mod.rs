@@ -196,7 +196,7 @@ impl Observer for LocalObserver {
     }
 
     fn drive_learning(&self) {
-        self.running().for_each(|running| running.serving.engine.memory.drive_learning());
+        self.running().for_each(|running| running.serving.engine.memory.enable_manual_learning());
     }
 
     fn learn(&self) {
@@ -208,7 +208,7 @@ impl Observer for LocalObserver {
         newest.is_none_or(|newest| {
             self.running().all(|running| {
                 let agreed = running.serving.library.of_tenant(&newest.state, TENANT);
-                running.serving.engine.memory.in_force(TENANT).is_some_and(|now| *now.models == agreed)
+                running.serving.engine.memory.active_models(TENANT).is_some_and(|now| *now.models == agreed)
             })
         })
     }

@@ -29,8 +29,9 @@ impl PriceArgs {
                 "example prices, not quotes: give yours by --prices".to_owned(),
             ));
         };
-        let prices = Prices::parse(&super::read(path)?)
-            .map_err(|error| Failure::from(error).say(|words| format!("{}: {words}", path.display())))?;
+        let prices = Prices::parse(&super::read(path)?).map_err(|error| {
+            Failure::from(error).map_message(|words| format!("{}: {words}", path.display()))
+        })?;
         Ok((prices, path.display().to_string()))
     }
 }

@@ -2,7 +2,7 @@
 //! then ignored.
 
 use crate::config::{Change, Origin, Resolved, Setting};
-use predis_access::is_required;
+use predis_access::requires_auth;
 use predis_node::{Founding, Node};
 use serde_json::Value;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) fn compare(node: &Node, resolved: &Resolved) -> impl Future<Output = 
             if let Ok(published) = meta.read(LIMIT).await
                 && let Some(now) = Founding::of(&published.state)
             {
-                let others = others(&said, &now, is_required(&published.state));
+                let others = others(&said, &now, requires_auth(&published.state));
                 if !others.is_empty() {
                     tracing::warn!(
                         "ignoring bootstrap-only settings that differ from the existing cluster: {}",

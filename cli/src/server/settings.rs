@@ -4,7 +4,7 @@ use super::{bind, container};
 use crate::config::{Clients, File};
 use predis_node::{
     Founding, NodeConfig, Profile, Start,
-    config::{Ack, Advertise, QUERY_BUFFER_BYTES},
+    config::{Ack, Advertise, DEFAULT_QUERY_BUFFER_BYTES},
     tls::{ClientCertificates, TlsConfig},
 };
 use predis_types::{PartitionCount, parse_size};
@@ -22,7 +22,7 @@ pub(super) fn memory_bytes(file: &File) -> Option<u64> {
 /// How much a client may send ahead of the replies that it reads, in bytes.
 pub(super) fn query_buffer_bytes(file: &File) -> usize {
     let bytes = parse_size(&file.client_query_buffer_limit);
-    bytes.map_or(QUERY_BUFFER_BYTES, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+    bytes.map_or(DEFAULT_QUERY_BUFFER_BYTES, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 /// The node that checked settings describe.
@@ -120,6 +120,6 @@ mod tests {
     fn the_defaults_are_those_of_a_node() {
         let node = node(&File::default(), true);
         assert_eq!(node.start, Start::Bootstrap(Founding::default()));
-        assert_eq!(node.query_buffer_bytes, QUERY_BUFFER_BYTES);
+        assert_eq!(node.query_buffer_bytes, DEFAULT_QUERY_BUFFER_BYTES);
     }
 }

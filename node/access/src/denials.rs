@@ -12,8 +12,7 @@ const MERGE_WINDOW_MS: u64 = 60_000;
 
 /// Why a request was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[deprecated = "DenialReason"]
-pub enum Reason {
+pub enum DenialReason {
     /// The peer's certificate is missing, expired, or signed by another CA.
     Certificate,
     /// The user name or the token is wrong or missing.
@@ -26,29 +25,33 @@ pub enum Reason {
     Quota,
 }
 
-impl Reason {
+impl DenialReason {
     /// All reasons, in the order of their discriminants.
-    pub const ALL: [Reason; 5] =
-        [Reason::Certificate, Reason::Auth, Reason::Command, Reason::Tenant, Reason::Quota];
+    pub const ALL: [DenialReason; 5] = [
+        DenialReason::Certificate,
+        DenialReason::Auth,
+        DenialReason::Command,
+        DenialReason::Tenant,
+        DenialReason::Quota,
+    ];
 
     /// Returns the name that logs and metrics use for the reason.
     pub fn name(self) -> &'static str {
         match self {
-            Reason::Certificate => "certificate",
-            Reason::Auth => "auth",
-            Reason::Command => "command",
-            Reason::Tenant => "tenant",
-            Reason::Quota => "quota",
+            DenialReason::Certificate => "certificate",
+            DenialReason::Auth => "auth",
+            DenialReason::Command => "command",
+            DenialReason::Tenant => "tenant",
+            DenialReason::Quota => "quota",
         }
     }
 }
 
 /// One denied request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[deprecated = "Denial"]
-pub struct Refusal {
+pub struct Denial {
     /// Why the request was denied.
-    pub reason: Reason,
+    pub reason: DenialReason,
     /// The listener that received the request: `resp`, `proxy`, `grpc` or `metrics`.
     pub context: &'static str,
     /// What was denied, usually the name of a command or a method.
@@ -61,13 +64,11 @@ pub struct Refusal {
 
 /// An entry of the denial log: a denial and how often it was repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[deprecated = "DenialEntry"]
-pub struct Entry {
+pub struct DenialEntry {
     /// The entry's number, ascending from 0.
     pub id: u64,
     /// The most recent of the merged denials.
-    #[deprecated = "denial"]
-    pub refusal: Refusal,
+    pub denial: Denial,
     /// The number of merged denials.
     pub count: u64,
     /// The time of the first denial, in milliseconds since the Unix epoch.
@@ -82,14 +83,14 @@ const MAX_NAME_CHARS: usize = 64;
 /// The recent denials, oldest first, and the total count for each reason.
 #[derive(Default)]
 pub(super) struct DenialLog {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<DenialEntry>,
     next_id: u64,
-    counts: [u64; Reason::ALL.len()],
+    counts: [u64; DenialReason::ALL.len()],
 }
 
 impl DenialLog {
     /// Records a denial. Only a denial that starts a new entry is also written to the node's log.
-    pub(super) fn add(&mut self, mut refusal: Refusal, now_ms: u64) {
+    pub(super) fn add(&mut self, mut refusal: Denial, now_ms: u64) {
         if Secret::looks_like_token(&refusal.user) {
             // The client sent a token as the user name. Valid or not, a token must never reach a log.
             refusal.user = "(a token)".to_owned();
@@ -99,8 +100,8 @@ impl DenialLog {
             *text = text.chars().take(MAX_NAME_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
         }
         self.counts[refusal.reason as usize] += 1;
-        let is_repetition = |entry: &&mut Entry| {
-            let logged = &entry.refusal;
+        let is_repetition = |entry: &&mut DenialEntry| {
+            let logged = &entry.denial;
             (logged.reason, logged.context, &logged.object, &logged.user)
                 == (refusal.reason, refusal.context, &refusal.object, &refusal.user)
                 && now_ms.saturating_sub(entry.last_at_ms) <= MERGE_WINDOW_MS
@@ -108,27 +109,33 @@ impl DenialLog {
         if let Some(entry) = self.entries.iter_mut().rev().find(is_repetition) {
             entry.count += 1;
             entry.last_at_ms = now_ms;
-            entry.refusal = refusal;
+            entry.denial = refusal;
             return;
         }
-        let Refusal { reason, context, object, user, client } = &refusal;
+        let Denial { reason, context, object, user, client } = &refusal;
         tracing::warn!(reason = reason.name(), context, object, user, client, "access denied");
         if self.entries.len() == MAX_ENTRIES {
             self.entries.pop_front();
         }
         let id = self.next_id;
         self.next_id += 1;
-        self.entries.push_back(Entry { id, refusal, count: 1, first_at_ms: now_ms, last_at_ms: now_ms });
+        self.entries.push_back(DenialEntry {
+            id,
+            denial: refusal,
+            count: 1,
+            first_at_ms: now_ms,
+            last_at_ms: now_ms,
+        });
     }
 
     /// Returns the entries, oldest first.
-    pub(super) fn entries(&self) -> Vec<Entry> {
+    pub(super) fn entries(&self) -> Vec<DenialEntry> {
         self.entries.iter().cloned().collect()
     }
 
     /// Returns the number of denials for each reason since the node started, including those no longer in the log.
-    pub(super) fn counts(&self) -> [(Reason, u64); Reason::ALL.len()] {
-        Reason::ALL.map(|reason| (reason, self.counts[reason as usize]))
+    pub(super) fn counts(&self) -> [(DenialReason, u64); DenialReason::ALL.len()] {
+        DenialReason::ALL.map(|reason| (reason, self.counts[reason as usize]))
     }
 
     /// Removes all entries but keeps the counts.
@@ -141,9 +148,9 @@ impl DenialLog {
 mod tests {
     use super::*;
 
-    fn denial(user: &str) -> Refusal {
-        Refusal {
-            reason: Reason::Auth,
+    fn denial(user: &str) -> Denial {
+        Denial {
+            reason: DenialReason::Auth,
             context: "resp",
             object: String::new(),
             user: user.to_owned(),
@@ -169,21 +176,21 @@ mod tests {
         assert_eq!(log.entries()[0].id, 3);
         log.reset();
         assert!(log.entries().is_empty());
-        assert_eq!(log.counts()[1], (Reason::Auth, 4 + MAX_ENTRIES as u64));
+        assert_eq!(log.counts()[1], (DenialReason::Auth, 4 + MAX_ENTRIES as u64));
     }
 
     #[test]
     fn a_token_sent_as_the_user_name_is_redacted() {
         let mut log = DenialLog::default();
         log.add(denial(Secret::token(&[7; 32]).expose()), 1);
-        assert_eq!(log.entries()[0].refusal.user, "(a token)");
+        assert_eq!(log.entries()[0].denial.user, "(a token)");
     }
 
     #[test]
     fn client_supplied_names_are_truncated_and_sanitized() {
         let mut log = DenialLog::default();
         log.add(denial(&format!("x\r\n{}", "y".repeat(10_000))), 1);
-        let user = &log.entries()[0].refusal.user;
+        let user = &log.entries()[0].denial.user;
         assert!(user.len() == MAX_NAME_CHARS && user.starts_with("x  y"), "{user}");
     }
 }

@@ -1,6 +1,6 @@
 //! An immutable snapshot of the users and tenants in the cluster metadata, arranged for authentication.
 
-use super::{DEFAULT_USER, Gate, Identity, REQUIRE_AUTH};
+use super::{DEFAULT_USER, Identity, REQUIRE_AUTH, TenantState};
 use predis_meta::{ClusterState, User, UserRole};
 use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
@@ -37,7 +37,7 @@ pub(super) struct Directory {
     pub(super) required: bool,
     /// The identity of unauthenticated clients, or `None` if authentication is required.
     pub(super) anonymous: Option<Arc<Identity>>,
-    pub(super) tenants: BTreeMap<TenantId, Arc<Gate>>,
+    pub(super) tenants: BTreeMap<TenantId, Arc<TenantState>>,
     users: BTreeMap<String, UserEntry>,
 }
 
@@ -63,13 +63,13 @@ impl Directory {
         previous: &Directory,
         forces_auth: bool,
     ) -> Directory {
-        let required = forces_auth || is_required(state);
+        let required = forces_auth || requires_auth(state);
         let partitions = state.cluster().map(|cluster| cluster.partitions);
         let tenant_state = |tenant: &predis_meta::Tenant| match previous.tenants.get(&tenant.id) {
             Some(existing) => existing.clone(),
-            None => Arc::new(Gate::new(tenant, partitions)),
+            None => Arc::new(TenantState::new(tenant, partitions)),
         };
-        let tenants: BTreeMap<TenantId, Arc<Gate>> =
+        let tenants: BTreeMap<TenantId, Arc<TenantState>> =
             state.tenants().values().map(|tenant| (tenant.id, tenant_state(tenant))).collect();
         for tenant in state.tenants().values() {
             if let Some(tenant_state) = tenants.get(&tenant.id) {
@@ -137,13 +137,12 @@ impl Directory {
 }
 
 /// Returns true if the cluster setting `require-auth` is `yes`.
-#[deprecated = "requires_auth"]
-pub fn is_required(state: &ClusterState) -> bool {
+pub fn requires_auth(state: &ClusterState) -> bool {
     state.config().get(REQUIRE_AUTH).is_some_and(|value| value == "yes")
 }
 
 impl UserEntry {
-    fn new(user: &User, tenant_state: &Arc<Gate>) -> UserEntry {
+    fn new(user: &User, tenant_state: &Arc<TenantState>) -> UserEntry {
         let role = match user.role {
             UserRole::ReadOnly => Role::ReadOnly,
             UserRole::ReadWrite => Role::ReadWrite,

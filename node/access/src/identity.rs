@@ -1,6 +1,6 @@
 //! The identity of a client: its user, tenant and role.
 
-use super::Gate;
+use super::TenantState;
 use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
 use std::{fmt, sync::Arc};
@@ -15,24 +15,22 @@ pub struct Identity {
     /// The role, which determines the commands that the user may execute.
     pub role: Role,
     /// The tenant's placement and quotas on this node.
-    #[deprecated = "tenant_state"]
-    pub gate: Arc<Gate>,
+    pub tenant_state: Arc<TenantState>,
     /// When the token expires, in milliseconds since the Unix epoch. With `None`, the identity is valid until the
     /// metadata changes.
-    #[deprecated = "expires_at_ms"]
-    pub until_ms: Option<u64>,
+    pub expires_at_ms: Option<u64>,
     token: Option<TokenDigest>,
 }
 
 impl Identity {
     /// Creates an identity that is not tied to a token.
-    pub fn new(user: Arc<str>, gate: Arc<Gate>, role: Role) -> Identity {
-        Identity { user, tenant: gate.id, role, gate, until_ms: None, token: None }
+    pub fn new(user: Arc<str>, gate: Arc<TenantState>, role: Role) -> Identity {
+        Identity { user, tenant: gate.id, role, tenant_state: gate, expires_at_ms: None, token: None }
     }
 
     /// Returns a copy of this identity that is tied to the token that authenticated it.
     pub(super) fn with_token(&self, token: TokenDigest, until_ms: Option<u64>) -> Identity {
-        Identity { token: Some(token), until_ms, ..self.clone() }
+        Identity { token: Some(token), expires_at_ms: until_ms, ..self.clone() }
     }
 
     /// Returns the digest of the token that authenticated this identity, or `None` if there was no token.
@@ -52,8 +50,7 @@ impl Identity {
 
     /// Returns true if the user has *cluster scope*: users of the default tenant may, within their role, see and change
     /// what all tenants share.
-    #[deprecated = "has_cluster_scope"]
-    pub fn is_of_cluster(&self) -> bool {
+    pub fn has_cluster_scope(&self) -> bool {
         self.tenant == TenantId::default()
     }
 }

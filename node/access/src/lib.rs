@@ -14,10 +14,10 @@ mod identity;
 pub mod lockout;
 mod tenant;
 
-pub use denials::{Entry, Reason, Refusal};
-pub use directory::{Credentials, is_required};
+pub use denials::{Denial, DenialEntry, DenialReason};
+pub use directory::{Credentials, requires_auth};
 pub use identity::{Identity, WrongPass};
-pub use tenant::{Gate, OverQuota, Seat};
+pub use tenant::{ConnectionPermit, OverQuota, TenantState};
 
 use arc_swap::ArcSwap;
 use denials::DenialLog;
@@ -87,14 +87,12 @@ impl Access {
     }
 
     /// Returns true if clients of this node must authenticate.
-    #[deprecated = "is_auth_required"]
-    pub fn required(&self) -> bool {
+    pub fn is_auth_required(&self) -> bool {
         self.directory.load().required
     }
 
     /// Returns true if this node requires authentication regardless of the cluster setting.
-    #[deprecated = "forces_auth"]
-    pub fn insists(&self) -> bool {
+    pub fn forces_auth(&self) -> bool {
         self.forces_auth
     }
 
@@ -124,8 +122,7 @@ impl Access {
 
     /// Checks an identity against the current metadata. Returns it with any changes to its user, or `None` if it is no
     /// longer valid.
-    #[deprecated = "revalidate"]
-    pub fn still(&self, identity: &Identity) -> Option<Arc<Identity>> {
+    pub fn revalidate(&self, identity: &Identity) -> Option<Arc<Identity>> {
         let directory = self.directory.load();
         match identity.token() {
             Some(token) => directory.authenticate(Some(&identity.user), token, self.clock.wall_ms()),
@@ -134,7 +131,7 @@ impl Access {
     }
 
     /// Returns a tenant's state on this node, or `None` if the tenant does not exist.
-    pub fn tenant(&self, tenant: TenantId) -> Option<Arc<Gate>> {
+    pub fn tenant(&self, tenant: TenantId) -> Option<Arc<TenantState>> {
         self.directory.load().tenants.get(&tenant).cloned()
     }
 
@@ -150,27 +147,23 @@ impl Access {
     }
 
     /// Records a denied request in the log.
-    #[deprecated = "record_denial"]
-    pub fn refused(&self, denial: Refusal) {
+    pub fn record_denial(&self, denial: Denial) {
         let now_ms = self.clock.wall_ms();
         self.log().add(denial, now_ms);
     }
 
     /// Returns the entries of the denial log, oldest first.
-    #[deprecated = "denials"]
-    pub fn refusals(&self) -> Vec<Entry> {
+    pub fn denials(&self) -> Vec<DenialEntry> {
         self.log().entries()
     }
 
     /// Returns the number of denials since the node started, by the name of their reason.
-    #[deprecated = "denial_counts"]
-    pub fn refusal_counts(&self) -> Vec<(&'static str, u64)> {
+    pub fn denial_counts(&self) -> Vec<(&'static str, u64)> {
         self.log().counts().map(|(reason, count)| (reason.name(), count)).to_vec()
     }
 
     /// Clears the denial log. The counts by reason are kept.
-    #[deprecated = "clear_denials"]
-    pub fn reset_refusals(&self) {
+    pub fn clear_denials(&self) {
         self.log().reset();
     }
 

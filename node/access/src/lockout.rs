@@ -2,7 +2,7 @@
 //!
 //! The check compares the metadata before and after a change, so it works for any change by any caller.
 
-use super::{REQUIRE_AUTH, is_required};
+use super::{REQUIRE_AUTH, requires_auth};
 use predis_meta::{ClusterState, UserRole};
 use predis_types::TenantId;
 
@@ -19,11 +19,12 @@ pub fn check(
     now_ms: u64,
     forces_auth: bool,
 ) -> Result<(), String> {
-    if forces_auth && is_required(before) && !is_required(after) {
+    if forces_auth && requires_auth(before) && !requires_auth(after) {
         let reason = "must stay yes because this node accepts connections on a non-loopback address";
         return Err(format!("{REQUIRE_AUTH}: {reason}"));
     }
-    let locked_out = |state: &ClusterState| (forces_auth || is_required(state)) && !has_admin(state, now_ms);
+    let locked_out =
+        |state: &ClusterState| (forces_auth || requires_auth(state)) && !has_admin(state, now_ms);
     if !locked_out(after) || locked_out(before) {
         return Ok(());
     }

@@ -14,8 +14,7 @@ use std::sync::{
 const UNLIMITED: u64 = u64::MAX;
 
 /// A tenant's placement, quotas and usage on this node. All connections of the tenant share it.
-#[deprecated = "TenantState"]
-pub struct Gate {
+pub struct TenantState {
     /// The tenant's id.
     pub id: TenantId,
     /// The tenant's name.
@@ -48,11 +47,11 @@ pub enum OverQuota {
     Operations(String, u64),
 }
 
-impl Gate {
+impl TenantState {
     /// Creates the state of a tenant, with no limits set yet. `partitions` is the cluster's partition count, if known.
-    pub fn new(tenant: &Tenant, partitions: Option<PartitionCount>) -> Gate {
+    pub fn new(tenant: &Tenant, partitions: Option<PartitionCount>) -> TenantState {
         let is_colocated = tenant.placement == TenantPlacement::Colocated;
-        Gate {
+        TenantState {
             id: tenant.id,
             name: tenant.name.clone(),
             colocated: partitions
@@ -81,20 +80,18 @@ impl Gate {
     ///
     /// # Errors
     /// [`OverQuota::Connections`] if the tenant has reached its limit.
-    #[deprecated = "acquire_connection"]
-    pub fn enter(self: &Arc<Self>) -> Result<Seat, OverQuota> {
+    pub fn acquire_connection(self: &Arc<Self>) -> Result<ConnectionPermit, OverQuota> {
         let limit = self.max_connections.load(Relaxed);
         let acquired =
             self.connections.fetch_update(Relaxed, Relaxed, |count| (count < limit).then_some(count + 1));
         match acquired {
-            Ok(_) => Ok(Seat(self.clone())),
+            Ok(_) => Ok(ConnectionPermit(self.clone())),
             Err(_) => Err(OverQuota::Connections(self.name.clone())),
         }
     }
 
     /// Returns the error for a command that exceeds the tenant's rate limit.
-    #[deprecated = "rate_limit_error"]
-    pub fn over(&self) -> OverQuota {
+    pub fn rate_limit_error(&self) -> OverQuota {
         OverQuota::Operations(self.name.clone(), self.max_ops_per_second.load(Relaxed))
     }
 
@@ -123,16 +120,15 @@ impl Gate {
                 bucket.micro_ops = remaining;
                 Ok(())
             }
-            None => Err(self.over()),
+            None => Err(self.rate_limit_error()),
         }
     }
 }
 
 /// Counts one connection against its tenant's quota until it is dropped.
-#[deprecated = "ConnectionPermit"]
-pub struct Seat(Arc<Gate>);
+pub struct ConnectionPermit(Arc<TenantState>);
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Relaxed);
     }
@@ -143,7 +139,7 @@ mod tests {
     use super::*;
     use predis_meta::{Ack, NewTenant};
 
-    fn tenant_state(max_ops_per_second: Option<u64>, max_connections: Option<u64>) -> Arc<Gate> {
+    fn tenant_state(max_ops_per_second: Option<u64>, max_connections: Option<u64>) -> Arc<TenantState> {
         let settings = TenantSettings {
             max_ops_per_second,
             max_connections,
@@ -157,7 +153,7 @@ mod tests {
         };
         let NewTenant { id, name, placement, settings } = tenant;
         let tenant = Tenant { id, name, placement, settings, created_at_ms: 1 };
-        let state = Gate::new(&tenant, None);
+        let state = TenantState::new(&tenant, None);
         state.set_limits(&tenant.settings);
         Arc::new(state)
     }
@@ -181,12 +177,12 @@ mod tests {
     #[test]
     fn connection_permits_are_limited_and_released_on_drop() {
         let state = tenant_state(None, Some(2));
-        let first = state.enter().unwrap();
-        let _second = state.enter().unwrap();
-        let error = state.enter().err().unwrap().to_string();
+        let first = state.acquire_connection().unwrap();
+        let _second = state.acquire_connection().unwrap();
+        let error = state.acquire_connection().err().unwrap().to_string();
         assert_eq!(error, "ERR max number of clients of tenant 'acme' reached");
         drop(first);
-        assert!(state.enter().is_ok());
+        assert!(state.acquire_connection().is_ok());
         assert_eq!(state.connections(), 1);
     }
 }

@@ -8,7 +8,7 @@
 //! page was read. A read fails if the partition's epoch changes. The caller decides where the data is sent.
 
 use super::{
-    partitions::{LockedPartition, Partitions, TAP_BYTES, Tap},
+    partitions::{CAPTURE_LIMIT_BYTES, ChangeCapture, LockedPartition, Partitions},
     replication::Replication,
 };
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use std::{sync::Arc, time::Duration};
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The limit on the changes that are buffered while the pages are read, in bytes.
-const MAX_BUFFER_BYTES: usize = TAP_BYTES;
+const MAX_BUFFER_BYTES: usize = CAPTURE_LIMIT_BYTES;
 
 /// How long a reader waits for its cut to be committed. This is longer than an unresponsive replica stays in the in-sync
 /// set.
@@ -39,8 +39,7 @@ pub struct Cut {
 
 /// One chunk of a partition's backup. A reader returns all pages, then the changes, then the cut.
 #[derive(Debug)]
-#[deprecated = "BackupChunk"]
-pub enum Piece {
+pub enum BackupChunk {
     /// A page of keys in hash order, encoded as one change that sets them.
     Page(Bytes),
     /// Encoded changes that were made while the pages were being read, oldest first.
@@ -60,23 +59,19 @@ pub enum ReadError {
     Moved(NodeId),
     /// The partition has no primary, this node has no valid lease, or reading from the device failed.
     #[error("the partition is currently unavailable")]
-    #[deprecated = "Unavailable"]
-    Unserved,
+    Unavailable,
     /// The partition is moving to another primary.
     #[error("the partition is moving to another primary")]
     Moving,
     /// Another reader is still reading the partition's pages.
     #[error("another backup is already reading the partition")]
-    #[deprecated = "AlreadyReading"]
-    Taken,
+    AlreadyReading,
     /// The partition's primary or epoch changed during the read.
     #[error("the primary changed while the partition was being read")]
-    #[deprecated = "PrimaryChanged"]
-    Changed,
+    PrimaryChanged,
     /// The changes that were made during the read did not fit into the buffer.
     #[error("more than {MAX_BUFFER_BYTES} bytes of changes were made while the partition was being read")]
-    #[deprecated = "BufferOverflow"]
-    Overrun,
+    BufferOverflow,
     /// The in-sync replicas did not acknowledge the cut in time.
     #[error("the in-sync replicas did not acknowledge the data that was read within {COMMIT_TIMEOUT:?}")]
     Uncommitted,
@@ -110,30 +105,33 @@ impl Backup {
     ///
     /// # Errors
     /// Fails if this node does not serve the partition, or if the partition already has a reader.
-    pub fn read_partition(&self, id: PartitionId) -> Result<Reading, ReadError> {
-        self.read_within(id, MAX_BUFFER_BYTES)
+    pub fn read_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
+        self.read_with_buffer_limit(id, MAX_BUFFER_BYTES)
     }
 
     /// Works like [`Backup::read_partition`], but buffers at most `buffer_bytes` of concurrent changes.
-    #[deprecated = "read_with_buffer_limit"]
-    pub(super) fn read_within(&self, id: PartitionId, buffer_bytes: usize) -> Result<Reading, ReadError> {
+    pub(super) fn read_with_buffer_limit(
+        &self,
+        id: PartitionId,
+        buffer_bytes: usize,
+    ) -> Result<PartitionReader, ReadError> {
         let partition =
             self.partitions.get(id).ok_or(ReadError::NoPartition(self.partitions.count().get()))?;
         let mut locked = partition.lock();
         let epoch = match self.partitions.decide(&locked) {
             Decision::Serve { epoch } => epoch,
             Decision::Moved(node) => return Err(ReadError::Moved(node)),
-            Decision::ClusterDown => return Err(ReadError::Unserved),
+            Decision::ClusterDown => return Err(ReadError::Unavailable),
             // A script or a long command occupies the partition. The reader waits for it before reading a page.
             Decision::Wait if locked.switchover.is_none() => locked.owner.epoch,
             Decision::Wait | Decision::TryAgain => return Err(ReadError::Moving),
         };
-        let primary = locked.leading_in(epoch).ok_or(ReadError::Moving)?;
-        if primary.tap.is_some() {
-            return Err(ReadError::Taken);
+        let primary = locked.primary_in_epoch(epoch).ok_or(ReadError::Moving)?;
+        if primary.capture.is_some() {
+            return Err(ReadError::AlreadyReading);
         }
-        primary.tap = Some(Tap::new(buffer_bytes));
-        Ok(Reading {
+        primary.capture = Some(ChangeCapture::new(buffer_bytes));
+        Ok(PartitionReader {
             partitions: self.partitions.clone(),
             page_bytes: self.page_bytes,
             id,
@@ -151,7 +149,8 @@ impl Backup {
         for partition in self.partitions.all() {
             let locked = partition.lock();
             // A partition that runs a long command counts as served, with its statistics from before the command.
-            if locked.busy.is_none() && !matches!(self.partitions.decide(&locked), Decision::Serve { .. }) {
+            if locked.checkout.is_none() && !matches!(self.partitions.decide(&locked), Decision::Serve { .. })
+            {
                 continue;
             }
             served.push(partition.id);
@@ -176,8 +175,7 @@ enum Stage {
 }
 
 /// Reads one partition chunk by chunk. Dropping the reader cancels the read.
-#[deprecated = "PartitionReader"]
-pub struct Reading {
+pub struct PartitionReader {
     partitions: Arc<Partitions>,
     page_bytes: u64,
     id: PartitionId,
@@ -189,15 +187,17 @@ pub struct Reading {
     unread: Vec<Unread>,
 }
 
-impl Reading {
+impl PartitionReader {
     /// Returns the next chunk, or `None` once the cut or an error has been returned.
-    pub async fn next(&mut self) -> Option<Result<Piece, ReadError>> {
+    pub async fn next(&mut self) -> Option<Result<BackupChunk, ReadError>> {
         loop {
             // The stage remains `Finished` unless an arm sets another one, so every error ends the read.
             match std::mem::replace(&mut self.stage, Stage::Finished) {
                 Stage::Pages(from) => match self.read_page(from) {
                     Ok(page) if page.is_empty() => self.wait_until_unoccupied().await,
-                    result => return Some(result.map(|page| Piece::Page(self.with_wall_clock_expiry(page)))),
+                    result => {
+                        return Some(result.map(|page| BackupChunk::Page(self.with_wall_clock_expiry(page))));
+                    }
                 },
                 Stage::AwaitingCommit { changes, cut } => {
                     let committed = self.wait_until_committed(cut);
@@ -212,11 +212,11 @@ impl Reading {
                 Stage::Changes { mut changes, cut } => {
                     let chunk = changes.take(CHUNK_BYTES);
                     if chunk.is_empty() {
-                        return Some(Ok(Piece::Cut(cut)));
+                        return Some(Ok(BackupChunk::Cut(cut)));
                     }
                     self.stage = Stage::Changes { changes, cut };
                     let chunk = chunk.into_iter().map(|change| self.with_wall_clock_expiry(change)).collect();
-                    return Some(Ok(Piece::Changes(chunk)));
+                    return Some(Ok(BackupChunk::Changes(chunk)));
                 }
                 Stage::Finished => return None,
             }
@@ -238,58 +238,58 @@ impl Reading {
     /// Returns whether every in-sync replica has the changes up to `cut`, or `None` if this node no longer serves the
     /// partition in the cut's epoch and therefore cannot know.
     fn is_committed(&self, locked: &LockedPartition, cut: Cut) -> Option<bool> {
-        if !may_reply(&self.partitions.look(locked), &locked.owner, cut.epoch) {
+        if !may_reply(&self.partitions.local_state(locked), &locked.owner, cut.epoch) {
             return None;
         }
-        let stream = &locked.primary()?.lead;
+        let stream = &locked.primary()?.stream;
         (stream.epoch() == cut.epoch).then(|| stream.committed() >= cut.sequence)
     }
 
     /// Waits until `cut` is committed. Fails if this node stops serving the partition in the cut's epoch.
     async fn wait_until_committed(&self, cut: Cut) -> Result<(), ReadError> {
-        let partition = self.partitions.get(self.id).ok_or(ReadError::Changed)?;
+        let partition = self.partitions.get(self.id).ok_or(ReadError::PrimaryChanged)?;
         let outcome = |locked: &LockedPartition| match self.is_committed(locked, cut) {
             Some(true) => Some(Ok(())),
             Some(false) => None,
-            None => Some(Err(ReadError::Changed)),
+            None => Some(Err(ReadError::PrimaryChanged)),
         };
-        self.partitions.with_each_commit(partition, outcome).await
+        self.partitions.poll_on_commit(partition, outcome).await
     }
 
     /// Converts the expiry times in an encoded change from the cluster's steady time to wall-clock time, which is the only
     /// time that has a meaning outside the cluster.
     fn with_wall_clock_expiry(&self, change: Bytes) -> Bytes {
-        later(change, self.partitions.now().told.wall_ahead_ms)
+        later(change, self.partitions.now().steady.wall_ahead_ms)
     }
 
     /// Reads the page at `from` as an encoded change, and advances the stage. The result is empty if the page has no keys,
     /// if it is not complete yet, or if the partition is occupied.
     fn read_page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
-        let partition = self.partitions.get(self.id).ok_or(ReadError::Changed)?;
+        let partition = self.partitions.get(self.id).ok_or(ReadError::PrimaryChanged)?;
         let mut locked = partition.lock();
         if locked.is_occupied() {
             self.stage = Stage::Pages(from);
             return Ok(Bytes::new());
         }
-        let primary = locked.leading_in(self.epoch).ok_or(ReadError::Changed)?;
+        let primary = locked.primary_in_epoch(self.epoch).ok_or(ReadError::PrimaryChanged)?;
         // The change buffer is put back only if more pages follow, so an error also stops the buffering.
-        let buffer = primary.tap.take().ok_or(ReadError::Changed)?;
-        if buffer.is_over() {
-            return Err(ReadError::Overrun);
+        let buffer = primary.capture.take().ok_or(ReadError::PrimaryChanged)?;
+        if buffer.has_overflowed() {
+            return Err(ReadError::BufferOverflow);
         }
-        let replica = locked.replica.as_mut().ok_or(ReadError::Changed)?;
-        let (tenant, effects, next) =
-            page(&replica.shard, from, &mut self.unread, self.page_bytes).map_err(|_| ReadError::Unserved)?;
+        let replica = locked.replica.as_mut().ok_or(ReadError::PrimaryChanged)?;
+        let (tenant, effects, next) = page(&replica.shard, from, &mut self.unread, self.page_bytes)
+            .map_err(|_| ReadError::Unavailable)?;
         let at_ms = replica.shard.time_ms();
-        let primary = replica.leading_mut().ok_or(ReadError::Changed)?;
+        let primary = replica.as_primary_mut().ok_or(ReadError::PrimaryChanged)?;
         self.stage = match next {
             Some(next) => {
-                primary.tap = Some(buffer);
+                primary.capture = Some(buffer);
                 Stage::Pages(next)
             }
             // The cut is taken under the same lock as the last page, so the buffer ends exactly at the cut.
             None => {
-                let cut = Cut { epoch: self.epoch, sequence: primary.lead.last() };
+                let cut = Cut { epoch: self.epoch, sequence: primary.stream.last() };
                 Stage::AwaitingCommit { changes: buffer.into_changes(), cut }
             }
         };
@@ -303,14 +303,14 @@ impl Reading {
     }
 }
 
-impl Drop for Reading {
+impl Drop for PartitionReader {
     /// Stops the primary from buffering changes if the read is cancelled before the last page.
     fn drop(&mut self) {
         if let Stage::Pages(_) = self.stage
             && let Some(partition) = self.partitions.get(self.id)
-            && let Some(primary) = partition.lock().leading_in(self.epoch)
+            && let Some(primary) = partition.lock().primary_in_epoch(self.epoch)
         {
-            primary.tap = None;
+            primary.capture = None;
         }
     }
 }

@@ -54,8 +54,7 @@ impl Lease {
 
     /// Records the skew of the node's wall clock when a lease is denied because of it; 0 clears the skew. Returns the
     /// previous value.
-    #[deprecated = "set_clock_skew_ms"]
-    pub fn set_clock_off_ms(&self, skew_ms: i64) -> i64 {
+    pub fn set_clock_skew_ms(&self, skew_ms: i64) -> i64 {
         self.clock_skew_ms.swap(skew_ms, Ordering::Relaxed)
     }
 
@@ -65,8 +64,7 @@ impl Lease {
     }
 
     /// Returns the message that the readiness check reports while the lease is not valid.
-    #[deprecated = "not_ready_reason"]
-    pub fn missing(&self) -> String {
+    pub fn not_ready_reason(&self) -> String {
         match self.clock_skew_ms.load(Ordering::Relaxed) {
             0 => "the node has no lease".to_owned(),
             skew_ms => format!("the node has no lease: its clock is wrong by {skew_ms} ms"),
@@ -74,8 +72,7 @@ impl Lease {
     }
 
     /// Releases the lease permanently. Later grants are ignored, so this incarnation never serves as a primary again.
-    #[deprecated = "release_permanently"]
-    pub fn give_up(&self) {
+    pub fn release_permanently(&self) {
         self.until_us.store(RELEASED, Ordering::Release);
     }
 
@@ -89,8 +86,7 @@ impl Lease {
 
     /// Returns how long ago the lease expired, in microseconds, or 0 if it is still valid. Returns `None` if this
     /// incarnation never had a lease, or has dropped or released it.
-    #[deprecated = "expired_for_us"]
-    pub fn over_for_us(&self) -> Option<u64> {
+    pub fn expired_for_us(&self) -> Option<u64> {
         let until_us = self.until_us.load(Ordering::Acquire);
         (until_us > 0 && until_us != RELEASED).then(|| self.clock.mono_us().saturating_sub(until_us))
     }
@@ -123,20 +119,23 @@ mod tests {
         let clock = Arc::new(ManualClock::new(0));
         let lease = Lease::new(clock.clone());
         assert!(!lease.is_valid());
-        assert_eq!(lease.over_for_us(), None);
+        assert_eq!(lease.expired_for_us(), None);
         lease.set(5_000);
         clock.advance_ms(4);
         assert!(lease.is_valid());
         clock.advance_ms(1);
         assert!(!lease.is_valid());
         clock.advance_ms(2);
-        assert_eq!(lease.over_for_us(), Some(2_000));
+        assert_eq!(lease.expired_for_us(), Some(2_000));
         lease.set(0);
-        assert_eq!(lease.over_for_us(), None);
+        assert_eq!(lease.expired_for_us(), None);
         lease.set(50_000);
         assert!(lease.is_valid());
-        lease.give_up();
+        lease.release_permanently();
         lease.set(90_000);
-        assert!(!lease.is_valid() && lease.over_for_us().is_none(), "a grant after the release is ignored");
+        assert!(
+            !lease.is_valid() && lease.expired_for_us().is_none(),
+            "a grant after the release is ignored"
+        );
     }
 }

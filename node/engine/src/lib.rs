@@ -1,14 +1,15 @@
-//! The node's shards: one lock a partition, and the rooms that work behind it. A room knows those below it.
+//! The storage engine of a node: its partitions, each behind one lock, and the subsystems that work on them.
 //!
 //! ```text
-//! serving       clients' commands, transactions, work on all keys          backup   partitions, read whole
-//! copies        which copies there are, hand-overs, what primaries tell
-//! memory        tenants' budgets, eviction, expiry, which tier holds what
-//! streams       what replicas are told, and who is in sync
-//! partitions    the locks, and what decisions rest on: the clock, the lease
+//! executor      clients' commands, transactions and scripts                   backup   reads whole partitions
+//! replicas      which replicas this node holds, switchovers, and changes received from primaries
+//! memory        tenants' budgets, eviction, expiry, and the choice between host and GPU memory
+//! replication   changes sent to replicas, and who is in sync
+//! partitions    the locks, and the clock and lease on which decisions depend
 //! ```
-//! Leases, ownership and hand-over are decided by `predis_replica`, victims by `predis_policy`, commands by
-//! `predis_shard`; this is where they meet the clock and the locks. Knows no sockets, no metadata, no RESP requests.
+//! Each module uses only those below it. The decisions themselves are made in pure crates: ownership and switchovers in
+//! `predis_replica`, eviction in `predis_policy`, and commands in `predis_shard`. The engine adds the locks and the clock. It has
+//! no sockets, and does not read the cluster metadata.
 
 mod backup;
 mod executor;
@@ -23,24 +24,28 @@ mod threads;
 #[cfg(test)]
 mod tests;
 
-pub use backup::{Backup, Cut, KeyCount, Piece, ReadError, Reading};
+pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
-    Batch, DeviceReads, Executor, Found, KeyCommand, KeyspaceCommand, KeyspaceReply, OUT_OF_MEMORY,
-    OwnedCommand, PREFETCH_GROUP, Program, Rejection, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, Standby,
-    Suppressed, Transaction, TransactionCommand, TransactionEvent, WatchVersion, time_reply,
+    Batch, Executor, Found, KeyCommand, KeyspaceCommand, KeyspaceReply, OUT_OF_MEMORY, OwnedCommand,
+    PREFETCH_GROUP, Program, Rejection, Release, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, Standby,
+    Suppressed, Transaction, TransactionCommand, TransactionEvent, TransactionReplies, WatchVersion,
+    time_reply,
 };
 pub use lease::Lease;
-pub use memory::{Budget, Expiry, InForce, Judged, Known, Memory, Models, MoveEviction, Tiers, Tried};
-pub use partitions::{Caller, LongScript, Partitions, Queue};
-pub use replicas::{Extent, HandOverAction, Replicas, Saved};
+pub use memory::{
+    ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
+    ShadowReport, Tiers,
+};
+pub use partitions::{Caller, LongScript, Partitions, ReplicationQueue};
+pub use replicas::{ReplicaPosition, Replicas, Saved, SwitchoverAction};
 pub use replication::{
-    Copying, Due, EffectCounts, EffectSink, Heard, Holders, Outgoing, Page, Progress, Replication,
-    ReplicationCounts,
+    AckCount, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page, PartitionUpdate, ReplicaReply,
+    Replication, ReplicationCounts, ReplicationProgress,
 };
 
 pub use predis_shard::Request;
 
-use partitions::Circumstances;
+use partitions::NodeEnvironment;
 use predis_device::DeviceQueue;
 use predis_replica::{HandOverConfig, StreamConfig};
 use predis_shard::KeyHasher;
@@ -48,57 +53,57 @@ use predis_types::{Clock, PartitionCount, Replica, Rng, probe::Probe};
 use std::sync::Arc;
 use steady::SteadyTime;
 
-/// What the shards of a node are made with.
+/// The parameters of an [`Engine`].
 pub struct EngineConfig {
-    /// Who the node is, in this life.
+    /// The node's id and incarnation.
     pub identity: Replica,
-    /// How many partitions the cluster has.
+    /// The number of partitions in the cluster.
     pub partitions: PartitionCount,
-    /// The cluster's secret words for hashing keys.
+    /// The secret key of the hash function. It is the same on all nodes, so that replicas order their keys alike.
     pub hash_key: [u64; 2],
-    /// What the shards may take together, in bytes; `None`: no bound.
+    /// The memory budget for all keys on the node, or `None` for no limit.
     pub memory_bytes: Option<u64>,
-    /// The time that keys expire by.
+    /// The clock by which keys expire.
     pub time: Arc<SteadyTime>,
-    /// Watches.
+    /// Receives the events that the simulator's invariants check.
     pub probe: Arc<dyn Probe>,
-    /// How patient hand-overs are.
+    /// The timeouts of switchovers.
     pub hand_over: HandOverConfig,
-    /// How patient streams are, and what they keep.
+    /// The timeouts and buffer limits of replication streams.
     pub stream: StreamConfig,
-    /// Hears of all effects, if somebody has to.
+    /// Receives all changes to keys, for client tracking and keyspace notifications.
     pub sink: Option<Box<dyn EffectSink>>,
-    /// Where strings lie as far as there is room; `None`: all lie on the host.
+    /// The GPU that stores strings while it has free memory, or `None` to store everything in host memory.
     pub device: Option<Arc<DeviceQueue>>,
 }
 
-/// All shards of a node, by what is done with them.
+/// The storage engine of one incarnation of a node.
 pub struct Engine {
-    /// The partitions themselves.
+    /// The partitions and their locks.
     pub partitions: Arc<Partitions>,
-    /// What replicas are told.
+    /// Sends the changes of local primaries to their replicas.
     pub replication: Arc<Replication>,
-    /// What the keys may take.
+    /// Enforces the tenants' memory budgets, and expires keys.
     pub memory: Arc<Memory>,
-    /// Which strings lie on the device.
+    /// Moves strings between host and GPU memory.
     pub tiers: Tiers,
-    /// Which copies there are.
+    /// Creates, promotes and drops the replicas on this node.
     pub replicas: Replicas,
-    /// What clients ask.
+    /// Executes clients' commands.
     pub executor: Executor,
-    /// Partitions as a whole.
+    /// Reads whole partitions for backups and snapshots.
     pub backup: Backup,
 }
 
 impl Engine {
-    /// A node's partitions, none of them its own before [`Replicas::update`], and no tenant before
-    /// [`Memory::configure_tenant`].
+    /// Creates an empty engine. It holds no partition until [`Replicas::update`] is called, and has no tenant until
+    /// [`Memory::configure_tenant`] is.
     pub fn new(config: EngineConfig, clock: Arc<dyn Clock>, lease: Arc<Lease>, rng: Box<dyn Rng>) -> Engine {
         Engine::after(None, config, clock, lease, rng)
     }
 
-    /// The same for an incarnation that inherits the tenants of the `previous` one, and what that has
-    /// [retained](Copies::retain_all).
+    /// Creates an engine that inherits the tenants and the [retained replicas](Replicas::retain_all) of the node's `previous`
+    /// incarnation, if there was one.
     pub fn after(
         previous: Option<&Engine>,
         config: EngineConfig,
@@ -118,7 +123,7 @@ impl Engine {
             sink,
             device,
         } = config;
-        let circumstances = Circumstances { identity, clock, time, lease, probe, device };
+        let circumstances = NodeEnvironment { identity, clock, time, lease, probe, device };
         let partitions = Arc::new(Partitions::new(
             partitions,
             KeyHasher::new(hash_key),

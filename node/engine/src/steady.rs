@@ -41,8 +41,7 @@ const MAX_SLEW_US: i64 = 5_000;
 
 /// A reading of steady time, with the offset that converts it to wall-clock time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[deprecated = "SteadyTimestamp"]
-pub struct Told {
+pub struct SteadyTimestamp {
     /// The steady time, in milliseconds.
     pub steady_ms: u64,
     /// How far the wall clock is ahead of the steady time, in milliseconds.
@@ -86,34 +85,31 @@ impl SteadyTime {
     }
 
     /// Returns the steady time at `mono_us`, a reading of the monotonic clock in microseconds.
-    pub fn at(&self, mono_us: u64) -> Told {
+    pub fn at(&self, mono_us: u64) -> SteadyTimestamp {
         if planted::active(Bug::ExpiryOnWallClock) {
-            return Told { steady_ms: self.clock.wall_ms(), wall_ahead_ms: 0 };
+            return SteadyTimestamp { steady_ms: self.clock.wall_ms(), wall_ahead_ms: 0 };
         }
         let steady_us = mono_us.saturating_add_signed(self.offset_us.load(Relaxed));
-        Told { steady_ms: steady_us / 1000, wall_ahead_ms: self.wall_ahead_ms.load(Relaxed) }
+        SteadyTimestamp { steady_ms: steady_us / 1000, wall_ahead_ms: self.wall_ahead_ms.load(Relaxed) }
     }
 
     /// Returns true if this node's steady time is known to be the cluster's.
-    #[deprecated = "is_synchronized"]
-    pub fn is_agreed(&self) -> bool {
+    pub fn is_synchronized(&self) -> bool {
         self.synchronized.load(Relaxed)
     }
 
     /// Returns the steady time at `mono_us` in milliseconds, for sending to other nodes. Returns 0 if this node is not
     /// synchronized yet, so that other nodes do not adopt its time.
-    #[deprecated = "synchronized_ms_at"]
-    pub fn agreed_at(&self, mono_us: u64) -> u64 {
-        if self.is_agreed() { self.at(mono_us).steady_ms } else { 0 }
+    pub fn synchronized_ms_at(&self, mono_us: u64) -> u64 {
+        if self.is_synchronized() { self.at(mono_us).steady_ms } else { 0 }
     }
 
     /// Handles the steady time in a member's lease renewal, which is 0 if the member is not synchronized. A leader that has
     /// just started and is not synchronized itself adopts the member's time.
-    #[deprecated = "adopt_from_member"]
-    pub fn learn(&self, steady_ms: u64) {
-        if steady_ms > 0 && !self.is_agreed() {
+    pub fn adopt_from_member(&self, steady_ms: u64) {
+        if steady_ms > 0 && !self.is_synchronized() {
             let now_us = self.clock.mono_us();
-            self.follow(steady_ms, (now_us, now_us), false);
+            self.sync_with_leader(steady_ms, (now_us, now_us), false);
         }
     }
 
@@ -121,8 +117,7 @@ impl SteadyTime {
     ///
     /// Call it when a lease is granted and no other node has supplied a time. The grant shows that the wall clock is correct
     /// now, which it may not have been when the node started.
-    #[deprecated = "adopt_wall_clock"]
-    pub fn begin(&self) {
+    pub fn adopt_wall_clock(&self) {
         if !self.synchronized.swap(true, Relaxed) {
             self.offset_us.store(wall_offset_us(&*self.clock), Relaxed);
             self.wall_ahead_ms.store(0, Relaxed);
@@ -136,8 +131,7 @@ impl SteadyTime {
 
     /// Compares the wall clock with steady time, and accepts a new offset once it has been stable for long enough. Call it
     /// several times per second.
-    #[deprecated = "poll_wall_clock"]
-    pub fn look(&self) {
+    pub fn poll_wall_clock(&self) {
         let now_us = self.clock.mono_us();
         let wall_ahead_ms = to_i64(self.clock.wall_ms()).saturating_sub(to_i64(self.at(now_us).steady_ms));
         let mut pending_jump = lock(&self.pending_jump);
@@ -163,8 +157,7 @@ impl SteadyTime {
     ///
     /// A node without keys adopts the leader's time at once. A node with keys approaches it in small steps, so that no time
     /// to live changes noticeably.
-    #[deprecated = "sync_with_leader"]
-    pub fn follow(&self, leader_ms: u64, (sent_us, received_us): (u64, u64), has_keys: bool) {
+    pub fn sync_with_leader(&self, leader_ms: u64, (sent_us, received_us): (u64, u64), has_keys: bool) {
         // As in NTP, assume that the leader read its clock halfway through the round trip.
         let midpoint_us = sent_us.midpoint(received_us);
         let local_us = midpoint_us.saturating_add_signed(self.offset_us.load(Relaxed));
@@ -209,7 +202,7 @@ mod tests {
     fn advance(clock: &ManualClock, time: &SteadyTime, ms: u64) {
         for _ in 0..ms / 100 {
             clock.advance_ms(100);
-            time.look();
+            time.poll_wall_clock();
         }
     }
 
@@ -229,24 +222,28 @@ mod tests {
     fn first_lease_replaces_the_wall_clock_reading_from_startup() {
         let (clock, time) = setup();
         clock.jump_ms(-HOUR_MS);
-        assert_eq!(time.agreed_at(0), 0);
-        time.begin();
+        assert_eq!(time.synchronized_ms_at(0), 0);
+        time.adopt_wall_clock();
         let correct_ms = START_MS - HOUR_MS as u64;
-        assert_eq!((time.now_ms(), time.agreed_at(0)), (correct_ms, correct_ms));
+        assert_eq!((time.now_ms(), time.synchronized_ms_at(0)), (correct_ms, correct_ms));
         clock.jump_ms(HOUR_MS);
-        time.begin();
+        time.adopt_wall_clock();
         assert_eq!(time.now_ms(), correct_ms, "the wall clock is adopted only once");
     }
 
     #[test]
     fn new_leader_adopts_the_time_of_a_member() {
         let (_, time) = setup();
-        time.learn(0);
-        assert!(!time.is_agreed());
-        time.learn(START_MS + 5_000);
-        time.begin();
-        time.learn(START_MS + 9_000);
-        assert_eq!(time.agreed_at(0), START_MS + 5_000, "the first synchronized member sets the time");
+        time.adopt_from_member(0);
+        assert!(!time.is_synchronized());
+        time.adopt_from_member(START_MS + 5_000);
+        time.adopt_wall_clock();
+        time.adopt_from_member(START_MS + 9_000);
+        assert_eq!(
+            time.synchronized_ms_at(0),
+            START_MS + 5_000,
+            "the first synchronized member sets the time"
+        );
     }
 
     #[test]
@@ -266,14 +263,14 @@ mod tests {
         let (clock, time) = setup();
         clock.advance_ms(200);
         let leader_ms = START_MS + 100 + 10_000;
-        time.follow(leader_ms, (0, 200_000), false);
+        time.sync_with_leader(leader_ms, (0, 200_000), false);
         assert_eq!(time.now_ms(), START_MS + 10_200);
         advance(&clock, &time, 100);
         assert_eq!(time.at(0).wall_ahead_ms, -10_000, "EXPIREAT timestamps keep their meaning");
         let before = time.now_ms();
-        time.follow(before + 1_000, (300_000, 300_000), true);
+        time.sync_with_leader(before + 1_000, (300_000, 300_000), true);
         assert_eq!(time.now_ms(), before + 5);
-        time.follow(before + 40, (300_000, 300_000), true);
+        time.sync_with_leader(before + 40, (300_000, 300_000), true);
         assert_eq!(time.now_ms(), before + 5, "a difference within the tolerance is not corrected");
     }
 }

@@ -17,15 +17,13 @@ thread_local! {
 }
 
 /// Returns an empty buffer from this thread's pool, or allocates one.
-#[deprecated = "acquire"]
-pub(crate) fn take() -> BytesMut {
+pub(crate) fn acquire() -> BytesMut {
     let pooled = POOL.with_borrow_mut(Vec::pop);
     pooled.unwrap_or_else(|| BytesMut::with_capacity(BUFFER_BYTES))
 }
 
 /// Clears a buffer and returns it to this thread's pool. Frees it if it is too small, too large or the pool is full.
-#[deprecated = "release"]
-pub(crate) fn give(mut buffer: BytesMut) {
+pub(crate) fn release(mut buffer: BytesMut) {
     buffer.clear();
     if (BUFFER_BYTES..=MAX_POOLED_BYTES).contains(&buffer.capacity()) {
         POOL.with_borrow_mut(|pool| {
@@ -42,14 +40,14 @@ mod tests {
 
     #[test]
     fn reused_buffers_are_empty_and_of_the_usual_size() {
-        let mut buffer = take();
+        let mut buffer = acquire();
         buffer.extend_from_slice(b"secret");
         let address = buffer.as_ptr();
-        give(buffer);
-        let reused = take();
+        release(buffer);
+        let reused = acquire();
         assert!(reused.is_empty() && reused.as_ptr() == address);
-        give(BytesMut::with_capacity(MAX_POOLED_BYTES + 1));
-        give(BytesMut::new());
-        assert_eq!(take().capacity(), BUFFER_BYTES);
+        release(BytesMut::with_capacity(MAX_POOLED_BYTES + 1));
+        release(BytesMut::new());
+        assert_eq!(acquire().capacity(), BUFFER_BYTES);
     }
 }

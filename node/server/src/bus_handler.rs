@@ -1,7 +1,7 @@
 //! Handles [cluster bus](crate::cluster_bus) messages, whether they come from another node or from this one.
 
-use crate::cluster_bus::note;
-use crate::{Server, channels::Source};
+use crate::cluster_bus::bus_message;
+use crate::{Server, channels::SubscriptionKind};
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::parse_integer;
 use predis_script::Script;
@@ -14,8 +14,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Server {
     /// Executes a cluster bus message and returns the reply. An unknown or malformed message gets an empty reply.
-    #[deprecated = "handle_bus_message"]
-    pub async fn hear(&self, message: &Note) -> NoteAnswer {
+    pub async fn handle_bus_message(&self, message: &Note) -> NoteAnswer {
         let context = &self.context;
         let channels = &context.channels;
         let tenant = TenantId(message.tenant);
@@ -24,16 +23,16 @@ impl Server {
             // Pub/Sub.
             (Topic::Publish | Topic::Notify, _) => reply.counts.push(channels.deliver(message)),
             (Topic::Channels, pattern) => {
-                reply.texts = channels.names(tenant, Source::of_message(message));
+                reply.texts = channels.active_names(tenant, SubscriptionKind::of_message(message));
                 reply.texts.retain(|name| pattern.is_none_or(|pattern| glob_matches(pattern, name)));
             }
             (Topic::Subscribers, _) => {
-                let kind = Source::of_message(message);
+                let kind = SubscriptionKind::of_message(message);
                 reply
                     .counts
                     .extend(message.args.iter().map(|name| channels.subscriber_count(tenant, kind, name)));
             }
-            (Topic::Patterns, _) => reply.texts = channels.names(tenant, Source::Pattern),
+            (Topic::Patterns, _) => reply.texts = channels.active_names(tenant, SubscriptionKind::Pattern),
 
             // Scripts.
             (Topic::LoadScript, Some(source)) => {
@@ -52,12 +51,12 @@ impl Server {
 
             // Client-side caching.
             (Topic::TrackPrefixes, _) => {
-                context.tracking.abroad.register(tenant, &message.args, context.clock.mono_us());
+                context.tracking.remote.register(tenant, &message.args, context.clock.mono_us());
                 // The sender compares these with the previous reply to detect invalidations that it may have missed.
                 reply.counts.extend([
                     context.node().0,
                     context.identity.incarnation.0,
-                    channels.relay.dropped(),
+                    channels.bus.dropped(),
                 ]);
             }
             (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
@@ -83,15 +82,14 @@ impl Server {
     }
 
     /// Executes a message on this node and then on all others. Returns the replies that arrive, with this node's first.
-    #[deprecated = "query_all_nodes"]
-    pub(crate) async fn ask_all(&self, message: &Note) -> Vec<NoteAnswer> {
-        [vec![self.hear(message).await], self.context.channels.relay.ask(message).await].concat()
+    pub(crate) async fn query_all_nodes(&self, message: &Note) -> Vec<NoteAnswer> {
+        [vec![self.handle_bus_message(message).await], self.context.channels.bus.query(message).await]
+            .concat()
     }
 
     /// Returns true if `replies` has a reply with counts from every other node that is up. A node whose release does not
     /// know the topic replies without counts.
-    #[deprecated = "all_peers_replied"]
-    pub(crate) fn are_of_all_others(&self, replies: &[NoteAnswer]) -> bool {
+    pub(crate) fn all_peers_replied(&self, replies: &[NoteAnswer]) -> bool {
         let topology = self.context.topology.load();
         let peers = topology.nodes.iter().filter(|(id, node)| node.up && **id != self.context.node()).count();
         replies.iter().filter(|reply| !reply.counts.is_empty()).count() >= peers
@@ -99,14 +97,13 @@ impl Server {
 
     /// Waits until all nodes have applied the cluster metadata up to `index`. This is best effort: each node waits for at
     /// most [`CATCH_UP_TIMEOUT`].
-    #[deprecated = "wait_until_applied_by_all"]
-    pub(crate) async fn until_obeyed(&self, index: u64) {
-        self.ask_all(&note(TenantId::default(), Topic::CatchUp, &[index.to_string().into()])).await;
+    pub(crate) async fn wait_until_applied_by_all(&self, index: u64) {
+        self.query_all_nodes(&bus_message(TenantId::default(), Topic::CatchUp, &[index.to_string().into()]))
+            .await;
     }
 }
 
 /// Returns the sum of `counts[index]` over all replies.
-#[deprecated = "sum_counts"]
-pub(crate) fn sum(replies: &[NoteAnswer], index: usize) -> i64 {
+pub(crate) fn sum_counts(replies: &[NoteAnswer], index: usize) -> i64 {
     replies.iter().filter_map(|reply| reply.counts.get(index)).sum::<u64>() as i64
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 /// Sleeps until the node's monotonic clock reaches the next multiple of `period`.
-#[deprecated = "next_tick"]
-pub fn beat(clock: &dyn Clock, period: Duration) -> Sleep {
+pub fn next_tick(clock: &dyn Clock, period: Duration) -> Sleep {
     sleep(until_next_tick(clock.mono_us(), period))
 }
 

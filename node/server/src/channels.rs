@@ -6,7 +6,7 @@
 
 use crate::cluster_bus::ClusterBus;
 use crate::error::Error;
-use crate::notifications::Classes;
+use crate::notifications::EventClasses;
 use crate::session::{ListenerKind, Session};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -27,9 +27,8 @@ const MAX_SUBSCRIPTION_BYTES: usize = 64 << 20;
 const SUBSCRIPTION_OVERHEAD_BYTES: usize = 256;
 
 /// The kind of a subscription.
-#[deprecated = "SubscriptionKind"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Source {
+pub(crate) enum SubscriptionKind {
     /// SUBSCRIBE.
     Channel,
     /// PSUBSCRIBE.
@@ -38,13 +37,14 @@ pub(crate) enum Source {
     Sharded,
 }
 
-impl Source {
+impl SubscriptionKind {
     /// All kinds, in the order of their discriminants.
-    pub(crate) const ALL: [Source; 3] = [Source::Channel, Source::Pattern, Source::Sharded];
+    pub(crate) const ALL: [SubscriptionKind; 3] =
+        [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Sharded];
 
     /// Returns the kind of channel, plain or sharded, to which a cluster bus message refers.
-    pub(crate) fn of_message(message: &Note) -> Source {
-        if message.is_sharded { Source::Sharded } else { Source::Channel }
+    pub(crate) fn of_message(message: &Note) -> SubscriptionKind {
+        if message.is_sharded { SubscriptionKind::Sharded } else { SubscriptionKind::Channel }
     }
 
     /// Builds a push whose first element is `word` with this kind's prefix, such as `message`, `pmessage` or `smessage`.
@@ -69,9 +69,9 @@ impl Subscriptions {
     }
 
     /// Builds the push that confirms a subscription or its end. As in Redis, sharded channels are counted separately.
-    fn confirmation(&self, kind: Source, word: &str, name: Option<Bytes>) -> Reply {
+    fn confirmation(&self, kind: SubscriptionKind, word: &str, name: Option<Bytes>) -> Reply {
         let [channels, patterns, sharded] = self.counts();
-        let count = if kind == Source::Sharded { sharded } else { channels + patterns };
+        let count = if kind == SubscriptionKind::Sharded { sharded } else { channels + patterns };
         kind.build_push(word, [name.map_or(Reply::Null, Reply::Bulk), Reply::Integer(count as i64)])
     }
 }
@@ -82,15 +82,13 @@ type SubscribersByName = BTreeMap<Bytes, BTreeMap<u64, Arc<Session>>>;
 /// The Pub/Sub state of one incarnation of a node.
 #[derive(Default)]
 pub struct Channels {
-    subscribers: Mutex<BTreeMap<(TenantId, Source), SubscribersByName>>,
+    subscribers: Mutex<BTreeMap<(TenantId, SubscriptionKind), SubscribersByName>>,
     /// The value of `notify-keyspace-events` for each tenant that has one.
-    #[deprecated = "notification_classes"]
-    pub(crate) notified: ArcSwap<BTreeMap<TenantId, Classes>>,
+    pub(crate) notification_classes: ArcSwap<BTreeMap<TenantId, EventClasses>>,
     /// Whether any tenant has a value for `notify-keyspace-events`.
     pub(crate) has_notifications: AtomicBool,
     /// The cluster bus, which carries messages to the other nodes.
-    #[deprecated = "bus"]
-    pub relay: ClusterBus,
+    pub bus: ClusterBus,
 }
 
 impl Channels {
@@ -101,7 +99,7 @@ impl Channels {
     pub(crate) fn subscribe(
         &self,
         session: &Arc<Session>,
-        kind: Source,
+        kind: SubscriptionKind,
         names: &[Bytes],
     ) -> Result<(), Error> {
         let mut subscribers = lock(&self.subscribers);
@@ -109,7 +107,7 @@ impl Channels {
         let tenant = session.tenant();
         let added_bytes: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_OVERHEAD_BYTES).sum();
         if subscriptions.size_bytes + added_bytes > MAX_SUBSCRIPTION_BYTES {
-            return Err(Error::Plain(
+            return Err(Error::Message(
                 "the subscriptions of this connection would exceed the limit of 64 MiB",
             ));
         }
@@ -121,7 +119,7 @@ impl Channels {
                 let by_name = subscribers.entry((tenant, kind)).or_default();
                 by_name.entry(name.clone()).or_default().insert(session.id, session.clone());
             }
-            session.send(&subscriptions.confirmation(kind, "subscribe", Some(name.clone())));
+            session.push_message(&subscriptions.confirmation(kind, "subscribe", Some(name.clone())));
         }
         Ok(())
     }
@@ -131,7 +129,7 @@ impl Channels {
     pub(crate) fn unsubscribe(
         &self,
         session: &Session,
-        kind: Source,
+        kind: SubscriptionKind,
         names: &[Bytes],
         mut confirm: impl FnMut(Reply),
     ) {
@@ -164,10 +162,9 @@ impl Channels {
     }
 
     /// Removes all subscriptions of a client, without confirmations.
-    #[deprecated = "unsubscribe_all"]
-    pub(crate) fn leave(&self, session: &Session) {
+    pub(crate) fn unsubscribe_all(&self, session: &Session) {
         if session.is_subscriber.load(Relaxed) {
-            for kind in Source::ALL {
+            for kind in SubscriptionKind::ALL {
                 self.unsubscribe(session, kind, &[], drop);
             }
         }
@@ -179,18 +176,18 @@ impl Channels {
         let [channel, _] = &message.args[..] else { return 0 };
         let subscribers = lock(&self.subscribers);
         let tenant = TenantId(message.tenant);
-        let kind = Source::of_message(message);
+        let kind = SubscriptionKind::of_message(message);
         let exact_match = subscribers
             .get(&(tenant, kind))
             .and_then(|by_name| by_name.get(channel))
             .map(|sessions| (kind, None, sessions));
         // Patterns do not apply to sharded channels.
-        let patterns = subscribers.get(&(tenant, Source::Pattern)).filter(|_| !message.is_sharded);
+        let patterns = subscribers.get(&(tenant, SubscriptionKind::Pattern)).filter(|_| !message.is_sharded);
         let pattern_matches = patterns
             .into_iter()
             .flatten()
             .filter(|(pattern, _)| glob_matches(pattern, channel))
-            .map(|(pattern, sessions)| (Source::Pattern, Some(pattern), sessions));
+            .map(|(pattern, sessions)| (SubscriptionKind::Pattern, Some(pattern), sessions));
         // Keyspace notifications from other nodes go to proxy clients only. A cluster client subscribes on each node.
         let is_proxy_only = message.topic() == Topic::Notify;
         let mut deliveries = 0;
@@ -199,7 +196,7 @@ impl Channels {
                 .build_push("message", pattern.into_iter().chain(&message.args).cloned().map(Reply::Bulk));
             for session in sessions.values() {
                 if !is_proxy_only || session.listener == ListenerKind::Proxy {
-                    session.send(&push);
+                    session.push_message(&push);
                     deliveries += 1;
                 }
             }
@@ -208,13 +205,12 @@ impl Channels {
     }
 
     /// Returns the tenant's channels or patterns of one kind that have subscribers on this node.
-    #[deprecated = "active_names"]
-    pub(crate) fn names(&self, tenant: TenantId, kind: Source) -> Vec<Bytes> {
+    pub(crate) fn active_names(&self, tenant: TenantId, kind: SubscriptionKind) -> Vec<Bytes> {
         lock(&self.subscribers).get(&(tenant, kind)).into_iter().flat_map(BTreeMap::keys).cloned().collect()
     }
 
     /// Returns the number of subscribers that a channel or pattern has on this node.
-    pub(crate) fn subscriber_count(&self, tenant: TenantId, kind: Source, name: &[u8]) -> u64 {
+    pub(crate) fn subscriber_count(&self, tenant: TenantId, kind: SubscriptionKind, name: &[u8]) -> u64 {
         let subscribers = lock(&self.subscribers);
         subscribers.get(&(tenant, kind)).and_then(|by_name| by_name.get(name)).map_or(0, BTreeMap::len) as u64
     }

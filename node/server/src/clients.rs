@@ -20,14 +20,13 @@ impl Clients {
     }
 
     /// Creates and registers the session of a new connection. Returns `None` if `limit` connections are already open.
-    #[deprecated = "register"]
-    pub(crate) fn enter(
+    pub(crate) fn register(
         self: &Arc<Self>,
         listener_kind: ListenerKind,
         (addr, local_addr): (SocketAddr, SocketAddr),
         now_us: u64,
         limit: usize,
-    ) -> Option<Entered> {
+    ) -> Option<Registration> {
         let mut open = self.lock();
         if open.len() >= limit {
             return None;
@@ -35,7 +34,7 @@ impl Clients {
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
         let session = Arc::new(Session::new(id, listener_kind, addr, local_addr, now_us));
         open.insert(id, session.clone());
-        Some(Entered { clients: self.clone(), session })
+        Some(Registration { clients: self.clone(), session })
     }
 
     /// Returns the number of open connections.
@@ -50,14 +49,13 @@ impl Clients {
 }
 
 /// A connection's entry in the registry. Dropping it removes the entry.
-#[deprecated = "Registration"]
-pub(crate) struct Entered {
+pub(crate) struct Registration {
     clients: Arc<Clients>,
     /// The connection's session.
     pub(crate) session: Arc<Session>,
 }
 
-impl Drop for Entered {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.clients.lock().remove(&self.session.id);
     }
@@ -71,7 +69,7 @@ mod tests {
     fn the_limit_counts_open_connections_and_ids_are_never_reused() {
         let clients = Arc::new(Clients::default());
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
-        let register = || clients.enter(ListenerKind::Cluster, (addr, addr), 0, 2);
+        let register = || clients.register(ListenerKind::Cluster, (addr, addr), 0, 2);
         let first = register().unwrap();
         let second = register().unwrap();
         assert!(register().is_none());

@@ -57,27 +57,23 @@ pub struct ClusterBus {
 }
 
 /// Builds a cluster bus message that does not refer to a sharded channel.
-#[deprecated = "bus_message"]
-pub fn note(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
+pub fn bus_message(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
     Note { tenant: tenant.0, topic: topic.into(), is_sharded: false, args: args.to_vec() }
 }
 
 impl ClusterBus {
     /// Queues a message for all other members, without waiting.
-    #[deprecated = "broadcast"]
-    pub fn tell(&self, message: &Note) {
+    pub fn broadcast(&self, message: &Note) {
         self.enqueue(message, false);
     }
 
     /// Sends a message to all other members and returns their replies. Members that fail to reply are omitted.
-    #[deprecated = "query"]
-    pub async fn ask(&self, message: &Note) -> Vec<NoteAnswer> {
+    pub async fn query(&self, message: &Note) -> Vec<NoteAnswer> {
         futures_util::future::join_all(self.enqueue(message, true)).await.into_iter().flatten().collect()
     }
 
     /// Returns true if some member's queue is so large that publishers should wait.
-    #[deprecated = "is_congested"]
-    pub fn is_behind(&self) -> bool {
+    pub fn is_congested(&self) -> bool {
         lock(&self.queues).values().any(|queue| queue.size_bytes > BACKPRESSURE_BYTES)
     }
 
@@ -107,11 +103,10 @@ impl ClusterBus {
 
 /// Maintains a queue and a sender task for every other member that is up and whose release supports the cluster bus.
 /// Runs until Raft stops, and then returns the reason.
-#[deprecated = "run"]
-pub async fn relay(context: Arc<NodeContext>) -> String {
+pub async fn run(context: Arc<NodeContext>) -> String {
     let mut metadata = context.meta.watch();
     let mut tasks = JoinSet::new();
-    let bus = &context.channels.relay;
+    let bus = &context.channels.bus;
     let mut senders = BTreeMap::<NodeId, AbortHandle>::new();
     loop {
         let state = metadata.borrow_and_update().state.clone();
@@ -146,7 +141,7 @@ pub async fn relay(context: Arc<NodeContext>) -> String {
 
 /// Sends one member's queued messages until the task is aborted. Only one call is in flight, which keeps them in order.
 async fn send_to_member(context: Arc<NodeContext>, node: NodeId, wakeup: Arc<Notify>) {
-    let bus = &context.channels.relay;
+    let bus = &context.channels.bus;
     let meta = &context.meta;
     loop {
         wakeup.notified().await;

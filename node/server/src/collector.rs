@@ -40,8 +40,7 @@ pub struct Event {
     /// Whether a GET, GETEX or GETDEL found its key. `None` for other commands.
     pub hit: Option<bool>,
     /// Whether the key is in the treatment arm of a model experiment.
-    #[deprecated = "in_treatment_arm"]
-    pub on_trial: bool,
+    pub in_treatment_arm: bool,
 }
 
 /// Buffers the sampled events of one incarnation of a node.
@@ -57,8 +56,7 @@ pub struct Collector {
 
 impl Collector {
     /// Removes and returns up to `max_events` events, oldest first. From now on, one command in `one_in` is sampled.
-    #[deprecated = "drain"]
-    pub fn take(&self, one_in: u32, max_events: usize, now_us: u64) -> Vec<Event> {
+    pub fn drain(&self, one_in: u32, max_events: usize, now_us: u64) -> Vec<Event> {
         self.last_drained_us.store(now_us, Relaxed);
         // `rcu` returns the previous value, so the call that allocates the ring returns no events.
         let ring =
@@ -92,8 +90,7 @@ impl Collector {
 
 /// Chooses which commands of one connection are sampled. The gaps between samples are geometrically distributed, so
 /// neither a periodic workload nor short-lived connections bias the sample.
-#[deprecated = "SamplingCountdown"]
-pub(crate) struct Countdown {
+pub(crate) struct SamplingCountdown {
     /// The number of commands to skip before the next sample.
     gap: usize,
     /// The sampling rate for which `gap` was drawn.
@@ -104,16 +101,15 @@ pub(crate) struct Countdown {
 /// The gap while sampling is off. No connection sends this many commands.
 const NEVER: usize = usize::MAX / 2;
 
-impl Countdown {
+impl SamplingCountdown {
     /// Creates a countdown whose gaps are determined by `seed`.
-    pub(crate) fn new(seed: u64) -> Countdown {
-        Countdown { gap: NEVER, one_in: 0, rng: SplitMix64::new(mix64(seed)) }
+    pub(crate) fn new(seed: u64) -> SamplingCountdown {
+        SamplingCountdown { gap: NEVER, one_in: 0, rng: SplitMix64::new(mix64(seed)) }
     }
 
     /// Advances the countdown by `commands` commands, and calls `sample` with the index of each one that is sampled.
-    #[deprecated = "advance"]
     #[inline]
-    pub(crate) fn pass(&mut self, commands: usize, collector: &Collector, mut sample: impl FnMut(usize)) {
+    pub(crate) fn advance(&mut self, commands: usize, collector: &Collector, mut sample: impl FnMut(usize)) {
         let one_in = collector.one_in.load(Relaxed);
         if self.one_in != one_in {
             self.one_in = one_in;
@@ -141,9 +137,8 @@ impl Countdown {
 
 impl Server {
     /// Records the event for a sampled command that this node executed. `reply` begins with the command's encoded reply.
-    #[deprecated = "record_access_event"]
     #[cold]
-    pub(crate) fn collect<A: AsRef<[u8]>>(
+    pub(crate) fn record_access_event<A: AsRef<[u8]>>(
         &self,
         tenant: TenantId,
         (spec, args): (&CommandSpec, &[A]),
@@ -169,7 +164,7 @@ impl Server {
             latency_ns: nanos.try_into().unwrap_or(u32::MAX),
             command: spec.id,
             hit: is_get.then_some(value_bytes.is_some()),
-            on_trial: engine.memory.is_on_trial(tenant, key_hash),
+            in_treatment_arm: engine.memory.is_in_treatment(tenant, key_hash),
         });
     }
 }
@@ -184,9 +179,9 @@ mod tests {
         let sampled = |one_in, connections: u64, batches: u32, depth| {
             collector.one_in.store(one_in, Relaxed);
             let mut count = 0u32;
-            for mut countdown in (0..connections).map(Countdown::new) {
+            for mut countdown in (0..connections).map(SamplingCountdown::new) {
                 (0..batches).for_each(|_| {
-                    countdown.pass(depth, &collector, |index| count += u32::from(index < depth))
+                    countdown.advance(depth, &collector, |index| count += u32::from(index < depth))
                 });
             }
             count
@@ -210,16 +205,16 @@ mod tests {
             latency_ns: 0,
             command: CommandId::Get,
             hit: None,
-            on_trial: false,
+            in_treatment_arm: false,
         };
         collector.push(event);
-        assert!(collector.take(1, 10, 0).is_empty(), "there is no ring before the first drain");
+        assert!(collector.drain(1, 10, 0).is_empty(), "there is no ring before the first drain");
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| (0..RING_CAPACITY / 4 + 5).for_each(|_| collector.push(event)));
             }
         });
-        assert_eq!((collector.take(1, 3, 0), collector.counts()), (vec![event; 3], (3, 20)));
+        assert_eq!((collector.drain(1, 3, 0), collector.counts()), (vec![event; 3], (3, 20)));
         collector.expire(IDLE_TIMEOUT_US);
         assert_eq!(collector.counts(), (3, 20));
         collector.expire(IDLE_TIMEOUT_US + 1);

@@ -1,327 +1,581 @@
-//! One connection's bytes: read, decode, have a round executed, write.
+//! One client connection: reads requests from the socket, passes them to [`crate::pipeline`], and writes the replies.
 //!
 //! ```text
-//! read -> up to 128 commands -> execute in order -> replies -> write all of it -> decode on, read on
+//! read -> decode up to 128 requests -> execute them in order -> write all replies -> decode more, or read again
 //! ```
-//! Nothing is read while there are whole commands to execute, and nothing more is executed while there are replies to write.
-//! What a client sends meanwhile is kept (see [`output`]). Knows nothing of commands.
+//! Nothing is read while complete requests are waiting, and nothing is executed while replies are waiting. The exception is a
+//! client that sends its whole pipeline before it reads any reply: while the socket is full, its input is read ahead up to
+//! `client-query-buffer-limit`, because both sides would otherwise wait for each other forever.
 
-mod output;
 mod socket;
 
-use crate::Server;
-use crate::buffers;
-use crate::clients::Entered;
-use crate::collector::Countdown;
-use crate::round::Requests;
-use crate::session::{Session, Signal};
-use crate::transaction::Begun;
-use bytes::{Buf, BufMut, BytesMut};
-use predis_engine::DeviceReads;
+use crate::{
+    Server, buffers,
+    clients::Registration,
+    collector::SamplingCountdown,
+    error::Error,
+    pipeline::{self, ReplyMode, Requests},
+    proxy,
+    session::{Session, Signal},
+    transaction::TransactionState,
+    wakeups,
+};
+use bytes::{Buf, BufMut, BytesMut, buf::Limit};
+use predis_engine::ReplyBuffer;
 use predis_raft::BoxedStream;
-use predis_resp::{Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder};
+use predis_resp::{CommandId, CommandSpec, Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder};
 use predis_shard::Long;
+use predis_types::TraceParent;
 use socket::Socket;
-use std::future::{Future, poll_fn};
-use std::io;
-use std::pin::pin;
-use std::sync::{Arc, atomic::Ordering::Relaxed};
-use std::task::{Poll, ready};
-use std::time::Duration;
-use tokio::io::AsyncWriteExt;
-use tokio::task::yield_now;
+use std::{
+    future::poll_fn,
+    io,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::{Poll, ready},
+    time::Duration,
+};
+use tokio::{io::AsyncWriteExt, task::yield_now};
 
-/// The most commands executed before their replies are written.
-const ROUND: usize = 128;
+/// The maximum number of requests that are executed before their replies are written.
+const MAX_PIPELINE: usize = 128;
 
-/// A long string is read in pieces of this size, between which others on the same thread have their turn.
-const PIECE_BYTES: usize = 256 * 1024;
+/// A large argument is read in chunks of this size, and other connections on the thread run between the chunks.
+const READ_CHUNK_BYTES: usize = 256 * 1024;
 
-/// How much a client that is being closed may still have sent, and how long it may take to notice.
+/// Replies are flushed before the end of a pipeline once they reach this size. A large string is written in chunks of this size,
+/// and other connections on the thread run between the chunks.
+const FLUSH_BYTES: usize = 1024 * 1024;
+
+/// The maximum amount of input that is read and discarded while a connection is being closed.
 const LINGER_BYTES: usize = 4 * 1024 * 1024;
+
+/// How long a closing connection waits for the client to close its side.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// One connection.
+/// The state of a client connection that only its own task uses. What other tasks can see is in its [`Session`].
 pub(crate) struct Connection {
     pub(crate) server: Arc<Server>,
     pub(crate) session: Arc<Session>,
-    pub(crate) output: BytesMut,
-    /// Long strings that belong between the bytes of the output.
-    pub(crate) long: Vec<Long>,
-    /// What is being fetched for them.
-    pub(crate) gaps: DeviceReads,
-    /// The trace that its next command is a part of.
-    pub(crate) trace: Option<predis_types::TraceParent>,
-    /// When the requests came that are carried out next, unless others were before: in microseconds of the monotonic clock.
-    pub(crate) came_us: Option<u64>,
-    /// Whether the client takes no replies any more: what it sent before is carried out all the same, as it would be had it
-    /// been read a moment earlier.
-    pub(crate) deaf: bool,
-    pub(crate) replies: super::manners::Replies,
-    pub(crate) begun: Begun,
-    pub(crate) countdown: Countdown,
+    /// The replies that have not been written yet.
+    pub(crate) output: ReplyBuffer,
+    /// The trace that the next command belongs to, as set by PREDIS.TRACE.
+    pub(crate) trace: Option<TraceParent>,
+    /// When the current command started, in microseconds of the monotonic clock. Command statistics are measured from here.
+    pub(crate) started_us: u64,
+    /// Whether replies are discarded instead of written. This is set when the client has closed its end: the requests that it
+    /// sent before are still executed, as they would have been had they arrived a moment earlier.
+    pub(crate) discards_replies: bool,
+    pub(crate) reply_mode: ReplyMode,
+    pub(crate) transaction: TransactionState,
+    /// Counts down to the next command that is sampled for the access log.
+    pub(crate) countdown: SamplingCountdown,
+    /// When the last read completed, unless a command has been timed from that moment already.
+    received_us: Option<u64>,
     socket: Socket,
     input: BytesMut,
     decoder: RequestDecoder,
-    _entered: Entered,
+    /// Keeps the connection in CLIENT LIST until it is dropped.
+    _registration: Registration,
 }
 
-/// Why a connection ends.
+/// How a connection ends.
 enum End {
-    /// The client closed it, or it broke, or it was killed: nothing more can or may be said.
-    Gone,
-    /// All is said.
-    Said,
+    /// The client closed the connection, or it broke or was killed. Nothing more is sent.
+    Aborted,
+    /// The server closes the connection after it has written all replies.
+    Graceful,
+}
+
+/// What came of executing the requests in the input buffer.
+#[derive(Default)]
+struct Progress {
+    /// The number of requests that were executed.
+    executed: usize,
+    /// The protocol error that follows them in the input, if there is one.
+    protocol_error: Option<ProtocolError>,
 }
 
 impl Connection {
-    pub(crate) fn new(server: Arc<Server>, entered: Entered, stream: BoxedStream) -> Connection {
+    pub(crate) fn new(server: Arc<Server>, registration: Registration, stream: BoxedStream) -> Connection {
         Connection {
             server,
-            session: entered.session.clone(),
-            output: BytesMut::new(),
-            long: Vec::new(),
-            gaps: DeviceReads::default(),
+            session: registration.session.clone(),
+            output: ReplyBuffer::default(),
             trace: None,
-            came_us: None,
-            deaf: false,
-            replies: Default::default(),
-            begun: Begun::default(),
-            countdown: Countdown::new(entered.session.id),
+            started_us: 0,
+            discards_replies: false,
+            reply_mode: ReplyMode::On,
+            transaction: TransactionState::default(),
+            countdown: SamplingCountdown::new(registration.session.id),
+            received_us: None,
             socket: Socket::new(stream),
             input: BytesMut::new(),
             decoder: RequestDecoder::new(Limits::before_authentication()),
-            _entered: entered,
+            _registration: registration,
         }
     }
 
     /// Serves the connection until it ends.
     pub(crate) async fn run(mut self) {
-        let end = self.converse().await;
-        self.server.context.tracking.leave(&self.session);
-        self.server.context.channels.leave(&self.session);
-        if let End::Said = end {
+        let end = self.serve().await;
+        self.server.context.tracking.disable(&self.session);
+        self.server.context.channels.unsubscribe_all(&self.session);
+        if let End::Graceful = end {
             Box::pin(linger(self.socket)).await;
         }
     }
 
-    async fn converse(&mut self) -> End {
+    /// The connection's main loop: executes the requests that have arrived, writes their replies, and reads when there are none.
+    async fn serve(&mut self) -> End {
         loop {
             let is_idle = self.input.is_empty() && self.decoder.is_between();
-            let (executed, breach) = if is_idle { (Ok(0), None) } else { self.execute_arrived().await };
-            match executed {
-                Ok(0) if breach.is_none() => match self.read_on().await {
-                    Some(_) => continue,
-                    // The client may be in the middle of sending: it shall read what it was answered before.
-                    None if self.session.is_stopping() && !self.session.is_killed() => return End::Said,
-                    None => return End::Gone,
-                },
-                Ok(_) => {}
-                Err(_) => return End::Gone,
+            let progress = if is_idle { Ok(Progress::default()) } else { self.execute_input().await };
+            let Ok(Progress { executed, protocol_error }) = progress else { return End::Aborted };
+            if executed == 0 && protocol_error.is_none() {
+                match self.read_request().await {
+                    Some(()) => continue,
+                    // The client may be in the middle of sending, and should still get the replies that were written before.
+                    None if self.session.is_stopping() && !self.session.is_killed() => return End::Graceful,
+                    None => return End::Aborted,
+                }
             }
-            if let Some(breach) = breach.filter(|_| !self.session.is_closing()) {
-                self.say_breach(breach);
+            if let Some(error) = protocol_error.filter(|_| !self.session.is_closing()) {
+                self.reply_protocol_error(error);
             }
-            if self.write().await.is_err() {
-                return End::Gone;
+            if self.flush_with_pushes().await.is_err() {
+                return End::Aborted;
             }
             if self.session.is_closing() || self.session.is_stopping() {
-                return End::Said;
+                return End::Graceful;
             }
         }
     }
 
-    /// Executes the whole commands that have arrived, up to a round's worth, where they lie; how many there were, and
-    /// the breach of the protocol behind them. Of nobody one at a time: it may be the one that says who it is, and then
-    /// what follows may be larger.
-    async fn execute_arrived(&mut self) -> (io::Result<usize>, Option<ProtocolError>) {
-        let known = self.session.identity().is_some();
-        self.decoder.set_limits(if known { Limits::default() } else { Limits::before_authentication() });
+    /// Decodes and executes up to [`MAX_PIPELINE`] complete requests from the input buffer, without copying their arguments.
+    async fn execute_input(&mut self) -> io::Result<Progress> {
+        // An unauthenticated client has small size limits. Its requests are decoded one at a time, because each may be the
+        // AUTH that lifts the limits for the next.
+        let is_authenticated = self.session.identity().is_some();
+        self.decoder.set_limits(if is_authenticated {
+            Limits::default()
+        } else {
+            Limits::before_authentication()
+        });
+        let max_requests = if is_authenticated { MAX_PIPELINE } else { 1 };
+
+        // The requests borrow from the buffer, so it is moved out of `self` while they execute.
         let mut input = std::mem::take(&mut self.input);
-        let (requests, position, stopped) =
-            Requests::read(&mut self.decoder, &input, if known { ROUND } else { 1 });
-        let mut count = requests.len();
-        let mut executed = if count > 0 { self.execute(&requests).await } else { Ok(()) };
-        drop(requests);
-        if position == input.len() {
+        let decoded = Requests::decode(&mut self.decoder, &input, max_requests);
+        let mut progress = Progress { executed: decoded.requests.len(), protocol_error: decoded.next.err() };
+        let next_is_owned = decoded.next == Ok(Read::Owned);
+        let consumed = decoded.consumed;
+        if progress.executed > 0 {
+            pipeline::execute(self, &decoded.requests).await?;
+        }
+        drop(decoded);
+
+        if consumed == input.len() {
             input.clear();
         } else {
-            input.advance(position);
-            if position > PIECE_BYTES && input.len() <= PIECE_BYTES {
-                // The little that is left shall not hold the memory of all that was before it.
-                let mut rest = buffers::take();
+            input.advance(consumed);
+            if consumed > READ_CHUNK_BYTES && input.len() <= READ_CHUNK_BYTES {
+                // A small remainder must not keep a large allocation alive.
+                let mut rest = buffers::acquire();
                 rest.extend_from_slice(&input);
                 input = rest;
             }
         }
-        let mut breach = stopped.err();
-        if stopped == Ok(Read::Owned) && count == 0 {
+
+        // Some requests, such as those with a large argument, are decoded into memory of their own and run alone.
+        if next_is_owned && progress.executed == 0 {
             match self.decoder.decode(&mut input) {
                 Ok(Some(args)) => {
-                    executed = Box::pin(self.execute(&Requests::one(&args))).await;
-                    count = 1;
+                    Box::pin(pipeline::execute(self, &Requests::one(&args))).await?;
+                    progress.executed = 1;
                 }
                 Ok(None) => {}
-                Err(error) => breach = Some(error),
+                Err(error) => progress.protocol_error = Some(error),
             }
         }
         self.input = input;
-        (executed.map(|()| count), breach)
+        Ok(progress)
     }
 
-    fn say_breach(&mut self, breach: ProtocolError) {
-        let reply = Reply::from(breach);
-        if let Reply::Error(message) = &reply {
-            self.server.stats.stripe(self.session.id).error(message);
-        }
-        reply.encode(self.session.protocol(), &mut self.output);
-        self.session.close_after_replies();
-    }
+    // Reading
 
-    /// Waits for what the next requests need: more bytes, or all of a long argument.
-    async fn read_on(&mut self) -> Option<()> {
+    /// Waits for what the next request needs: more input, or the whole of a large argument. Returns `None` if the connection
+    /// must end instead.
+    async fn read_request(&mut self) -> Option<()> {
         let Some(len) = self.decoder.take_out(&mut self.input) else { return self.read(None).await };
-        // Room for all is made once a piece has come, and its pages are taken as the rest does.
-        let mut whole = Vec::with_capacity(len.min(PIECE_BYTES.max(self.input.len())));
-        whole.put((&mut self.input).take(len));
-        while whole.len() < len {
-            let pieces = whole.len() / PIECE_BYTES;
-            let missing = len - whole.len();
-            if pieces > 0 {
-                whole.try_reserve_exact(missing).ok()?;
+        // A large argument is read into an allocation of its own, which the shard can keep without a copy. The full length is
+        // only reserved after a chunk has arrived, so that a header alone cannot claim much memory.
+        let mut argument = Vec::with_capacity(len.min(READ_CHUNK_BYTES.max(self.input.len())));
+        argument.put((&mut self.input).take(len));
+        while argument.len() < len {
+            let chunks = argument.len() / READ_CHUNK_BYTES;
+            let missing = len - argument.len();
+            if chunks > 0 {
+                argument.try_reserve_exact(missing).ok()?;
             }
-            self.read(Some((&mut whole, missing.min(PIECE_BYTES)))).await?;
-            if whole.len() < len && whole.len() / PIECE_BYTES > pieces {
+            self.read(Some((&mut argument).limit(missing.min(READ_CHUNK_BYTES)))).await?;
+            if argument.len() < len && argument.len() / READ_CHUNK_BYTES > chunks {
                 yield_now().await;
             }
         }
-        // The line end behind it.
+        // Skip the CRLF that ends the argument.
         while self.input.len() < 2 {
             self.read(None).await?;
         }
         self.input.advance(2);
-        self.decoder.put_in(whole.into());
+        self.decoder.put_in(argument.into());
         Some(())
     }
 
-    /// Waits for more input, or for at most so many bytes of a long argument, and tells the client meanwhile what it is to be
-    /// told; `None` when the connection is to end instead.
-    async fn read(&mut self, mut long: Option<(&mut Vec<u8>, usize)>) -> Option<()> {
-        let held = &self.session.buffered;
-        let room = self.input.capacity() - self.input.len();
-        let query =
-            long.as_ref().map_or(0, |(long, _)| long.len()) + self.input.len() + self.socket.ahead_bytes();
-        held.query.store(query as u64, Relaxed);
-        held.query_free.store(if query == 0 { 0 } else { room as u64 }, Relaxed);
-        let is_idle = query == 0 && self.decoder.is_between();
+    /// Reads once from the socket, into `argument` if one is given and otherwise into the input buffer. If a push message
+    /// arrives first, writes that instead. Returns `None` if the connection must end.
+    async fn read(&mut self, mut argument: Option<Limit<&mut Vec<u8>>>) -> Option<()> {
+        let buffered = &self.session.buffered;
+        let free_bytes = self.input.capacity() - self.input.len();
+        let argument_bytes = argument.as_ref().map_or(0, |argument| argument.get_ref().len());
+        let query_bytes = argument_bytes + self.input.len() + self.socket.ahead_bytes();
+        buffered.query.store(query_bytes as u64, Relaxed);
+        buffered.query_free.store(if query_bytes == 0 { 0 } else { free_bytes as u64 }, Relaxed);
+        let is_idle = query_bytes == 0 && self.decoder.is_between();
         if !is_idle {
-            // In the middle of a request.
-            self.session.stall(self.now_us());
+            // A partial request holds memory, so the client has limited time to complete it.
+            self.session.start_stall_timer(self.now_us());
         }
-        let (session, socket, input) = (&self.session, &mut self.socket, &mut self.input);
+
+        let Connection { session, socket, input, .. } = self;
         let read = poll_fn(|cx| match session.poll_signal(cx) {
             Poll::Ready(Signal::Killed | Signal::Stop) => Poll::Ready(None),
             Poll::Ready(Signal::Push) => Poll::Ready(Some(0)),
             Poll::Pending => {
-                let read = ready!(match &mut long {
-                    Some((long, most)) => socket.poll_read(&mut long.limit(*most), cx),
+                let read = ready!(match &mut argument {
+                    Some(argument) => socket.poll_read(argument, cx),
                     None => socket.poll_fill(input, is_idle, cx),
                 });
                 Poll::Ready(read.ok().filter(|bytes| *bytes > 0))
             }
         });
-        let read = read.await?;
+        let read_bytes = read.await?;
         self.session.clear_stall();
-        if read == 0 {
-            return self.write().await.ok();
+        if read_bytes == 0 {
+            return self.flush_with_pushes().await.ok();
         }
-        held.query.store((query + read) as u64, Relaxed);
-        held.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
-        let now_us = self.note_read(read);
-        self.came_us = Some(now_us);
-        super::wakeups::note_read(self.session.id, now_us);
+
+        let buffered = &self.session.buffered;
+        buffered.query.store((query_bytes + read_bytes) as u64, Relaxed);
+        buffered.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
+        let now_us = self.record_read(read_bytes);
+        self.received_us = Some(now_us);
+        wakeups::record_read(self.session.id, now_us);
         Some(())
     }
 
-    /// Counts bytes that came; when that was, in microseconds of the monotonic clock.
-    fn note_read(&self, bytes: usize) -> u64 {
+    /// Counts received bytes and resets the idle timer. Returns the current time in microseconds of the monotonic clock.
+    fn record_read(&self, bytes: usize) -> u64 {
         let now_us = self.now_us();
-        self.session.note_read(bytes, now_us);
-        let stripe = self.server.stats.stripe(self.session.id);
-        stripe.net_in.fetch_add(bytes as u64, Relaxed);
-        stripe.reads.fetch_add(u64::from(bytes > 0), Relaxed);
+        self.session.record_bytes_read(bytes, now_us);
+        let stats = self.server.stats.stripe(self.session.id);
+        stats.net_in.fetch_add(bytes as u64, Relaxed);
+        stats.reads.fetch_add(u64::from(bytes > 0), Relaxed);
         now_us
     }
 
-    /// Waits for an answer that may never come, for as long as the client is there and nobody ends the connection; those
-    /// before it are written. What the client sends meanwhile is read, as its leaving shows behind that; a client that
-    /// has sent a piece of it is taken to be there.
-    /// Meanwhile it gets its pushes if it `is_told`.
-    pub(crate) async fn while_there<T>(
+    /// Waits for a future that may never resolve, such as the reply to BLPOP. Earlier replies are flushed first, and push
+    /// messages are delivered meanwhile if `delivers_pushes` is set.
+    ///
+    /// Fails if the client disconnects or is killed. To notice a disconnect, the socket is read ahead; once a full chunk has
+    /// been buffered, the client is assumed to be still there.
+    pub(crate) async fn wait_while_connected<T>(
         &mut self,
-        is_told: bool,
-        answer: impl Future<Output = T>,
+        delivers_pushes: bool,
+        future: impl Future<Output = T>,
     ) -> io::Result<T> {
-        let (mut answer, is_told) = (pin!(answer), is_told && !self.deaf);
-        if let Poll::Ready(answer) = poll_fn(|cx| Poll::Ready(answer.as_mut().poll(cx))).await {
-            return Ok(answer);
+        let mut future = pin!(future);
+        let delivers_pushes = delivers_pushes && !self.discards_replies;
+        if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await {
+            return Ok(value);
         }
-        let answer = loop {
+        let result = loop {
             self.flush().await?;
-            self.session.note_waiting();
-            let (session, socket) = (&self.session, &mut self.socket);
-            let waited = poll_fn(|cx| {
-                // Asked first: a step gives its answer before its pushes.
-                let is_pushed = is_told && session.poll_signal(cx) == Poll::Ready(Signal::Push);
-                match answer.as_mut().poll(cx) {
-                    Poll::Ready(answer) => Poll::Ready(Some(Ok(answer))),
+            self.session.suspend_idle_timer();
+            let Connection { session, socket, .. } = self;
+            let event = poll_fn(|cx| {
+                // Pushes are checked first. An operation sends its reply before its pushes, so if a push is seen here, the
+                // reply that belongs before it is seen below.
+                let has_push = delivers_pushes && session.poll_signal(cx) == Poll::Ready(Signal::Push);
+                match future.as_mut().poll(cx) {
+                    Poll::Ready(value) => Poll::Ready(Some(Ok(value))),
                     _ if session.poll_killed(cx) => {
                         Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())))
                     }
-                    _ if !socket.read_ahead(PIECE_BYTES, cx) => {
+                    _ if !socket.read_ahead(READ_CHUNK_BYTES, cx) => {
                         Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())))
                     }
-                    _ if is_pushed => Poll::Ready(None),
+                    _ if has_push => Poll::Ready(None),
                     _ => Poll::Pending,
                 }
             });
-            match waited.await {
-                Some(answer) => break answer,
-                None => self.session.take_pushes(&mut self.output),
+            match event.await {
+                Some(result) => break result,
+                None => self.session.take_pushes(&mut self.output.bytes),
             }
         };
-        // The client was not idle meanwhile.
-        self.note_read(0);
-        answer
+        // Time spent blocked does not count as idle time.
+        self.record_read(0);
+        result
+    }
+
+    // Replies
+
+    /// Buffers the reply of an executed command.
+    pub(crate) async fn reply(&mut self, spec: &CommandSpec, reply: &Reply) -> io::Result<()> {
+        if let Reply::Error(message) = reply {
+            self.record_failure(spec, message);
+        }
+        self.output.push(reply, self.session.protocol());
+        self.flush_if_full().await
+    }
+
+    /// Buffers the reply of an executed command that the engine has already encoded in this connection's protocol.
+    pub(crate) async fn reply_encoded(&mut self, spec: &CommandSpec, reply: ReplyBuffer) -> io::Result<()> {
+        let start = self.output.bytes.len();
+        self.output.append(reply);
+        self.record_if_error(spec, start);
+        self.flush_if_full().await
+    }
+
+    /// Completes a command: counts it and buffers its reply, or rejects it.
+    pub(crate) async fn complete(
+        &mut self,
+        spec: &'static CommandSpec,
+        result: Result<Reply, Error>,
+    ) -> io::Result<()> {
+        match result {
+            Ok(reply) => {
+                self.session.record_command(spec.id);
+                let nanos = self.lap_ns(self.now_us());
+                self.record_calls(spec.id, 1, nanos);
+                self.reply(spec, &reply).await
+            }
+            Err(error) => self.reject(Some(spec), error).await,
+        }
+    }
+
+    /// Buffers the error for a request that was not executed. `spec` is `None` if the request named no known command.
+    pub(crate) async fn reject(&mut self, spec: Option<&CommandSpec>, error: Error) -> io::Result<()> {
+        self.buffer_rejection(spec, error);
+        self.flush_if_full().await
+    }
+
+    /// Like [`Connection::reject`], but never flushes, so that it can be called in the middle of a batch.
+    pub(crate) fn buffer_rejection(&mut self, spec: Option<&CommandSpec>, error: Error) {
+        self.trace = None;
+        self.server.audit(&self.session, &error);
+        let reply = Reply::from(error);
+        if let Reply::Error(message) = &reply {
+            proxy::disconnect_on_failover_error(&self.server, &self.session, message);
+            let stats = self.server.stats.stripe(self.session.id);
+            match spec {
+                Some(spec) => stats.record_rejection(spec.id, Some(message)),
+                None => stats.record_error(message),
+            }
+        }
+        reply.encode(self.session.protocol(), &mut self.output.bytes);
+    }
+
+    /// Buffers the error for malformed input. As in Redis, the connection is closed after it.
+    fn reply_protocol_error(&mut self, error: ProtocolError) {
+        let reply = Reply::from(error);
+        if let Reply::Error(message) = &reply {
+            self.server.stats.stripe(self.session.id).record_error(message);
+        }
+        reply.encode(self.session.protocol(), &mut self.output.bytes);
+        self.session.close_after_replies();
+    }
+
+    /// Returns the error that closes a connection on which an HTTP request arrived. The client gets no reply.
+    pub(crate) fn abort_http(&self) -> io::Error {
+        self.server.warn_of_http(&self.session);
+        io::ErrorKind::ConnectionAborted.into()
+    }
+
+    // Writing
+
+    /// Returns true if the buffered replies should be written before more are added.
+    pub(crate) fn is_output_full(&self) -> bool {
+        self.output.bytes.len() >= FLUSH_BYTES || !self.output.long.is_empty()
+    }
+
+    /// Writes the buffered replies if they take much memory.
+    pub(crate) async fn flush_if_full(&mut self) -> io::Result<()> {
+        if self.is_output_full() { self.flush().await } else { Ok(()) }
+    }
+
+    /// Writes the buffered replies, followed by pending push messages. The order matters: an invalidation must not overtake the
+    /// reply that it invalidates.
+    async fn flush_with_pushes(&mut self) -> io::Result<()> {
+        self.session.take_pushes(&mut self.output.bytes);
+        self.flush().await
+    }
+
+    /// Writes the buffered replies, however long the client takes to read them. Fails only if the connection is killed; after
+    /// any other write error, replies are discarded from then on.
+    pub(crate) async fn flush(&mut self) -> io::Result<()> {
+        if self.session.is_killed() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        if self.output.bytes.is_empty() {
+            return Ok(());
+        }
+        let bytes = std::mem::take(&mut self.output.bytes);
+        let long = std::mem::take(&mut self.output.long);
+        if !self.discards_replies && self.write_replies(&bytes, long).await.is_err() {
+            if self.session.is_killed() {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+            self.discards_replies = true;
+        }
+        buffers::release(bytes);
+        Ok(())
+    }
+
+    /// Writes encoded replies, with each large string inserted at its offset.
+    async fn write_replies(&mut self, encoded: &[u8], long: Vec<Long>) -> io::Result<()> {
+        let total_bytes = encoded.len() + long.iter().map(|long| long.bytes.len()).sum::<usize>();
+        self.session.buffered.output.store(total_bytes as u64, Relaxed);
+        let mut head = &encoded[..long.first().map_or(encoded.len(), |long| long.at)];
+        if long.is_empty() {
+            self.write([head, &[], &[]]).await?;
+        }
+        // A large string goes out in one vectored write together with the encoded bytes around it.
+        for (index, Long { at, bytes }) in long.iter().enumerate() {
+            let tail = &encoded[*at..long.get(index + 1).map_or(encoded.len(), |next| next.at)];
+            let mut rest = &bytes[..];
+            while rest.len() > FLUSH_BYTES {
+                self.write([std::mem::take(&mut head), &rest[..FLUSH_BYTES], &[]]).await?;
+                rest = &rest[FLUSH_BYTES..];
+                yield_now().await;
+            }
+            self.write([std::mem::take(&mut head), rest, tail]).await?;
+            if index + 1 < long.len() {
+                yield_now().await;
+            }
+        }
+        self.session.buffered.output.store(0, Relaxed);
+        self.session.record_bytes_written(total_bytes);
+        let stats = self.server.stats.stripe(self.session.id);
+        stats.net_out.fetch_add(total_bytes as u64, Relaxed);
+        stats.writes.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    /// Writes all of `parts` to the socket. While the socket is full, reads the client's input ahead.
+    async fn write(&mut self, mut parts: [&[u8]; 3]) -> io::Result<()> {
+        let ahead_before = self.socket.ahead_bytes();
+        let Connection { server, session, socket, .. } = self;
+        let result = poll_fn(|cx| {
+            let position = (parts.map(<[u8]>::len), socket.ahead_bytes());
+            let polled = socket.poll_write_all(&mut parts, cx);
+            if polled.is_pending() {
+                let is_authenticated = session.identity().is_some();
+                let limit = if is_authenticated {
+                    server.context.tunables.query_buffer_bytes()
+                } else {
+                    READ_CHUNK_BYTES
+                };
+                // The result is ignored, because a disconnect also makes the next write fail.
+                socket.read_ahead(limit, cx);
+                session.buffered.query.store(socket.ahead_bytes() as u64, Relaxed);
+                // Progress in either direction restarts the stall timer.
+                if position != (parts.map(<[u8]>::len), socket.ahead_bytes()) || !session.is_stalled() {
+                    session.start_stall_timer(server.context.clock.mono_us());
+                }
+                if socket.ahead_bytes() > limit {
+                    server.close_over_query_limit(session, limit);
+                }
+                // Only a kill interrupts a write. Other signals wait until it has finished.
+                if session.poll_killed(cx) {
+                    return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+                }
+            }
+            polled
+        })
+        .await;
+        self.session.clear_stall();
+        if self.socket.ahead_bytes() > ahead_before {
+            self.record_read(0);
+        }
+        result
+    }
+
+    // Timing and statistics
+
+    /// Returns the current time in microseconds of the node's monotonic clock.
+    pub(crate) fn now_us(&self) -> u64 {
+        self.server.context.clock.mono_us()
+    }
+
+    /// Starts timing a pipeline. If its requests have just been read, the time of that read is reused to save a clock call.
+    pub(crate) fn start_timer(&mut self) {
+        self.started_us = self.received_us.take().unwrap_or_else(|| self.now_us());
+    }
+
+    /// Returns the nanoseconds since the current command started, and starts timing the next one from `now_us`.
+    pub(crate) fn lap_ns(&mut self, now_us: u64) -> u64 {
+        now_us.saturating_sub(std::mem::replace(&mut self.started_us, now_us)).saturating_mul(1000)
+    }
+
+    /// Counts `calls` executions of a command, each of which took `nanos`.
+    pub(crate) fn record_calls(&self, id: CommandId, calls: u64, nanos: u64) {
+        self.server.stats.stripe(self.session.id).record_calls(id, calls, nanos);
+    }
+
+    /// Counts a command as failed if its reply, which begins at byte `start` of the output, is an error.
+    #[inline]
+    pub(crate) fn record_if_error(&self, spec: &CommandSpec, start: usize) {
+        if let Some((b'-', rest)) = self.output.bytes[start..].split_first() {
+            let message = rest.split(|byte| *byte == b'\r').next().unwrap_or_default();
+            self.record_failure(spec, &String::from_utf8_lossy(message));
+        }
+    }
+
+    #[cold]
+    fn record_failure(&self, spec: &CommandSpec, message: &str) {
+        self.server.stats.stripe(self.session.id).record_failure(spec.id, Some(message));
+        proxy::disconnect_on_failover_error(&self.server, &self.session, message);
     }
 }
 
-/// Tells a client why it is not served.
-pub(crate) async fn refuse(mut stream: BoxedStream, error: String) {
-    let mut said = BytesMut::new();
-    Reply::error(error).encode(Protocol::Resp2, &mut said);
-    if let Ok(Ok(())) = tokio::time::timeout(LINGER, stream.write_all(&said)).await {
+/// Sends an error to a client that cannot be served, for example because of `maxclients`, and closes its connection.
+pub(crate) async fn turn_away(mut stream: BoxedStream, error: String) {
+    let mut reply = BytesMut::new();
+    Reply::error(error).encode(Protocol::Resp2, &mut reply);
+    if let Ok(Ok(())) = tokio::time::timeout(LINGER, stream.write_all(&reply)).await {
         linger(Socket::new(stream)).await;
     }
 }
 
-/// Closes a connection so that what was said arrives: closing with unread bytes would make the kernel reset it,
-/// and the client might lose the reply that it was about to read.
+/// Closes a connection so that the last replies arrive. Closing a socket that has unread input makes the kernel send a reset,
+/// which can destroy replies that the client has not read yet.
 async fn linger(mut socket: Socket) {
     let drain = async {
         let mut scratch = BytesMut::new();
-        let mut left = LINGER_BYTES + socket.ahead_bytes();
+        let mut remaining = LINGER_BYTES + socket.ahead_bytes();
         if socket.stream.shutdown().await.is_err() {
             return;
         }
-        while left > 0 {
+        while remaining > 0 {
             scratch.clear();
             match poll_fn(|cx| socket.poll_fill(&mut scratch, true, cx)).await {
-                Ok(read) if read > 0 => left = left.saturating_sub(read),
+                Ok(read) if read > 0 => remaining = remaining.saturating_sub(read),
                 _ => return,
             }
         }
     };
-    // Either it has noticed by then, or it never will.
+    // A client that has not closed its side by then is not waited for any longer.
     let _ = tokio::time::timeout(LINGER, drain).await;
 }

@@ -1,110 +1,65 @@
-//! From a request's arguments to who carries it out.
+//! Plans a request: checks it, and decides which part of the node executes it.
 //!
 //! ```text
-//! arguments -> command -> arity -> user -> role -> keys -> slot            a shard carries it out
-//!                 |         |      |       |       '---- no keys ----------> this node does
-//!                 '---------'------'-------'---- refused, in Redis's words
+//! arguments -> command -> arity -> authentication -> role -> keys -> slot        the engine executes it
+//!                 |         |            |             |       '---- no keys --> the node executes it
+//!                 '---------'------------'-------------'---- rejected with Redis's error
 //! ```
-//! Whether this node may serve the partition is not decided here but where the partition is locked.
+//! Whether this node serves the slot is not checked here. The engine does that under the partition's lock.
 
-use crate::error::Error;
-use crate::proxy::is_gathered;
-use crate::session::ListenerKind;
+use crate::{error::Error, session::ListenerKind};
 use predis_access::Identity;
 use predis_resp::{CommandId, CommandSpec, Flag, command_named, lookup};
 use predis_router::route_keys;
 use predis_shard::Shard;
 use predis_types::{Slot, key_slot};
 
-/// What is to be done with a request.
+/// How a request is to be executed.
 #[derive(Debug)]
 pub(crate) enum Plan {
-    /// A shard carries it out.
+    /// A plain command on the keys of one slot, which can be part of a batch.
     Keys(&'static CommandSpec, Slot),
-    /// A shard does, in a turn of its own: it may wait, or run a script, which may have no keys.
-    Alone(&'static CommandSpec, Option<Slot>),
-    /// The node does.
+    /// A command that runs on a partition but cannot be batched, because it may block or runs a script. It may have no keys.
+    Unbatched(&'static CommandSpec, Option<Slot>),
+    /// A command that this node executes without locking a particular partition, such as PING or INFO.
     Node(&'static CommandSpec),
-    /// Several nodes do; only for those that know nothing of them.
-    Gathered(&'static CommandSpec),
-    /// The connection does: it is about a transaction.
+    /// A command that the proxy splits across several nodes, such as MGET or DBSIZE.
+    FanOut(&'static CommandSpec),
+    /// MULTI, EXEC, WATCH or a related command.
     Transaction(&'static CommandSpec),
-    /// Nobody does.
-    Refused {
-        /// The command it meant, if it meant one.
+    /// A request that is not executed.
+    Rejected {
+        /// The command, if the request named a known one.
         spec: Option<&'static CommandSpec>,
-        /// Why.
+        /// The error that the client gets.
         error: Error,
     },
-    /// Nobody does, nor what is behind it: it is a web page's, that was made to talk to this port.
+    /// The start of an HTTP request. A web page can make a browser send one here, with commands in its body, so the connection
+    /// is closed before anything else runs.
     Http,
 }
 
 impl Plan {
-    /// Whether what CLIENT CACHING said is still of the next command: behind CLIENT's subcommands, and behind MULTI for the
-    /// whole transaction.
-    pub(crate) fn keeps_exception(&self) -> bool {
+    /// Returns true if a preceding CLIENT CACHING still applies after this command. As in Redis, it outlasts CLIENT subcommands,
+    /// and after MULTI it applies to the whole transaction.
+    pub(crate) fn keeps_caching_override(&self) -> bool {
         match self {
-            Plan::Node(spec) | Plan::Refused { spec: Some(spec), .. } => spec.name.starts_with("client"),
+            Plan::Node(spec) | Plan::Rejected { spec: Some(spec), .. } => spec.name.starts_with("client"),
             Plan::Transaction(spec) => spec.id == CommandId::Multi,
             _ => false,
         }
     }
 }
 
-/// Decides what is to be done with a request of somebody, or of nobody; `args` is never empty.
-pub(crate) fn plan<A: AsRef<[u8]>>(
-    listener_kind: ListenerKind,
-    identity: Option<&Identity>,
-    args: &[A],
-) -> Plan {
-    let spec = match lookup(args) {
-        Ok(spec) => spec,
-        Err(_) if is_http(args[0].as_ref()) => return Plan::Http,
-        Err(error) => return Plan::Refused { spec: None, error: error.into() },
-    };
-    match slot_of(identity, spec, args) {
-        Ok(slot)
-            if spec.runs_script()
-                || spec.flags.contains(Flag::Blocking)
-                    && spec.timeout_of(args).is_ok_and(|time| time.is_some()) =>
-        {
-            Plan::Alone(spec, slot)
-        }
-        Ok(Some(slot)) if Shard::executes(spec.id) => Plan::Keys(spec, slot),
-        // Its arguments are wrong, and any shard says why.
-        Ok(None) if Shard::executes(spec.id) => Plan::Alone(spec, None),
-        Ok(None)
-            if spec.id == CommandId::Swapdb && identity.is_some_and(|who| who.gate.colocated.is_some()) =>
-        {
-            Plan::Alone(spec, None)
-        }
-        // Every node has every channel.
-        Err(Error::CrossSlot(_)) if spec.flags.contains(Flag::Pubsub) => Plan::Node(spec),
-        Ok(_) if is_transactional(spec.id) => Plan::Transaction(spec),
-        Ok(None) | Err(Error::CrossSlot(_))
-            if listener_kind == ListenerKind::Proxy && is_gathered(spec.id) =>
-        {
-            Plan::Gathered(spec)
-        }
-        Ok(_) => Plan::Node(spec),
-        Err(Error::Arity(error)) if spec.id == CommandId::Exec => {
-            let words = error.to_string();
-            let error = Error::Aborted(words.strip_prefix("ERR ").unwrap_or(&words).to_owned());
-            Plan::Refused { spec: Some(spec), error }
-        }
-        Err(error) => Plan::Refused { spec: Some(spec), error },
-    }
-}
-
-/// The command and slot of a request that a shard carries out; otherwise what [`plan`] says at the cluster port.
+/// Plans a request for a batch. Returns its command and slot if it is a plain command on keys, and otherwise the plan that
+/// [`plan`] makes at the cluster port.
 #[inline(always)]
 pub(crate) fn plan_on_keys(
     identity: Option<&Identity>,
     args: &[&[u8]],
 ) -> Result<(&'static CommandSpec, Slot), Box<Plan>> {
-    if let Some(on_key) = on_one_key(identity, args) {
-        return Ok(on_key);
+    if let Some(planned) = plan_single_key(identity, args) {
+        return Ok(planned);
     }
     match plan(ListenerKind::Cluster, identity, args) {
         Plan::Keys(spec, slot) => Ok((spec, slot)),
@@ -112,9 +67,10 @@ pub(crate) fn plan_on_keys(
     }
 }
 
-/// Plans what nearly all requests are: allowed, on one key, and without waiting. `None` says nothing of a request.
+/// The fast path for the most common request: a permitted, non-blocking command on one key. `None` only means that [`plan`] has to
+/// decide. A test checks that the two agree.
 #[inline(always)]
-fn on_one_key(identity: Option<&Identity>, args: &[&[u8]]) -> Option<(&'static CommandSpec, Slot)> {
+fn plan_single_key(identity: Option<&Identity>, args: &[&[u8]]) -> Option<(&'static CommandSpec, Slot)> {
     let [name, key, ..] = args else { return None };
     let spec = command_named(name)?;
     let is_plain = spec.has_one_key()
@@ -125,18 +81,42 @@ fn on_one_key(identity: Option<&Identity>, args: &[&[u8]]) -> Option<(&'static C
     is_plain.then(|| (spec, key_slot(key)))
 }
 
-/// Whether a command begins, ends or is a transaction.
-fn is_transactional(id: CommandId) -> bool {
-    use CommandId::{Discard, Exec, Multi, PartitionExec, PartitionWatch, Unwatch, Watch};
-    matches!(id, Multi | Exec | Discard | Watch | Unwatch | PartitionExec | PartitionWatch)
+/// Plans any request. `identity` is `None` if the client has not authenticated, and `args` must not be empty.
+pub(crate) fn plan<A: AsRef<[u8]>>(listener: ListenerKind, identity: Option<&Identity>, args: &[A]) -> Plan {
+    let spec = match lookup(args) {
+        Ok(spec) => spec,
+        Err(_) if is_http(args[0].as_ref()) => return Plan::Http,
+        Err(error) => return Plan::Rejected { spec: None, error: error.into() },
+    };
+    let may_block = || {
+        spec.flags.contains(Flag::Blocking) && spec.timeout_of(args).is_ok_and(|timeout| timeout.is_some())
+    };
+    let is_colocated = identity.is_some_and(|identity| identity.tenant_state.colocated.is_some());
+    match check_and_route(identity, spec, args) {
+        Ok(slot) if spec.runs_script() || may_block() => Plan::Unbatched(spec, slot),
+        Ok(Some(slot)) if Shard::executes(spec.id) => Plan::Keys(spec, slot),
+        // The command needs keys but names none, so its arguments are wrong. Any shard can produce the exact error.
+        Ok(None) if Shard::executes(spec.id) => Plan::Unbatched(spec, None),
+        Ok(None) if spec.id == CommandId::Swapdb && is_colocated => Plan::Unbatched(spec, None),
+        // Messages reach every node, so sharded channels of different slots may be combined.
+        Err(Error::CrossSlot(_)) if spec.flags.contains(Flag::Pubsub) => Plan::Node(spec),
+        Ok(_) if is_transaction_control(spec.id) => Plan::Transaction(spec),
+        Ok(None) | Err(Error::CrossSlot(_)) if listener == ListenerKind::Proxy && fans_out(spec.id) => {
+            Plan::FanOut(spec)
+        }
+        Ok(_) => Plan::Node(spec),
+        // Redis reports a malformed EXEC as EXECABORT.
+        Err(Error::Arity(error)) if spec.id == CommandId::Exec => {
+            let message = error.to_string();
+            let error = Error::Aborted(message.strip_prefix("ERR ").unwrap_or(&message).to_owned());
+            Plan::Rejected { spec: Some(spec), error }
+        }
+        Err(error) => Plan::Rejected { spec: Some(spec), error },
+    }
 }
 
-/// Whether a line begins as those of an HTTP request that may have a body, which could be commands.
-fn is_http(name: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(b"POST") || name.eq_ignore_ascii_case(b"Host:")
-}
-
-fn slot_of<A: AsRef<[u8]>>(
+/// Checks a command's arity and the client's permission, and returns the slot of the command's keys if it has any.
+fn check_and_route<A: AsRef<[u8]>>(
     identity: Option<&Identity>,
     spec: &'static CommandSpec,
     args: &[A],
@@ -149,15 +129,71 @@ fn slot_of<A: AsRef<[u8]>>(
         return Err(Error::NoPermission { user: identity.user.clone(), command: spec.name });
     }
     let mut slots = spec.keys_of(args).map(|index| key_slot(args[index].as_ref()));
-    // Where all of a tenant's keys are kept together, any of them may meet in a command.
-    if identity.gate.colocated.is_some() { Ok(slots.next()) } else { Ok(route_keys(slots)?) }
+    // A colocated tenant has all keys in one partition, so a command may combine any of them.
+    if identity.tenant_state.colocated.is_some() { Ok(slots.next()) } else { Ok(route_keys(slots)?) }
+}
+
+/// Charges a planned request to the tenant's rate limit. Returns the plan, or a rejection if the limit is exceeded.
+pub(crate) fn apply_quota(plan: Plan, identity: Option<&Identity>, now_us: u64) -> Plan {
+    let (Plan::Keys(spec, _)
+    | Plan::Unbatched(spec, _)
+    | Plan::Node(spec)
+    | Plan::FanOut(spec)
+    | Plan::Transaction(spec)) = &plan
+    else {
+        return plan;
+    };
+    match over_quota(spec, identity, now_us) {
+        Some(error) => Plan::Rejected { spec: Some(spec), error },
+        None => plan,
+    }
+}
+
+/// Charges one command to the tenant's rate limit, and returns the error if the limit is exceeded. Commands that need no
+/// authentication, such as AUTH and HELLO, are never rejected.
+#[inline]
+pub(crate) fn over_quota(
+    spec: &'static CommandSpec,
+    identity: Option<&Identity>,
+    now_us: u64,
+) -> Option<Error> {
+    let exceeded =
+        identity?.tenant_state.admit(now_us).err().filter(|_| !spec.flags.contains(Flag::NoAuth))?;
+    Some(Error::OverQuota(exceeded))
+}
+
+/// Returns true if the proxy may split a command across partitions. These are the multi-key commands that Redis Cluster clients
+/// also split, and the commands on all keys.
+fn fans_out(id: CommandId) -> bool {
+    use CommandId::*;
+    matches!(id, Mget | Mset | Del | Unlink | Exists | Touch)
+        || matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan)
+        || matches!(
+            id,
+            PartitionFlush
+                | PartitionFlushdb
+                | PartitionKeys
+                | PartitionLen
+                | PartitionRandomkey
+                | PartitionScan
+        )
+}
+
+fn is_transaction_control(id: CommandId) -> bool {
+    use CommandId::{Discard, Exec, Multi, PartitionExec, PartitionWatch, Unwatch, Watch};
+    matches!(id, Multi | Exec | Discard | Watch | Unwatch | PartitionExec | PartitionWatch)
+}
+
+/// Returns true if a command name is the first word of a line in an HTTP request. Redis checks for the same two words.
+fn is_http(name: &[u8]) -> bool {
+    name.eq_ignore_ascii_case(b"POST") || name.eq_ignore_ascii_case(b"Host:")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use predis_access::Gate;
+    use predis_access::TenantState;
     use predis_meta::TenantPlacement::{Colocated, Spread};
     use predis_meta::{Ack, Tenant, TenantPlacement, TenantSettings};
     use predis_resp::{Role, commands, find};
@@ -167,7 +203,11 @@ mod tests {
     fn identity(role: Role, placement: TenantPlacement) -> Identity {
         let settings = TenantSettings::unlimited(Ack::Async, "lru");
         let tenant = Tenant { id: TenantId(1), name: "acme".into(), placement, settings, created_at_ms: 1 };
-        Identity::new(Arc::from("somebody"), Arc::new(Gate::new(&tenant, PartitionCount::new(16))), role)
+        Identity::new(
+            Arc::from("somebody"),
+            Arc::new(TenantState::new(&tenant, PartitionCount::new(16))),
+            role,
+        )
     }
 
     fn words(line: &str) -> Vec<Bytes> {
@@ -179,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_find_who_carries_them_out() {
+    fn requests_are_planned_for_a_shard_or_the_node_or_rejected() {
         let Plan::Keys(spec, slot) = planned("mget {a}1 {a}2") else { panic!("a shard's") };
         assert_eq!((spec.id, slot), (CommandId::Mget, key_slot(b"a")));
         let Plan::Node(spec) = planned("client id") else { panic!("the node's") };
@@ -190,16 +230,16 @@ mod tests {
             ("nonsense a", "ERR unknown command 'nonsense', with args beginning with: 'a' "),
             ("cluster nonsense", "ERR unknown subcommand 'nonsense'. Try CLUSTER HELP."),
         ] {
-            let Plan::Refused { error, .. } = planned(line) else { panic!("{line} is refused") };
+            let Plan::Rejected { error, .. } = planned(line) else { panic!("{line} is refused") };
             assert_eq!(error.to_string(), message);
         }
     }
 
     #[test]
-    fn the_proxy_gathers_what_several_nodes_have() {
+    fn the_proxy_fans_out_commands_that_span_partitions() {
         let somebody = identity(Role::ReadWrite, Spread);
         let gathered =
-            |line| matches!(plan(ListenerKind::Proxy, Some(&somebody), &words(line)), Plan::Gathered(_));
+            |line| matches!(plan(ListenerKind::Proxy, Some(&somebody), &words(line)), Plan::FanOut(_));
         for line in ["mget a b", "mset a 1 b 2", "del a b", "dbsize", "scan 0", "flushall", "partition len 1"]
         {
             assert!(gathered(line), "{line}");
@@ -208,11 +248,14 @@ mod tests {
             assert!(!gathered(line), "{line}");
         }
         let reader = identity(Role::ReadOnly, Spread);
-        assert!(matches!(plan(ListenerKind::Proxy, Some(&reader), &words("flushall")), Plan::Refused { .. }));
+        assert!(matches!(
+            plan(ListenerKind::Proxy, Some(&reader), &words("flushall")),
+            Plan::Rejected { .. }
+        ));
     }
 
     #[test]
-    fn keys_kept_together_may_meet_in_any_command() {
+    fn a_colocated_tenant_may_combine_any_keys() {
         let together = identity(Role::Admin, Colocated);
         let Plan::Keys(_, slot) = plan(ListenerKind::Cluster, Some(&together), &words("mget a b")) else {
             panic!("a shard's")
@@ -220,7 +263,7 @@ mod tests {
         assert_eq!(slot, key_slot(b"a"));
     }
 
-    /// A call of every command with as many arguments as it takes, by whoever `identity` is.
+    /// Plans every command, with the least number of arguments that it takes, and passes each plan to `judge`.
     fn every_command(identity: Option<&Identity>, judge: impl Fn(&'static CommandSpec, Plan)) {
         let mut judged = 0;
         for spec in commands().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands)) {
@@ -236,13 +279,15 @@ mod tests {
     }
 
     #[test]
-    fn the_short_way_plans_what_the_long_one_does() {
+    fn the_fast_path_agrees_with_the_general_plan() {
         let mut taken = 0;
         for role in [None, Some(Role::ReadOnly), Some(Role::Admin)] {
             let identity = role.map(|role| identity(role, Spread));
             for (spec, count) in commands().flat_map(|spec| (1..7).map(move |count| (spec, count))) {
                 let args = [spec.name.as_bytes(), b"a", b"1", b"b", b"2", b"c"];
-                let Some((short, slot)) = on_one_key(identity.as_ref(), &args[..count]) else { continue };
+                let Some((short, slot)) = plan_single_key(identity.as_ref(), &args[..count]) else {
+                    continue;
+                };
                 let long = plan(ListenerKind::Cluster, identity.as_ref(), &args[..count]);
                 let is_same = matches!(long, Plan::Keys(long, its) if (long.id, its) == (short.id, slot));
                 assert!(is_same, "{} with {count} words for {role:?}: {long:?}", spec.name);
@@ -253,12 +298,12 @@ mod tests {
     }
 
     #[test]
-    fn nobody_may_do_nothing_but_say_who_it_is_or_leave() {
+    fn an_unauthenticated_client_may_only_authenticate_or_leave() {
         every_command(None, |spec, plan| {
             let may = ["hello", "auth", "quit", "reset"].contains(&spec.name);
             match plan {
                 Plan::Node(_) => assert!(may, "{}", spec.name),
-                Plan::Refused { error: Error::NotAuthenticated, .. } => assert!(!may, "{}", spec.name),
+                Plan::Rejected { error: Error::NotAuthenticated, .. } => assert!(!may, "{}", spec.name),
                 other => panic!("{}: {other:?}", spec.name),
             }
         });
@@ -268,7 +313,7 @@ mod tests {
     fn roles_bound_every_command() {
         for role in [Role::ReadOnly, Role::ReadWrite, Role::Operator, Role::Admin] {
             every_command(Some(&identity(role, Spread)), |spec, plan| {
-                let refused = matches!(plan, Plan::Refused { error: Error::NoPermission { .. }, .. });
+                let refused = matches!(plan, Plan::Rejected { error: Error::NoPermission { .. }, .. });
                 // A container's call became its HELP.
                 let meant =
                     find(format!("{}|help", spec.name).as_bytes()).map_or(spec.role, |help| help.role);

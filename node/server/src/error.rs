@@ -1,6 +1,5 @@
-//! What can be wrong with a request before or beside its execution on a shard, in Redis's words.
-//!
-//! The one place where the front's errors become replies.
+//! The errors that the server itself returns, as opposed to those of commands on keys. Where Redis has the same error, the text
+//! is Redis's.
 
 use crate::transaction::{QUEUED_ARGS, WATCHED_KEYS};
 use predis_access::{OverQuota, WrongPass};
@@ -10,7 +9,7 @@ use predis_router::{CrossSlot, Endpoint, Route, Topology};
 use predis_types::{NodeId, PartitionId, Slot, limits::MAX_BULK_BYTES};
 use std::sync::Arc;
 
-/// Why a request was not carried out. Displays as the whole error line.
+/// Why the server did not execute a request. It displays as the complete RESP error line, including the code.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
@@ -27,7 +26,7 @@ pub(crate) enum Error {
     #[error("NOPERM User {user} has no permissions to run the '{command}' command")]
     NoPermission { user: Arc<str>, command: &'static str },
     #[error("NOPERM User {user} has no permissions to run the '{command}' command on what tenants share")]
-    OtherTenants { user: Arc<str>, command: &'static str },
+    NeedsClusterScope { user: Arc<str>, command: &'static str },
     #[error(transparent)]
     OverQuota(#[from] OverQuota),
     #[error(transparent)]
@@ -52,16 +51,16 @@ pub(crate) enum Error {
     TooManyWatched,
     #[error("EXECABORT Transaction discarded because of previous errors.")]
     ExecAbort,
-    /// Why, in the words of another error.
+    /// A transaction was discarded. The string is the error that caused that.
     #[error("EXECABORT Transaction discarded because of: {0}")]
     Aborted(String),
     #[error("ERR CLIENT TRACKING {0}")]
     Tracking(&'static str),
     #[error("ERR {0}")]
-    Plain(&'static str),
-    /// The rule of rings and look-ups that was broken.
+    Message(&'static str),
+    /// A PREDIS.RING or PREDIS.LOOKUP request is invalid. The string says why.
     #[error("ERR {0}")]
-    Consumer(String),
+    Ring(String),
     #[error("ERR syntax error")]
     Syntax,
     #[error("ERR value is not an integer or out of range")]
@@ -92,9 +91,9 @@ pub(crate) enum Error {
     #[error(transparent)]
     WrongPass(#[from] WrongPass),
     #[error("ERR This instance has cluster support disabled")]
-    NoClusterHere,
+    ClusterDisabled,
     #[error("ERR {0} cannot contain spaces, newlines or special characters.")]
-    BadLabel(&'static str),
+    InvalidLabel(&'static str),
     #[error("ERR Unrecognized option '{0}'")]
     UnknownLabel(String),
     #[error("ERR Unknown client type '{0}'")]
@@ -114,10 +113,10 @@ pub(crate) enum Error {
     #[error("ERR Unknown option or number of arguments for CONFIG SET - '{0}'")]
     UnknownParameter(String),
     #[error("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")]
-    BadParameter { name: &'static str, reason: String },
-    /// The whole line.
+    InvalidParameter { name: &'static str, reason: String },
+    /// An error whose complete line, including the code, is given.
     #[error("{0}")]
-    Line(String),
+    Raw(String),
     #[error(
         "BUSY Redis is busy running a script on this partition. You can only call SCRIPT KILL or FUNCTION KILL."
     )]
@@ -126,14 +125,14 @@ pub(crate) enum Error {
         "ERR Can't execute '{0}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     )]
     SubscriberMode(&'static str),
-    #[error("MASTERDOWN The copy here is older than max-staleness-ms allows, and there is no primary")]
+    #[error("MASTERDOWN This replica lags by more than max-staleness-ms, and the partition has no primary")]
     StaleReplica,
     #[error("NOREPLICAS Not enough good replicas to write.")]
     NoReplicas,
     #[error("{OUT_OF_MEMORY}")]
     OutOfMemory,
-    #[error("ERR '{0}' cannot be carried out here")]
-    NotHere(&'static str),
+    #[error("ERR '{0}' cannot be executed in this context")]
+    Unsupported(&'static str),
 }
 
 impl From<Error> for Reply {
@@ -142,22 +141,29 @@ impl From<Error> for Reply {
     }
 }
 
-/// What a refusal means to a client whose keys are in `slot`, which `partition` holds for it.
-pub(crate) fn refusal(refused: Rejection, slot: Slot, partition: PartitionId, topology: &Topology) -> Error {
-    match refused {
-        Rejection::Moved(node) => moved(node, slot, topology),
-        // The agreed state says whether anybody could have served it.
-        Rejection::ClusterDown => match topology.route_partition(partition) {
-            Route::Unserved { .. } => Error::NotServed,
-            Route::Primary { .. } => Error::ClusterDown,
-        },
-        Rejection::Suppressed | Rejection::Interrupted => Error::Unacknowledged,
-        Rejection::WouldBlock => Error::WouldBlock,
-        Rejection::NoReplicas => Error::NoReplicas,
-        Rejection::Busy => Error::Busy,
-        Rejection::OutOfMemory => Error::OutOfMemory,
-        Rejection::Stale => Error::StaleReplica,
-        Rejection::TryAgain | Rejection::Wait => Error::TryAgain,
+impl Error {
+    /// Returns the error for a command that the engine rejected. The command's keys are in `slot`, which `partition` holds.
+    pub(crate) fn from_rejection(
+        rejection: Rejection,
+        slot: Slot,
+        partition: PartitionId,
+        topology: &Topology,
+    ) -> Error {
+        match rejection {
+            Rejection::Moved(node) => moved(node, slot, topology),
+            // Redis Cluster has separate errors for a slot without a primary and for a node that cannot serve.
+            Rejection::ClusterDown => match topology.route_partition(partition) {
+                Route::Unserved { .. } => Error::NotServed,
+                Route::Primary { .. } => Error::ClusterDown,
+            },
+            Rejection::Suppressed | Rejection::Interrupted => Error::Unacknowledged,
+            Rejection::WouldBlock => Error::WouldBlock,
+            Rejection::NoReplicas => Error::NoReplicas,
+            Rejection::Busy => Error::Busy,
+            Rejection::OutOfMemory => Error::OutOfMemory,
+            Rejection::Stale => Error::StaleReplica,
+            Rejection::TryAgain | Rejection::Wait => Error::TryAgain,
+        }
     }
 }
 

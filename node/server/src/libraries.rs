@@ -16,8 +16,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the sources are too large in total, or if one is not UTF-8 or not a valid library.
-    #[deprecated = "parse_libraries"]
-    pub fn read_libraries<T: AsRef<[u8]>>(
+    pub fn parse_libraries<T: AsRef<[u8]>>(
         &self,
         tenant: TenantId,
         sources: &[T],
@@ -36,8 +35,7 @@ impl Server {
     ///
     /// # Errors
     /// Fails if two libraries or two functions would have the same name.
-    #[deprecated = "plan_library_change"]
-    pub fn change_libraries(
+    pub fn plan_library_change(
         &self,
         (tenant, state): (TenantId, &ClusterState),
         added: &[Library],

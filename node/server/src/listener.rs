@@ -7,9 +7,8 @@ use std::{io, net::SocketAddr, sync::Arc};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Peer {
     /// Nothing is verified: the connection does not use TLS, or the peer presented no certificate.
-    #[deprecated = "Unverified"]
     #[default]
-    Unproven,
+    Unverified,
     /// The peer runs on this machine: it connected through the Unix socket, without TLS.
     Local,
     /// The peer presented a certificate issued by the cluster's CA.
@@ -31,7 +30,7 @@ pub struct Incoming {
 impl Incoming {
     /// Wraps a connection that does not use TLS.
     pub fn plain(stream: BoxedStream, addr: SocketAddr) -> Incoming {
-        Incoming { stream, addr, peer: Peer::Unproven }
+        Incoming { stream, addr, peer: Peer::Unverified }
     }
 }
 

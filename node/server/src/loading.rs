@@ -3,8 +3,8 @@
 //! Commands are rejected with a LOADING error, so that a client tries another node instead of hanging. The exceptions are
 //! the CLUSTER subcommands with which clients discover the topology: they describe a cluster in which no slot is served.
 
-use crate::ACCEPT_PAUSE;
 use crate::listener::{Incoming, Listener, SharedListener};
+use crate::server::ACCEPT_BACKOFF;
 use bytes::{Bytes, BytesMut};
 use predis_raft::BoxedStream;
 use predis_resp::{Limits, Protocol, Reply, RequestDecoder};
@@ -26,8 +26,7 @@ const EMPTY_CLUSTER_INFO: &str = "cluster_state:fail\r\ncluster_slots_assigned:0
 const MAX_CONNECTIONS: usize = 1000;
 
 /// Accepts connections on both RESP listeners and rejects their commands. Dropping the future closes the connections.
-#[deprecated = "reject_all_commands"]
-pub async fn refuse_all(resp: &SharedListener, proxy: Option<&SharedListener>) -> Infallible {
+pub async fn reject_all_commands(resp: &SharedListener, proxy: Option<&SharedListener>) -> Infallible {
     let proxy_loop = async {
         match proxy {
             Some(proxy) => accept_loop(proxy.clone()).await,
@@ -49,7 +48,7 @@ async fn accept_loop(mut listener: SharedListener) -> Infallible {
                 Ok(Incoming { stream, .. }) => {
                     connections.spawn(serve_connection(stream));
                 }
-                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+                Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
             },
             Some(_) = connections.join_next() => {}
         }

@@ -1,7 +1,7 @@
 //! Keyspace notifications: each tenant's `notify-keyspace-events` setting, and the publishing of events.
 
 use crate::channels::Channels;
-use crate::cluster_bus::note;
+use crate::cluster_bus::bus_message;
 use bytes::Bytes;
 use predis_meta::ClusterState;
 use predis_proto::replica::{Note, Topic};
@@ -17,18 +17,17 @@ const LETTERS: &str = "g$lshzxetdnKEm";
 const LETTERS_OF_A: &str = "g$lshzxetd";
 
 /// A value of `notify-keyspace-events`. It holds each letter once, in canonical order, with `A` expanded.
-#[deprecated = "EventClasses"]
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Classes(String);
+pub(crate) struct EventClasses(String);
 
-impl Classes {
+impl EventClasses {
     /// Parses a value of the setting. Returns `None` if it contains an unknown letter.
-    pub(crate) fn parse(text: &str) -> Option<Classes> {
+    pub(crate) fn parse(text: &str) -> Option<EventClasses> {
         let expanded = text.replace('A', LETTERS_OF_A);
         if !expanded.chars().all(|letter| LETTERS.contains(letter)) {
             return None;
         }
-        Some(Classes(LETTERS.chars().filter(|letter| expanded.contains(*letter)).collect()))
+        Some(EventClasses(LETTERS.chars().filter(|letter| expanded.contains(*letter)).collect()))
     }
 
     /// Returns the value as CONFIG GET shows it, with `A` in place of the letters that it stands for.
@@ -42,27 +41,26 @@ impl Classes {
 }
 
 /// Returns the name of the cluster setting that stores a tenant's `notify-keyspace-events`.
-#[deprecated = "setting_name"]
-pub(crate) fn setting(tenant: TenantId) -> String {
+pub(crate) fn setting_name(tenant: TenantId) -> String {
     format!("notify-keyspace-events.{tenant}")
 }
 
 impl Channels {
     /// Loads each tenant's `notify-keyspace-events` from the cluster metadata.
-    #[deprecated = "apply_notification_settings"]
-    pub fn follow(&self, state: &ClusterState) {
+    pub fn apply_notification_settings(&self, state: &ClusterState) {
         let classes_of = |tenant: &TenantId| {
-            let value = state.config().get(&setting(*tenant))?;
-            Some((*tenant, Classes::parse(value)?))
+            let value = state.config().get(&setting_name(*tenant))?;
+            Some((*tenant, EventClasses::parse(value)?))
         };
-        let by_tenant: BTreeMap<TenantId, Classes> = state.tenants().keys().filter_map(classes_of).collect();
+        let by_tenant: BTreeMap<TenantId, EventClasses> =
+            state.tenants().keys().filter_map(classes_of).collect();
         self.has_notifications.store(!by_tenant.is_empty(), Relaxed);
-        self.notified.store(Arc::new(by_tenant));
+        self.notification_classes.store(Arc::new(by_tenant));
     }
 
     /// Publishes the events that the tenant's setting enables, to local subscribers and to other nodes' proxy clients.
     pub(crate) fn publish_keyspace_events(&self, tenant: TenantId, events: &[Event<'_>]) {
-        let by_tenant = self.notified.load();
+        let by_tenant = self.notification_classes.load();
         let is_enabled = |letter: u8| by_tenant.get(&tenant).is_some_and(|classes| classes.contains(letter));
         for event in events.iter().filter(|event| is_enabled(event.class)) {
             let (database, key) = Database::split(event.key);
@@ -75,9 +73,10 @@ impl Channels {
                     continue;
                 }
                 let channel = [format!("__{namespace}@{}__:", database.number()).as_bytes(), suffix].concat();
-                let local = note(tenant, Topic::Publish, &[channel.into(), Bytes::copy_from_slice(payload)]);
+                let local =
+                    bus_message(tenant, Topic::Publish, &[channel.into(), Bytes::copy_from_slice(payload)]);
                 self.deliver(&local);
-                self.relay.tell(&Note { topic: Topic::Notify.into(), ..local });
+                self.bus.broadcast(&Note { topic: Topic::Notify.into(), ..local });
             }
         }
     }

@@ -4,7 +4,7 @@
 //! of the cluster metadata; each node caches them in parsed form. Errors are complete RESP error lines.
 
 use crate::Server;
-use crate::cluster_bus::note;
+use crate::cluster_bus::bus_message;
 use crate::session::Session;
 use bytes::Bytes;
 use predis_engine::{OwnedCommand, Program};
@@ -97,7 +97,7 @@ impl Scripts {
 impl Server {
     /// Returns true if the client's tenant is colocated and a long-running script holds the partition with all its keys.
     pub(crate) fn is_busy_for(&self, session: &Session) -> bool {
-        session.home().is_some_and(|partition| self.context.engine.executor.is_busy(partition))
+        session.colocated_partition().is_some_and(|partition| self.context.engine.executor.is_busy(partition))
     }
 
     /// Runs `work` on one of the tenant's Lua VMs, and then returns the VM to the pool.
@@ -139,7 +139,7 @@ impl Server {
         }
         // An overlong argument is truncated to a length at which it still matches no script.
         let sha = sha.slice(..sha.len().min(SHA_DIGITS + 1));
-        let replies = self.context.channels.relay.ask(&note(tenant, Topic::FindScript, &[sha])).await;
+        let replies = self.context.channels.bus.query(&bus_message(tenant, Topic::FindScript, &[sha])).await;
         let source = replies.iter().find_map(|reply| reply.texts.first())?;
         self.load_script(tenant, source).ok()
     }
@@ -182,8 +182,11 @@ impl Server {
     /// # Errors
     /// Fails if the program is unknown or invalid, if `numkeys` is invalid, or if a read-only command names a program
     /// whose flags allow writes.
-    #[deprecated = "resolve_program"]
-    pub(crate) async fn program(&self, tenant: TenantId, command: &OwnedCommand) -> Result<Program, String> {
+    pub(crate) async fn resolve_program(
+        &self,
+        tenant: TenantId,
+        command: &OwnedCommand,
+    ) -> Result<Program, String> {
         let OwnedCommand { spec, args } = command;
         let from_script = |script: Arc<Script>| Program { flags: script.flags, script, function: None };
         let program = match spec.id {

@@ -8,12 +8,12 @@ mod pending_writes;
 
 use crate::channels::Subscriptions;
 use crate::proxy::{Presented, Upstream};
-use crate::tracking::Mode;
+use crate::tracking::TrackingMode;
 use arc_swap::{ArcSwapOption, Guard};
 use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use pending_writes::PendingWrites;
-use predis_access::{Identity, OverQuota, Seat};
+use predis_access::{ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
 use predis_engine::Caller;
 use predis_resp::{CommandId, Protocol, Reply, Role};
@@ -117,7 +117,7 @@ pub struct Session {
     /// The token and the upstream client with which a proxy connection reaches other nodes.
     proxy_state: Mutex<Presented>,
     /// The permit that counts this connection against its tenant's quota. The lock is held while the identity changes.
-    permit: Mutex<Option<Seat>>,
+    permit: Mutex<Option<ConnectionPermit>>,
     /// When the client last became unauthenticated. Meaningful only while `identity` is `None`.
     unauthenticated_since_us: AtomicU64,
 
@@ -142,7 +142,7 @@ pub struct Session {
 
     // Client-side caching.
     /// The CLIENT TRACKING options. Commands load them only while `tracking_id` is not 0.
-    tracking: ArcSwapOption<Mode>,
+    tracking: ArcSwapOption<TrackingMode>,
     /// The id of the client's entries in the tracking table since it turned tracking on, or 0 while tracking is off.
     tracking_id: AtomicU64,
     /// Whether CLIENT CACHING applies to the next command.
@@ -251,7 +251,7 @@ impl Session {
         self.labels().name = Bytes::new();
         self.set_token(None);
         match anonymous {
-            Some(anonymous) => self.assume(anonymous).inspect_err(|_| self.clear_identity(now_us)),
+            Some(anonymous) => self.authenticate_as(anonymous).inspect_err(|_| self.clear_identity(now_us)),
             None => {
                 self.clear_identity(now_us);
                 Ok(())
@@ -273,9 +273,8 @@ impl Session {
     }
 
     /// Returns the partition that holds all keys of the client's tenant, if the tenant is colocated.
-    #[deprecated = "colocated_partition"]
-    pub(crate) fn home(&self) -> Option<PartitionId> {
-        self.identity().as_ref().and_then(|identity| identity.gate.colocated)
+    pub(crate) fn colocated_partition(&self) -> Option<PartitionId> {
+        self.identity().as_ref().and_then(|identity| identity.tenant_state.colocated)
     }
 
     /// Returns the user's name, which is empty before the client has authenticated.
@@ -287,8 +286,7 @@ impl Session {
     ///
     /// # Errors
     /// Fails if the identity's tenant has reached its connection quota. The client then keeps its previous identity.
-    #[deprecated = "authenticate_as"]
-    pub(crate) fn assume(&self, identity: Arc<Identity>) -> Result<(), OverQuota> {
+    pub(crate) fn authenticate_as(&self, identity: Arc<Identity>) -> Result<(), OverQuota> {
         let mut permit = lock(&self.permit);
         self.set_identity(&mut permit, identity)
     }
@@ -297,33 +295,40 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::authenticate_as`].
-    #[deprecated = "refresh_identity"]
-    pub(crate) fn renew(&self, old: &Arc<Identity>, updated: Arc<Identity>) -> Result<(), OverQuota> {
+    pub(crate) fn refresh_identity(
+        &self,
+        old: &Arc<Identity>,
+        updated: Arc<Identity>,
+    ) -> Result<(), OverQuota> {
         let mut permit = lock(&self.permit);
-        if self.is_still(old) {
+        if self.has_identity(old) {
             self.set_identity(&mut permit, updated)?;
         }
         Ok(())
     }
 
     /// Returns true if `identity` is the client's current identity. The comparison is by pointer.
-    #[deprecated = "has_identity"]
-    pub(crate) fn is_still(&self, identity: &Arc<Identity>) -> bool {
+    pub(crate) fn has_identity(&self, identity: &Arc<Identity>) -> bool {
         self.identity().as_ref().is_some_and(|current| Arc::ptr_eq(current, identity))
     }
 
     /// Returns how long the client has been unauthenticated, in microseconds. Meaningless once it has an identity.
-    #[deprecated = "unauthenticated_for_us"]
-    pub(crate) fn nameless_for_us(&self, now_us: u64) -> u64 {
+    pub(crate) fn unauthenticated_for_us(&self, now_us: u64) -> u64 {
         now_us.saturating_sub(self.unauthenticated_since_us.load(Relaxed))
     }
 
     /// Stores `identity`, after acquiring a connection permit from its tenant unless the client already holds one.
-    fn set_identity(&self, permit: &mut Option<Seat>, identity: Arc<Identity>) -> Result<(), OverQuota> {
-        let has_permit =
-            self.identity().as_ref().is_some_and(|current| Arc::ptr_eq(&current.gate, &identity.gate));
+    fn set_identity(
+        &self,
+        permit: &mut Option<ConnectionPermit>,
+        identity: Arc<Identity>,
+    ) -> Result<(), OverQuota> {
+        let has_permit = self
+            .identity()
+            .as_ref()
+            .is_some_and(|current| Arc::ptr_eq(&current.tenant_state, &identity.tenant_state));
         if !has_permit {
-            *permit = Some(identity.gate.enter()?);
+            *permit = Some(identity.tenant_state.acquire_connection()?);
         }
         self.identity.store(Some(identity));
         Ok(())
@@ -376,10 +381,10 @@ impl Session {
             database: self.database(),
             protocol: self.protocol(),
             role: identity.map_or(Role::Any, |identity| identity.role),
-            is_colocated: identity.is_some_and(|identity| identity.gate.colocated.is_some()),
+            is_colocated: identity.is_some_and(|identity| identity.tenant_state.colocated.is_some()),
             no_touch: self.no_touch.load(Relaxed) | self.is_paused.load(Relaxed),
             tracking_id: self.tracking_id(),
-            tracked_reader: self.tracked(),
+            tracked_reader: self.tracked_reader(),
             may_block: !self.is_shared.load(Relaxed),
         }
     }
@@ -432,15 +437,14 @@ impl Session {
     }
 
     /// Returns the client's type, as used by the TYPE filter of CLIENT LIST and CLIENT KILL.
-    #[deprecated = "client_type"]
-    pub(crate) fn kind(&self) -> &'static str {
+    pub(crate) fn client_type(&self) -> &'static str {
         if self.is_subscriber.load(Relaxed) { "pubsub" } else { "normal" }
     }
 
     // ---- Client-side caching (CLIENT TRACKING) ----
 
     /// Returns the client's tracking options, or `None` if tracking is off.
-    pub(crate) fn tracking(&self) -> Guard<Option<Arc<Mode>>> {
+    pub(crate) fn tracking(&self) -> Guard<Option<Arc<TrackingMode>>> {
         self.tracking.load()
     }
 
@@ -450,13 +454,12 @@ impl Session {
     }
 
     /// Returns the id of the client that receives this client's invalidations: 0 without REDIRECT, -1 if tracking is off.
-    #[deprecated = "tracking_redirect"]
-    pub(crate) fn redirect(&self) -> i64 {
+    pub(crate) fn tracking_redirect(&self) -> i64 {
         self.tracking().as_ref().map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64)
     }
 
     /// Turns tracking on, or changes its options.
-    pub(crate) fn set_tracking(&self, mode: Mode, tracking_id: u64) {
+    pub(crate) fn set_tracking(&self, mode: TrackingMode, tracking_id: u64) {
         self.tracking.store(Some(Arc::new(mode)));
         self.tracking_id.store(tracking_id, Relaxed);
     }
@@ -474,14 +477,12 @@ impl Session {
     }
 
     /// Records CLIENT CACHING: the next command is an exception to the default of OPTIN or OPTOUT mode.
-    #[deprecated = "set_caching_override"]
-    pub(crate) fn set_caching_next(&self) {
+    pub(crate) fn set_caching_override(&self) {
         self.caching_override.store(true, Relaxed);
     }
 
     /// Returns true if CLIENT CACHING applies to the next command.
-    #[deprecated = "has_caching_override"]
-    pub(crate) fn is_caching_next(&self) -> bool {
+    pub(crate) fn has_caching_override(&self) -> bool {
         self.caching_override.load(Relaxed)
     }
 
@@ -493,13 +494,12 @@ impl Session {
     }
 
     /// Returns the client's tracking id if the keys that the current command reads must be added to the tracking table.
-    #[deprecated = "tracked_reader"]
-    pub(crate) fn tracked(&self) -> Option<u64> {
+    pub(crate) fn tracked_reader(&self) -> Option<u64> {
         let tracking_id = self.tracking_id()?;
         let has_override = self.caching_override.load(Relaxed);
         let mode = self.tracking();
         let is_tracked = match mode.as_deref() {
-            Some(Mode { broadcast: None, opt_in, opt_out, .. }) => {
+            Some(TrackingMode { broadcast: None, opt_in, opt_out, .. }) => {
                 if *opt_in {
                     has_override
                 } else {
@@ -524,14 +524,12 @@ impl Session {
     }
 
     /// Queues a line of MONITOR output.
-    #[deprecated = "push_monitor_line"]
-    pub(crate) fn show(&self, line: &Reply) {
+    pub(crate) fn push_monitor_line(&self, line: &Reply) {
         self.push_if(|| true, line, MAX_PUSH_BYTES);
     }
 
     /// Queues a Pub/Sub message, a subscription confirmation or a redirected invalidation.
-    #[deprecated = "push_message"]
-    pub(crate) fn send(&self, message: &Reply) {
+    pub(crate) fn push_message(&self, message: &Reply) {
         self.push_if(|| !self.is_killed(), message, MAX_PUBSUB_BYTES);
     }
 
@@ -564,8 +562,7 @@ impl Session {
     // ---- Writes that WAIT must cover ----
 
     /// Records that the client wrote to these partitions.
-    #[deprecated = "record_writes"]
-    pub(crate) fn note_writes(&self, partitions: impl Iterator<Item = PartitionId>) {
+    pub(crate) fn record_writes(&self, partitions: impl Iterator<Item = PartitionId>) {
         // A batch of reads does not take the lock.
         let mut partitions = partitions.peekable();
         if partitions.peek().is_some() {
@@ -576,14 +573,12 @@ impl Session {
 
     /// Removes and returns the partitions in which the client's writes may not have reached every replica. Each comes with
     /// the position that an earlier WAIT waited for, or with `None` if the client has written to the partition since.
-    #[deprecated = "take_pending_writes"]
-    pub(crate) fn take_written(&self) -> BTreeMap<PartitionId, Option<(Epoch, Sequence)>> {
+    pub(crate) fn take_pending_writes(&self) -> BTreeMap<PartitionId, Option<(Epoch, Sequence)>> {
         std::mem::take(&mut *lock(&self.pending_writes)).partitions()
     }
 
     /// Records for the next WAIT that some replica of `partition` has not reached `position` yet.
-    #[deprecated = "record_unreplicated"]
-    pub(crate) fn note_lacking(&self, partition: PartitionId, position: (Epoch, Sequence)) {
+    pub(crate) fn record_unreplicated(&self, partition: PartitionId, position: (Epoch, Sequence)) {
         lock(&self.pending_writes).add_unreplicated(partition, position);
     }
 
@@ -592,41 +587,35 @@ impl Session {
     // All times are in microseconds of the node's monotonic clock.
 
     /// Counts one command from the client.
-    #[deprecated = "record_command"]
-    pub(crate) fn note_command(&self, id: CommandId) {
-        self.note_commands(id, 1);
+    pub(crate) fn record_command(&self, id: CommandId) {
+        self.record_commands(id, 1);
     }
 
     /// Counts `count` commands from the client, the last of which was `last`.
-    #[deprecated = "record_commands"]
-    pub(crate) fn note_commands(&self, last: CommandId, count: u64) {
+    pub(crate) fn record_commands(&self, last: CommandId, count: u64) {
         self.last_command.store(last as u64, Relaxed);
         self.commands.fetch_add(count, Relaxed);
     }
 
     /// Sets the number of commands that are queued for EXEC. `None` means that the client is not in a transaction.
-    #[deprecated = "set_queued_count"]
-    pub(crate) fn note_queued(&self, count: Option<usize>) {
+    pub(crate) fn set_queued_count(&self, count: Option<usize>) {
         self.queued_plus_one.store(count.map_or(0, |count| count as u64 + 1), Relaxed);
     }
 
     /// Counts bytes received from the client, and restarts the idle timer.
-    #[deprecated = "record_bytes_read"]
-    pub(crate) fn note_read(&self, bytes: usize, now_us: u64) {
+    pub(crate) fn record_bytes_read(&self, bytes: usize, now_us: u64) {
         self.net_in.fetch_add(bytes as u64, Relaxed);
         self.last_active_us.store(now_us, Relaxed);
     }
 
     /// Counts bytes sent to the client.
-    #[deprecated = "record_bytes_written"]
-    pub(crate) fn note_written(&self, bytes: usize) {
+    pub(crate) fn record_bytes_written(&self, bytes: usize) {
         self.net_out.fetch_add(bytes as u64, Relaxed);
     }
 
     /// Suspends the idle timer while the client waits for a reply, however long that takes.
     /// [`Session::record_bytes_read`] restarts the timer.
-    #[deprecated = "suspend_idle_timer"]
-    pub(crate) fn note_waiting(&self) {
+    pub(crate) fn suspend_idle_timer(&self) {
         self.last_active_us.store(u64::MAX, Relaxed);
     }
 
@@ -636,8 +625,7 @@ impl Session {
     }
 
     /// Starts or restarts the stall timer. Call it before waiting for the client in the middle of a request or a reply.
-    #[deprecated = "start_stall_timer"]
-    pub(crate) fn stall(&self, now_us: u64) {
+    pub(crate) fn start_stall_timer(&self, now_us: u64) {
         self.stalled_since_us.store(now_us.max(1), Relaxed);
     }
 
@@ -706,8 +694,7 @@ impl Session {
     }
 
     /// Asks the connection to finish its current commands and then close, because the node is shutting down.
-    #[deprecated = "request_stop"]
-    pub(crate) fn stop(&self) {
+    pub(crate) fn request_stop(&self) {
         self.stopping.store(true, Release);
         self.waker.wake();
     }
@@ -724,8 +711,7 @@ impl Session {
     }
 
     /// Resolves when the node begins to shut down.
-    #[deprecated = "wait_for_stop"]
-    pub(crate) async fn stops(&self) {
+    pub(crate) async fn wait_for_stop(&self) {
         let poll_stopping = |cx: &mut Context<'_>| {
             self.waker.register(cx.waker());
             if self.is_stopping() { Poll::Ready(()) } else { Poll::Pending }
@@ -766,7 +752,7 @@ mod tests {
 
     fn client_info(session: &Session, now_us: u64) -> String {
         let mut out = Vec::new();
-        session.describe(now_us, &mut out);
+        session.write_client_info(now_us, &mut out);
         String::from_utf8(out).unwrap()
     }
 
@@ -778,8 +764,8 @@ mod tests {
         session.set_protocol(Protocol::Resp3);
         session.set_readonly(true);
         session.set_no_evict(true);
-        session.note_command(CommandId::ClientInfo);
-        session.note_read(10, 3_000_000);
+        session.record_command(CommandId::ClientInfo);
+        session.record_bytes_read(10, 3_000_000);
         let line = client_info(&session, 5_500_000);
         for part in [
             "id=7 addr=127.0.0.1:50000 laddr=127.0.0.1:6379 ",
@@ -808,7 +794,7 @@ mod tests {
             async move { next_signal(&session).await }
         });
         tokio::task::yield_now().await;
-        session.stop();
+        session.request_stop();
         assert_eq!(waiting.await.unwrap(), Signal::Stop);
         session.kill();
         assert_eq!(next_signal(&session).await, Signal::Killed);

@@ -116,8 +116,7 @@ impl Stripe {
     }
 
     /// Counts `calls` executions of a command that took `nanos` nanoseconds each.
-    #[deprecated = "record_calls"]
-    pub(crate) fn executed(&self, id: CommandId, calls: u64, nanos: u64) {
+    pub(crate) fn record_calls(&self, id: CommandId, calls: u64, nanos: u64) {
         let counters = &self.commands[id as usize];
         counters.nanos.fetch_add(nanos * calls, Relaxed);
         counters.latency.add(nanos, calls);
@@ -126,22 +125,19 @@ impl Stripe {
 
     /// Counts an execution that failed, and the error code of `message`. Pass `None` if the error is counted elsewhere, as
     /// it is for a command that a script called.
-    #[deprecated = "record_failure"]
-    pub(crate) fn failed(&self, id: CommandId, message: Option<&str>) {
+    pub(crate) fn record_failure(&self, id: CommandId, message: Option<&str>) {
         self.commands[id as usize].failed.fetch_add(1, Relaxed);
-        message.inspect(|message| self.error(message));
+        message.inspect(|message| self.record_error(message));
     }
 
     /// Counts a command that was rejected without being executed, and the error code of `message` if there is one.
-    #[deprecated = "record_rejection"]
-    pub(crate) fn rejected(&self, id: CommandId, message: Option<&str>) {
+    pub(crate) fn record_rejection(&self, id: CommandId, message: Option<&str>) {
         self.commands[id as usize].rejected.fetch_add(1, Relaxed);
-        message.inspect(|message| self.error(message));
+        message.inspect(|message| self.record_error(message));
     }
 
     /// Counts an error under its code, which is its first word, without attributing it to a command.
-    #[deprecated = "record_error"]
-    pub(crate) fn error(&self, message: &str) {
+    pub(crate) fn record_error(&self, message: &str) {
         let code = message.split(' ').next().unwrap_or_default();
         let index = ERROR_CODES.iter().position(|known| *known == code).unwrap_or(OTHER_INDEX);
         self.errors[index].fetch_add(1, Relaxed);
@@ -207,14 +203,12 @@ impl Stats {
     }
 
     /// Counts a connection that was rejected because of a connection limit.
-    #[deprecated = "count_rejected_connection"]
-    pub(crate) fn count_refusal(&self) {
+    pub(crate) fn count_rejected_connection(&self) {
         self.rejected_connections.fetch_add(1, Relaxed);
     }
 
     /// Counts a client that was disconnected for exceeding the query buffer limit.
-    #[deprecated = "count_query_buffer_disconnection"]
-    pub(crate) fn count_cut_off(&self) {
+    pub(crate) fn count_query_buffer_disconnection(&self) {
         self.query_buffer_disconnections.fetch_add(1, Relaxed);
     }
 
@@ -289,14 +283,12 @@ impl Stats {
     }
 
     /// Returns the number of connections that were rejected because of a connection limit.
-    #[deprecated = "connections_rejected"]
-    pub fn connections_refused(&self) -> u64 {
+    pub fn connections_rejected(&self) -> u64 {
         self.rejected_connections.load(Relaxed)
     }
 
     /// Returns the number of clients that were disconnected for sending too much without reading their replies.
-    #[deprecated = "query_buffer_disconnections"]
-    pub fn clients_cut_off(&self) -> u64 {
+    pub fn query_buffer_disconnections(&self) -> u64 {
         self.query_buffer_disconnections.load(Relaxed)
     }
 
@@ -363,10 +355,10 @@ mod tests {
     fn stripes_are_summed() {
         let stats = Stats::default();
         for client_id in 0..100 {
-            stats.stripe(client_id).executed(CommandId::Get, 2, 1_500);
-            stats.stripe(client_id).failed(CommandId::Get, Some("WRONGTYPE Operation"));
-            stats.stripe(client_id).rejected(CommandId::Set, Some("MOVED 1 a:1"));
-            stats.stripe(client_id).error("STRANGE thing");
+            stats.stripe(client_id).record_calls(CommandId::Get, 2, 1_500);
+            stats.stripe(client_id).record_failure(CommandId::Get, Some("WRONGTYPE Operation"));
+            stats.stripe(client_id).record_rejection(CommandId::Set, Some("MOVED 1 a:1"));
+            stats.stripe(client_id).record_error("STRANGE thing");
         }
         let get = stats.command(CommandId::Get);
         assert_eq!(get, CommandTotals { calls: 200, usec: 300, failed: 100, rejected: 0 });

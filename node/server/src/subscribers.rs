@@ -1,6 +1,6 @@
 //! Connects the engine to the clients that observe it: tracking clients and Pub/Sub subscribers.
 
-use crate::cluster_bus::note;
+use crate::cluster_bus::bus_message;
 use crate::{channels::Channels, tracking::Tracking};
 use bytes::Bytes;
 use predis_engine::EffectSink;
@@ -22,16 +22,10 @@ impl Subscribers {
     }
 }
 
-/// Equivalent to [`Subscribers::new`], for callers that still use the tuple syntax.
-#[allow(non_snake_case)]
-pub fn Subscribers(tracking: Arc<Tracking>, channels: Arc<Channels>) -> Subscribers {
-    Subscribers::new(tracking, channels)
-}
-
 impl EffectSink for Subscribers {
     fn listens(&self) -> bool {
         self.tracking.client_count() > 0
-            || self.tracking.abroad.has_prefixes()
+            || self.tracking.remote.has_prefixes()
             || self.channels.has_notifications.load(Relaxed)
     }
 
@@ -44,8 +38,8 @@ impl EffectSink for Subscribers {
         writer: Option<u64>,
     ) {
         self.tracking.on_effects(partition, tenant, effects, writer);
-        if let Some(invalidation) = self.tracking.abroad.invalidation_for(tenant, effects) {
-            self.channels.relay.tell(&invalidation);
+        if let Some(invalidation) = self.tracking.remote.invalidation_for(tenant, effects) {
+            self.channels.bus.broadcast(&invalidation);
         }
     }
 
@@ -59,13 +53,13 @@ impl EffectSink for Subscribers {
 
     fn gone(&self, partition: PartitionId) {
         self.tracking.on_shard_dropped(partition);
-        for invalidation in self.tracking.abroad.full_invalidations() {
-            self.channels.relay.tell(&invalidation);
+        for invalidation in self.tracking.remote.full_invalidations() {
+            self.channels.bus.broadcast(&invalidation);
         }
     }
 
     fn is_notified(&self, tenant: TenantId) -> bool {
-        self.channels.notified.load().contains_key(&tenant)
+        self.channels.notification_classes.load().contains_key(&tenant)
     }
 
     fn events(&self, tenant: TenantId, events: &[Event<'_>]) {
@@ -74,8 +68,8 @@ impl EffectSink for Subscribers {
 
     fn publish(&self, tenant: TenantId, is_sharded: bool, channel: &[u8], payload: &[u8]) -> u64 {
         let args = [channel, payload].map(Bytes::copy_from_slice);
-        let message = Note { is_sharded, ..note(tenant, Topic::Publish, &args) };
-        self.channels.relay.tell(&message);
+        let message = Note { is_sharded, ..bus_message(tenant, Topic::Publish, &args) };
+        self.channels.bus.broadcast(&message);
         self.channels.deliver(&message)
     }
 }

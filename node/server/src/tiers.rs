@@ -1,11 +1,10 @@
 //! Statistics on the memory tiers (device and host) and on local consumers. INFO and the metrics page both use them.
 
-use crate::{LOOKUP_SOURCES, Server};
+use crate::{Server, server::LOOKUP_SOURCES};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// One metric with at most one label, and its current samples.
-#[deprecated = "MetricFamily"]
-pub struct Family {
+pub struct MetricFamily {
     /// The metric's name, without the `predis_` prefix.
     pub name: &'static str,
     /// The metric's help text.
@@ -16,16 +15,21 @@ pub struct Family {
     pub samples: Vec<(&'static str, f64)>,
 }
 
-fn unlabeled(name: &'static str, help: &'static str, value: u64) -> Family {
-    Family { name, help, label: "", samples: vec![("", value as f64)] }
+fn unlabeled(name: &'static str, help: &'static str, value: u64) -> MetricFamily {
+    MetricFamily { name, help, label: "", samples: vec![("", value as f64)] }
 }
 
-fn by_tier(name: &'static str, help: &'static str, device: u64, host: u64) -> Family {
-    Family { name, help, label: "tier", samples: vec![("device", device as f64), ("host", host as f64)] }
+fn by_tier(name: &'static str, help: &'static str, device: u64, host: u64) -> MetricFamily {
+    MetricFamily {
+        name,
+        help,
+        label: "tier",
+        samples: vec![("device", device as f64), ("host", host as f64)],
+    }
 }
 
 /// Returns all tier and consumer metrics except the histograms. Tier metrics are omitted if the node has no device.
-pub fn families(server: &Server) -> Vec<Family> {
+pub fn families(server: &Server) -> Vec<MetricFamily> {
     let engine = &server.context.engine;
     let samples = LOOKUP_SOURCES
         .into_iter()
@@ -37,7 +41,7 @@ pub fn families(server: &Server) -> Vec<Family> {
             "Bytes allocated to the shared-memory rings of local consumers.",
             server.context.rings.used_bytes(),
         ),
-        Family {
+        MetricFamily {
             name: "lookup_keys_total",
             help: "Keys requested in lookups, by the source that served them.",
             label: "source",
@@ -96,7 +100,7 @@ pub fn families(server: &Server) -> Vec<Family> {
     if let Some(usage) = counts.usage {
         let samples = vec![("", f64::from(usage.utilization_percent) / 100.0)];
         families.extend([
-            Family {
+            MetricFamily {
                 name: "gpu_utilization_ratio",
                 help: "GPU utilization by all processes, from 0 to 1.",
                 label: "",

@@ -8,8 +8,7 @@ use predis_router::{Endpoint, NodeInfo, Owner, Topology};
 use predis_types::NodeId;
 
 /// Builds the topology for one version of the cluster metadata. Returns `None` before the cluster is bootstrapped.
-#[deprecated = "from_metadata"]
-pub fn of(published: &Published) -> Option<Topology> {
+pub fn from_metadata(published: &Published) -> Option<Topology> {
     let state: &ClusterState = &published.state;
     let cluster = state.cluster()?;
     Some(Topology {

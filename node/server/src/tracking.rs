@@ -33,9 +33,8 @@ const MAX_KEY_BYTES: usize = 64 * 1024 * 1024;
 const PRUNE_THRESHOLD: usize = 16;
 
 /// The options of CLIENT TRACKING ON.
-#[deprecated = "TrackingMode"]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mode {
+pub(crate) struct TrackingMode {
     /// BCAST: the client is notified of all keys with one of these prefixes, whether or not it has read them.
     pub(crate) broadcast: Option<Vec<Bytes>>,
     /// OPTIN: only a read that directly follows CLIENT CACHING YES is tracked.
@@ -62,8 +61,7 @@ pub struct Tracking {
     update_lock: Mutex<()>,
     max_keys: AtomicUsize,
     /// The BCAST state that involves other nodes.
-    #[deprecated = "remote"]
-    pub(crate) abroad: RemoteTracking,
+    pub(crate) remote: RemoteTracking,
 }
 
 impl Tracking {
@@ -76,15 +74,19 @@ impl Tracking {
             last_id: AtomicU64::new(0),
             update_lock: Mutex::default(),
             max_keys: DEFAULT_MAX_KEYS.into(),
-            abroad: RemoteTracking::default(),
+            remote: RemoteTracking::default(),
         })
     }
 
     // ---- Clients ----
 
     /// Turns tracking on for a client, or changes its options. `redirect_target` is the session that `mode.redirect` names.
-    #[deprecated = "enable"]
-    pub(crate) fn enter(&self, session: &Arc<Session>, mode: Mode, redirect_target: Option<Arc<Session>>) {
+    pub(crate) fn enable(
+        &self,
+        session: &Arc<Session>,
+        mode: TrackingMode,
+        redirect_target: Option<Arc<Session>>,
+    ) {
         let id = session.tracking_id().unwrap_or_else(|| self.last_id.fetch_add(1, Relaxed) + 1);
         let client = TrackingClient {
             session: session.clone(),
@@ -97,8 +99,7 @@ impl Tracking {
     }
 
     /// Turns tracking off for a client, if it is on.
-    #[deprecated = "disable"]
-    pub(crate) fn leave(&self, session: &Session) {
+    pub(crate) fn disable(&self, session: &Session) {
         if let Some(id) = session.tracking_id() {
             session.end_tracking();
             self.update_clients(|clients| clients.remove(&id));
@@ -123,8 +124,7 @@ impl Tracking {
     }
 
     /// Returns true if the client redirects its invalidations to a connection that can no longer receive them.
-    #[deprecated = "has_broken_redirect"]
-    pub(crate) fn is_broken(&self, session: &Session) -> bool {
+    pub(crate) fn has_broken_redirect(&self, session: &Session) -> bool {
         let clients = self.clients.load();
         session
             .tracking_id()
@@ -133,8 +133,7 @@ impl Tracking {
     }
 
     /// Sends each client an invalidation of its keys. The map is keyed by tracking id.
-    #[deprecated = "invalidate"]
-    pub(crate) fn tell(&self, keys_by_client: BTreeMap<u64, Vec<Bytes>>) {
+    pub(crate) fn invalidate(&self, keys_by_client: BTreeMap<u64, Vec<Bytes>>) {
         let clients = self.clients.load();
         for (id, keys) in keys_by_client {
             if let Some(client) = clients.get(&id) {
@@ -193,7 +192,7 @@ impl Tracking {
         let no_loop_writer =
             writer.filter(|id| self.clients.load().get(id).is_some_and(|client| client.mode.no_loop));
         keys_by_client.retain(|id, _| Some(*id) != no_loop_writer);
-        self.tell(keys_by_client);
+        self.invalidate(keys_by_client);
         self.broadcast(tenant, &broadcast::changed_keys(effects), |id, _| Some(id) != no_loop_writer);
     }
 
@@ -215,7 +214,7 @@ impl Tracking {
                 keys_by_client.entry(id).or_default().push(key.clone());
             }
         }
-        self.tell(keys_by_client);
+        self.invalidate(keys_by_client);
         // The keys that BCAST clients cache are unknown, so their whole caches are invalidated.
         for (id, client) in self.clients.load().iter().filter(|(_, client)| client.mode.broadcast.is_some()) {
             client.invalidate(*id, None);
@@ -225,14 +224,12 @@ impl Tracking {
     // ---- Limits and statistics ----
 
     /// Returns the limit on the number of tracked keys. 0 means that only their total length is limited.
-    #[deprecated = "max_keys"]
-    pub(crate) fn most_keys(&self) -> usize {
+    pub(crate) fn max_keys(&self) -> usize {
         self.max_keys.load(Relaxed)
     }
 
     /// Sets the limit on the number of tracked keys, and evicts and invalidates the keys beyond it.
-    #[deprecated = "set_max_keys"]
-    pub(crate) fn set_most_keys(&self, max_keys: usize) {
+    pub(crate) fn set_max_keys(&self, max_keys: usize) {
         self.max_keys.store(max_keys, Relaxed);
         for table in &self.tables {
             self.evict_over_limit(&mut lock(table), None);
@@ -257,14 +254,14 @@ impl Tracking {
     /// tenant's keys are evicted, so that one tenant's reads cannot invalidate the caches of another.
     fn evict_over_limit(&self, table: &mut TrackingTable, tenant: Option<TenantId>) {
         let share = |limit: usize| if limit == 0 { usize::MAX } else { (limit / self.tables.len()).max(1) };
-        while table.readers.len() > share(self.most_keys()) || table.key_bytes > share(MAX_KEY_BYTES) {
+        while table.readers.len() > share(self.max_keys()) || table.key_bytes > share(MAX_KEY_BYTES) {
             let start = (tenant.unwrap_or_default(), Bytes::new());
             let first = table.readers.range(start..).next().map(|(tenant_key, _)| tenant_key.clone());
             let Some(victim) = first.filter(|(owner, _)| tenant.is_none_or(|tenant| *owner == tenant)) else {
                 return;
             };
             let (_, key) = &victim;
-            self.tell(table.remove(&victim).into_iter().map(|id| (id, vec![key.clone()])).collect());
+            self.invalidate(table.remove(&victim).into_iter().map(|id| (id, vec![key.clone()])).collect());
         }
     }
 
@@ -312,7 +309,7 @@ struct TrackingClient {
     session: Arc<Session>,
     /// The tenant whose keys the client reads. Tracking ends when the client authenticates as another tenant.
     tenant: TenantId,
-    mode: Mode,
+    mode: TrackingMode,
     /// The connection that receives the invalidations instead (REDIRECT).
     redirect_target: Option<Weak<Session>>,
 }
@@ -341,9 +338,11 @@ impl TrackingClient {
                 let target_id = Reply::Integer(self.mode.redirect.unwrap_or(0) as i64);
                 self.session.push_tracking_message(tracking_id, &push(&["tracking-redir-broken"], target_id));
             }
-            Some(target) if target.protocol() == Protocol::Resp3 => target.send(&push(&["invalidate"], keys)),
+            Some(target) if target.protocol() == Protocol::Resp3 => {
+                target.push_message(&push(&["invalidate"], keys))
+            }
             Some(target) if target.is_in_subscriber_mode() => {
-                target.send(&push(&["message", "__redis__:invalidate"], keys));
+                target.push_message(&push(&["message", "__redis__:invalidate"], keys));
             }
             // A RESP2 target that is not subscribed would mistake the message for a reply.
             Some(_) => {}

@@ -7,12 +7,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::watch;
 
 /// The default of [`Tunables::query_buffer_bytes`], which is the same as in Redis.
-#[deprecated = "DEFAULT_QUERY_BUFFER_BYTES"]
-pub const QUERY_BUFFER_BYTES: usize = 1 << 30;
+pub const DEFAULT_QUERY_BUFFER_BYTES: usize = 1 << 30;
 
 /// The smallest allowed value of [`Tunables::query_buffer_bytes`].
-#[deprecated = "MIN_QUERY_BUFFER_BYTES"]
-pub const LEAST_QUERY_BUFFER_BYTES: usize = 1 << 20;
+pub const MIN_QUERY_BUFFER_BYTES: usize = 1 << 20;
 
 /// The current values of the node's run-time settings.
 pub struct Tunables {
@@ -27,23 +25,20 @@ pub struct Tunables {
 /// Redis's settings for the slow log and the latency monitor.
 pub(crate) struct SlowLogSettings {
     /// `slowlog-log-slower-than`, in microseconds. A negative value disables the slow log.
-    #[deprecated = "slowlog_threshold_us"]
-    pub(crate) log_us: AtomicI64,
+    pub(crate) slowlog_threshold_us: AtomicI64,
     /// `slowlog-max-len`: the number of entries that the slow log keeps.
-    #[deprecated = "slowlog_max_len"]
-    pub(crate) log_len: AtomicI64,
+    pub(crate) slowlog_max_len: AtomicI64,
     /// `latency-monitor-threshold`, in milliseconds. 0 disables the latency monitor.
-    #[deprecated = "latency_threshold_ms"]
-    pub(crate) spike_ms: AtomicI64,
+    pub(crate) latency_threshold_ms: AtomicI64,
 }
 
 impl SlowLogSettings {
     /// Returns a duration in microseconds below which a command reaches neither threshold.
-    #[deprecated = "min_threshold_us"]
     #[inline]
-    pub(crate) fn least_us(&self) -> u64 {
+    pub(crate) fn min_threshold_us(&self) -> u64 {
         // A disabled threshold is negative here, so the cast turns it into a duration that is never reached.
-        (self.log_us.load(Relaxed) as u64).min((self.spike_ms.load(Relaxed) * 1000 - 1) as u64)
+        (self.slowlog_threshold_us.load(Relaxed) as u64)
+            .min((self.latency_threshold_ms.load(Relaxed) * 1000 - 1) as u64)
     }
 }
 
@@ -52,10 +47,14 @@ impl Tunables {
     pub fn new(memory_bytes: Option<u64>, max_clients: usize, timeout_s: u64) -> Tunables {
         Tunables {
             memory_bytes: watch::Sender::new(memory_bytes),
-            slow: SlowLogSettings { log_us: 10_000.into(), log_len: 128.into(), spike_ms: 0.into() },
+            slow: SlowLogSettings {
+                slowlog_threshold_us: 10_000.into(),
+                slowlog_max_len: 128.into(),
+                latency_threshold_ms: 0.into(),
+            },
             max_clients: AtomicUsize::new(max_clients),
             timeout_s: AtomicU64::new(timeout_s),
-            query_buffer_bytes: AtomicUsize::new(QUERY_BUFFER_BYTES),
+            query_buffer_bytes: AtomicUsize::new(DEFAULT_QUERY_BUFFER_BYTES),
         }
     }
 

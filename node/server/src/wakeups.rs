@@ -36,8 +36,7 @@ thread_local! {
 }
 
 /// Records that the current thread has read from a client's socket.
-#[deprecated = "record_read"]
-pub(crate) fn note_read(client_id: u64, now_us: u64) {
+pub(crate) fn record_read(client_id: u64, now_us: u64) {
     let mut load = LOAD.get();
     let elapsed_us = now_us.wrapping_sub(load.window_start_us);
     if elapsed_us >= WINDOW_US {
@@ -55,8 +54,7 @@ pub(crate) fn note_read(client_id: u64, now_us: u64) {
 
 /// Returns true if the current thread should sleep briefly to let requests accumulate. Call it once each time the thread
 /// is about to park, because it resets the count of reads since the last park.
-#[deprecated = "should_coalesce_wakeups"]
-pub fn expects_company() -> bool {
+pub fn should_coalesce_wakeups() -> bool {
     let load = LOAD.replace(Load { reads_since_park: 0, ..LOAD.get() });
     load.was_busy && (1..ENOUGH_READS_PER_WAKEUP).contains(&load.reads_since_park)
 }
@@ -68,11 +66,11 @@ mod tests {
     #[test]
     fn wakeups_are_coalesced_only_for_frequent_reads_from_many_connections() {
         for (connections, interval_us, expected) in [(50, 5, true), (2, 5, false), (50, 20, false)] {
-            (0..2_000).for_each(|read| note_read(read % connections, read * interval_us));
-            assert!(!expects_company(), "the thread has handled enough reads since it last parked");
-            note_read(0, 2_000 * interval_us);
-            let first = expects_company();
-            let second = expects_company();
+            (0..2_000).for_each(|read| record_read(read % connections, read * interval_us));
+            assert!(!should_coalesce_wakeups(), "the thread has handled enough reads since it last parked");
+            record_read(0, 2_000 * interval_us);
+            let first = should_coalesce_wakeups();
+            let second = should_coalesce_wakeups();
             assert_eq!([first, second], [expected, false]);
         }
     }

@@ -25,6 +25,7 @@ use crate::request::Request;
 use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
 use crate::store::Store;
+use crate::table;
 use crate::tier::Tier;
 use crate::time::PartitionTime;
 use crate::tuning::Tuning;
@@ -141,12 +142,12 @@ impl Shard {
     /// Whether a command is one that [`Shard::execute`] carries out; all others concern the node or many partitions.
     #[inline]
     pub fn executes(command: CommandId) -> bool {
-        execute::is_on_keys(command)
+        table::lookup(command).is_some()
     }
 
     /// Whether a command may take some ten milliseconds.
     pub fn takes_long(command: CommandId) -> bool {
-        execute::takes_long(command)
+        command == CommandId::Lcs
     }
 
     /// Runs `work` on the tenant's keyspace, which is made on first use, at the partition's time; then publishes the
@@ -232,7 +233,7 @@ impl Shard {
         effects: &mut dyn Journal,
         out: &mut Out<'_>,
     ) {
-        self.with(cx, effects, |store| execute::answer(store, request, out));
+        self.with(cx, effects, |store| execute::encode_reply(store, request, out));
     }
 
     /// Where the record lies that most likely is that of the key with this hash.

@@ -1,7 +1,7 @@
 //! Keeps the shards' budget what the node's tunables say, and leaves room for copies on nodes that have less.
 
 use crate::state::NodeState;
-use predis_server::cadence::beat;
+use predis_server::cadence::next_tick;
 use std::{sync::Arc, time::Duration};
 
 /// How often it is looked how full replicas are: rarely enough for their answers to show the last change.
@@ -12,16 +12,16 @@ pub async fn budget(serving: Arc<NodeState>) -> String {
     let mut wanted = serving.tunables.watch_memory_bytes();
     loop {
         let bytes = *wanted.borrow_and_update();
-        if serving.engine.memory.bytes() != bytes {
-            serving.engine.memory.set_bytes(bytes);
+        if serving.engine.memory.limit_bytes() != bytes {
+            serving.engine.memory.set_limit_bytes(bytes);
         }
         tokio::select! {
             biased;
             changed = wanted.changed() => if changed.is_err() {
                 return "the node's runtime settings were dropped".to_owned();
             },
-            () = beat(&*serving.clock, LOOK) => {
-                serving.engine.memory.leave_room();
+            () = next_tick(&*serving.clock, LOOK) => {
+                serving.engine.memory.adjust_primary_caps();
                 serving.engine.replication.trim_backlogs(bytes);
             }
         }

@@ -6,7 +6,7 @@
 use super::hand_over::carry_out;
 use crate::durations;
 use crate::state::NodeState;
-use predis_server::cadence::beat;
+use predis_server::cadence::next_tick;
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -41,11 +41,11 @@ pub async fn watch_busy(serving: Arc<NodeState>) -> String {
         }
         carry_out(
             &serving,
-            overdue.iter().flat_map(|(id, _)| serving.engine.replicas.abandon(*id)).collect(),
+            overdue.iter().flat_map(|(id, _)| serving.engine.replicas.fail_over_busy(*id)).collect(),
         )
         .await;
         logged = overdue.into_iter().collect();
-        beat(&*serving.clock, SCAN).await;
+        next_tick(&*serving.clock, SCAN).await;
     }
 }
 

@@ -94,7 +94,7 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
         let models = serving.library.of_tenant(&published.state, tenant.id);
         serving.engine.memory.set_models(tenant.id, models);
     }
-    serving.channels.follow(&published.state);
+    serving.channels.apply_notification_settings(&published.state);
     serving.library.keep(&published.state);
     for tenant in serving.engine.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {
@@ -108,7 +108,7 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     serving.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
     serving.engine.executor.set_metadata_version(published.state.level());
     let copy_rate = published.state.config().get(COPY_RATE);
-    serving.engine.replication.set_copy_rate(copy_rate.and_then(|text| parse_size(text).ok()));
+    serving.engine.replication.set_full_sync_rate(copy_rate.and_then(|text| parse_size(text).ok()));
     // Shards first: a request that sees the new topology finds its shard.
     let state = &published.state;
     // What members and settings have to do with it concerns all partitions.
@@ -121,7 +121,7 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     let home = regions::home(state);
     let owners = partitions.map(|(id, p)| (id, ownership(p), members(state, p, home)));
     serving.engine.replicas.update(published.index, owners);
-    if let Some(topology) = topology::of(published) {
+    if let Some(topology) = topology::from_metadata(published) {
         serving.set_topology(topology);
     }
 }

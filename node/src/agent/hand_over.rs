@@ -6,11 +6,11 @@
 use super::follow::min_in_sync;
 use crate::state::NodeState;
 use crate::supervisor::Move;
-use predis_engine::HandOverAction;
+use predis_engine::SwitchoverAction;
 use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND};
 use predis_raft::ProposeError;
 use predis_replica::{Ask, AskOutcome};
-use predis_server::cadence::beat;
+use predis_server::cadence::next_tick;
 use predis_types::{NodeId, Replica};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
@@ -25,32 +25,32 @@ pub async fn give_away(serving: Arc<NodeState>, mut wanted: mpsc::UnboundedRecei
             biased;
             moves = wanted.recv() => {
                 let Some(moves) = moves else { return "the lease agent stopped".to_owned() };
-                let begin = |wanted: Move| serving.engine.replicas.begin_hand_over(wanted.partition, wanted.to);
+                let begin = |wanted: Move| serving.engine.replicas.begin_switchover(wanted.partition, wanted.to);
                 moves.into_iter().flat_map(begin).collect()
             }
-            () = serving.engine.replicas.hand_over_drained() => serving.engine.replicas.poll_hand_overs(),
-            () = beat(&*serving.clock, POLL) => serving.engine.replicas.poll_hand_overs(),
+            () = serving.engine.replicas.switchover_drained() => serving.engine.replicas.poll_switchovers(),
+            () = next_tick(&*serving.clock, POLL) => serving.engine.replicas.poll_switchovers(),
         };
         carry_out(&serving, actions).await;
     }
 }
 
 /// Proposes what is asked for, as much as may be in one command, until nothing more is asked.
-pub async fn carry_out(serving: &NodeState, mut actions: Vec<HandOverAction>) {
+pub async fn carry_out(serving: &NodeState, mut actions: Vec<SwitchoverAction>) {
     while !actions.is_empty() {
         let rest = actions.split_off(actions.len().min(CHANGES_PER_COMMAND));
-        let asked: Vec<(HandOverAction, Option<PlacementChange>)> =
-            actions.into_iter().map(|action| (action, change(serving, &action.ask))).collect();
+        let asked: Vec<(SwitchoverAction, Option<PlacementChange>)> =
+            actions.into_iter().map(|action| (action, change(serving, &action.proposal))).collect();
         let changes: Vec<PlacementChange> = asked.iter().filter_map(|(_, change)| change.clone()).collect();
         let proposed = if changes.is_empty() { AskOutcome::Refused } else { propose(serving, changes).await };
         let answered = asked.iter().flat_map(|(action, change)| {
             let outcome = if change.is_some() { proposed } else { AskOutcome::Refused };
             let outcome = match outcome {
                 // Refused counts only where nothing has moved: else an earlier ask may be what moved it.
-                AskOutcome::Refused if !is_unmoved(serving, &action.ask) => AskOutcome::Unknown,
+                AskOutcome::Refused if !is_unmoved(serving, &action.proposal) => AskOutcome::Unknown,
                 outcome => outcome,
             };
-            serving.engine.replicas.answered(action.ask.partition, action.attempt, outcome)
+            serving.engine.replicas.report_outcome(action.proposal.partition, action.attempt, outcome)
         });
         actions = answered.chain(rest).collect();
     }

@@ -2,7 +2,7 @@
 
 use crate::state::NodeState;
 use predis_meta::Action;
-use predis_server::cadence::beat;
+use predis_server::cadence::next_tick;
 use predis_types::planted::{self, Bug};
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ const TRIALS: Duration = Duration::from_secs(1);
 pub async fn learn(serving: Arc<NodeState>) -> String {
     let memory = &serving.engine.memory;
     loop {
-        if !memory.is_learning_driven() {
+        if !memory.is_learning_manual() {
             // Without a lease this node would not hear of a rollback.
             memory.suspend_models(!serving.lease.is_valid() && !planted::active(Bug::ModelOutlivesLease));
             let state = serving.meta.published().state;
@@ -26,14 +26,14 @@ pub async fn learn(serving: Arc<NodeState>) -> String {
                 state.config().get(DRIFT_THRESHOLDS).and_then(|text| text.parse().ok()).unwrap_or_default(),
             );
         }
-        beat(&*serving.clock, PACE).await;
+        next_tick(&*serving.clock, PACE).await;
     }
 }
 
 /// Ends trials whose time is over while this node leads: they must not need a trainer for that.
 pub async fn end_trials(serving: Arc<NodeState>) -> String {
     loop {
-        beat(&*serving.clock, TRIALS).await;
+        next_tick(&*serving.clock, TRIALS).await;
         let (state, now_ms) = (serving.meta.published().state, serving.clock.wall_ms());
         let over = state
             .models()

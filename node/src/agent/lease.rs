@@ -56,7 +56,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
             Some(RenewAnswer::Granted { lease_us, moves }) => {
                 holder.granted(renewal.seq, serving.clock.mono_us(), lease_us);
                 serving.lease.set(holder.until());
-                serving.lease.set_clock_off_ms(0);
+                serving.lease.set_clock_skew_ms(0);
                 let incarnation = identity.incarnation;
                 agent.probe.event(Event::Leased { incarnation, until_us: holder.until() });
                 if !moves.is_empty() {
@@ -68,7 +68,7 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
             Some(RenewAnswer::WrongClock { off_us }) => {
                 // A clock can be set right, and then there are leases again.
                 holder.refused(renewal.seq, Refusal::Unknown);
-                if serving.lease.set_clock_off_ms(off_us / 1000) == 0 {
+                if serving.lease.set_clock_skew_ms(off_us / 1000) == 0 {
                     let off_ms = off_us / 1000;
                     tracing::warn!(
                         off_ms,
@@ -102,7 +102,7 @@ impl LeaseAgent {
             let sent = Sent { wall_ms, answered_us: now_us, since_us: 0 };
             let answer = self.desk.renew(renewal, Said { sent, judges_by_ms, furthest }).await;
             if matches!(answer, RenewAnswer::Granted { .. }) {
-                self.serving.time.begin();
+                self.serving.time.adopt_wall_clock();
             }
             return Some(answer);
         }
@@ -120,7 +120,7 @@ impl LeaseAgent {
             judges_by_ms,
             furthest: furthest.map_or(0, |(node, _)| node.0),
             furthest_us: furthest.map_or(0, |(_, us)| us),
-            steady_ms: self.serving.time.agreed_at(now_us),
+            steady_ms: self.serving.time.synchronized_ms_at(now_us),
         };
         let limit = Duration::from_micros(self.config.renew_every_us);
         let called = meta
@@ -133,9 +133,9 @@ impl LeaseAgent {
             renew_reply::Result::Granted(granted) => {
                 if reply.steady_ms > 0 {
                     let has_keys = self.serving.lease.is_valid();
-                    self.serving.time.follow(reply.steady_ms, (now_us, came_us), has_keys);
+                    self.serving.time.sync_with_leader(reply.steady_ms, (now_us, came_us), has_keys);
                 } else {
-                    self.serving.time.begin();
+                    self.serving.time.adopt_wall_clock();
                 }
                 let moves = granted.moves.iter().filter_map(|wanted| {
                     let partition = PartitionId(u16::try_from(wanted.partition).ok()?);
@@ -159,7 +159,7 @@ impl LeaseAgent {
         const LOOKS: u32 = 10;
         let alone = self.serving.meta.published().state.nodes().len() < 2;
         for _ in 0..LOOKS {
-            if alone || self.serving.time.is_agreed() {
+            if alone || self.serving.time.is_synchronized() {
                 return;
             }
             tokio::time::sleep(Duration::from_micros(self.config.renew_every_us) / LOOKS).await;

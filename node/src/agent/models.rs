@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use predis_engine::{Known, Models, Tried};
+use predis_engine::{ModelExperiment, Models, NamedModel};
 
 /// The setting that says whose models are taken.
 pub const MODEL_SIGNERS: &str = "model-signers";
@@ -39,16 +39,16 @@ impl Library {
             let (id, model) = state.model_of(tenant, status)?;
             let (known, signer) = self.look_through(id, model.document.as_ref()?)?;
             let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS), &signer);
-            is_trusted.then(|| (Known { id: id.to_owned(), model: known }, model))
+            is_trusted.then(|| (NamedModel { id: id.to_owned(), model: known }, model))
         };
         let own = known(tenant, ModelStatus::Production);
         let shared = known(TenantId::default(), ModelStatus::Production);
         Models {
             is_shared: own.is_none() && shared.is_some(),
             production: own.or(shared).map(|(known, _)| known),
-            trial: known(tenant, ModelStatus::Trial).and_then(|(known, model)| {
+            experiment: known(tenant, ModelStatus::Trial).and_then(|(known, model)| {
                 let trial = model.trial.as_ref()?;
-                Some(Tried { known, share: trial.share, salt: trial.salt })
+                Some(ModelExperiment { treatment: known, share: trial.share, salt: trial.salt })
             }),
             candidate: known(tenant, ModelStatus::Candidate).map(|(known, _)| known),
         }
@@ -110,7 +110,7 @@ mod tests {
             assert_eq!(library.of_tenant(&state, tenant).candidate.is_some(), is_used);
             apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
             let models = library.of_tenant(&state, tenant);
-            assert_eq!((models.trial.is_some(), models.candidate), (is_used, None));
+            assert_eq!((models.experiment.is_some(), models.candidate), (is_used, None));
             apply(&mut state, Action::PromoteModel { id: id.clone(), reason: "a test".into() });
             assert_eq!(library.of_tenant(&state, tenant).production.is_some(), is_used);
             assert_eq!(library.of_tenant(&state, TenantId(5)).production.is_some(), is_used, "it is shared");

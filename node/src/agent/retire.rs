@@ -42,7 +42,7 @@ pub async fn retire(serving: &NodeState) {
     let _ = tokio::join!(announce(serving), give_away);
     // It saves the replicas that only it may have. The others may be stopping too, so it asks no more of them.
     if ensure_allowed(&serving.meta.published().state).is_ok()
-        && (serving.engine.replicas.has_last_copies() || !silent_peers(serving).await.is_empty())
+        && (serving.engine.replicas.has_last_replicas() || !silent_peers(serving).await.is_empty())
     {
         return;
     }
@@ -69,7 +69,7 @@ pub async fn hand_over_last_replicas(serving: &NodeState) {
         ensure_allowed(&state).is_err()
             && serving.lease.is_valid()
             && state.nodes().values().any(can_take)
-            && serving.engine.replicas.has_last_copies()
+            && serving.engine.replicas.has_last_replicas()
     };
     if !is_needed() {
         return;
@@ -127,15 +127,15 @@ fn is_missed(serving: &NodeState) -> bool {
 async fn give_away_all(serving: &NodeState, silent: &BTreeSet<NodeId>) {
     let mut state = serving.engine.replicas.watch_metadata_index();
     loop {
-        let mut inheritable = serving.engine.replicas.inheritable();
+        let mut inheritable = serving.engine.replicas.switchover_candidates();
         inheritable.iter_mut().for_each(|(_, heirs)| heirs.retain(|heir| !silent.contains(heir)));
         let moves = shared_out(&inheritable, primaries(serving));
         // Without a lease nothing is served, nor given away.
-        if moves.is_empty() && !(serving.engine.replicas.is_handing_over() && serving.lease.is_valid()) {
+        if moves.is_empty() && !(serving.engine.replicas.has_switchovers() && serving.lease.is_valid()) {
             return;
         }
         for some in moves.chunks(CHANGES_PER_COMMAND) {
-            let begin = |wanted: &Move| serving.engine.replicas.begin_hand_over(wanted.partition, wanted.to);
+            let begin = |wanted: &Move| serving.engine.replicas.begin_switchover(wanted.partition, wanted.to);
             carry_out(serving, some.iter().flat_map(begin).collect()).await;
         }
         let _ = tokio::time::timeout(LOOK, state.changed()).await;
@@ -170,7 +170,7 @@ fn shared_out(
 async fn take_down(serving: &NodeState) {
     let (actor, life) = (format!("node:{}", serving.node()), serving.identity);
     if is_missed(serving) {
-        serving.lease.give_up();
+        serving.lease.release_permanently();
     }
     while is_missed(serving) {
         let leadership = serving.meta.leadership();

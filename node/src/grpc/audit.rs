@@ -1,7 +1,7 @@
 //! The admin API's `Audit` service: what was agreed on, and what this node refused.
 
 use super::{Shared, events::event, guard::Permit};
-use predis_access::Entry;
+use predis_access::DenialEntry;
 use predis_proto::admin::{self, ListAuditReply, ListAuditRequest, audit_server};
 use tonic::{Request, Response, Status};
 
@@ -20,7 +20,7 @@ impl audit_server::Audit for Audit {
         // This node's copy: whoever looks for what went wrong may have no majority to ask.
         let state = self.0.meta.published().state;
         let changes = state.audit();
-        let refusals = self.0.access.refusals();
+        let refusals = self.0.access.denials();
         Ok(Response::new(ListAuditReply {
             changes: changes
                 .iter()
@@ -33,8 +33,8 @@ impl audit_server::Audit for Audit {
     }
 }
 
-fn refusal(entry: &Entry) -> admin::Refusal {
-    let Entry { id, refusal, count, first_at_ms, last_at_ms } = entry.clone();
+fn refusal(entry: &DenialEntry) -> admin::Refusal {
+    let DenialEntry { id, denial: refusal, count, first_at_ms, last_at_ms } = entry.clone();
     admin::Refusal {
         id,
         reason: refusal.reason.name().to_owned(),

@@ -9,7 +9,7 @@
 use super::{change::Admin, guard::Permit};
 use crate::state::NodeState;
 use futures_util::stream::{self, BoxStream};
-use predis_engine::{KeyspaceCommand, KeyspaceReply, Piece, ReadError, Reading, Rejection};
+use predis_engine::{BackupChunk, KeyspaceCommand, KeyspaceReply, PartitionReader, ReadError, Rejection};
 use predis_meta::{Action, ClusterState, Outcome};
 use predis_proto::admin::{
     BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CountBackupReply, CountBackupRequest, Cut,
@@ -77,11 +77,12 @@ impl Backup {
         };
         match error {
             ReadError::NoPartition(_) => Status::invalid_argument(words),
-            ReadError::Overrun => Status::resource_exhausted(words),
-            ReadError::Unserved | ReadError::Uncommitted => Status::unavailable(words),
-            ReadError::Moved(_) | ReadError::Moving | ReadError::Taken | ReadError::Changed => {
-                Status::aborted(words)
-            }
+            ReadError::BufferOverflow => Status::resource_exhausted(words),
+            ReadError::Unavailable | ReadError::Uncommitted => Status::unavailable(words),
+            ReadError::Moved(_)
+            | ReadError::Moving
+            | ReadError::AlreadyReading
+            | ReadError::PrimaryChanged => Status::aborted(words),
         }
     }
 }
@@ -235,10 +236,10 @@ impl backup_server::Backup for Backup {
         let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
         self.check(true, token)?;
         let (front, tenant) = (&self.running()?.front, TenantId(tenant));
-        let new = front.read_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
+        let new = front.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
         let goes = |old: &Library| old.script.sha == new[0].script.sha || replace && old.name == new[0].name;
         let change = |state: &ClusterState, _| {
-            front.change_libraries((tenant, state), &new, goes).map_err(Status::already_exists)
+            front.plan_library_change((tenant, state), &new, goes).map_err(Status::already_exists)
         };
         self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
     }
@@ -309,7 +310,7 @@ struct Reader {
     backup: Backup,
     permit: Permit,
     partition: u32,
-    reading: Reading,
+    reading: PartitionReader,
     /// Its place among those that are read at a time.
     _place: OwnedSemaphorePermit,
 }
@@ -331,11 +332,11 @@ impl Reader {
     }
 }
 
-fn part(piece: Piece) -> BackupPart {
+fn part(piece: BackupChunk) -> BackupPart {
     match piece {
-        Piece::Page(page) => BackupPart { page, ..BackupPart::default() },
-        Piece::Changes(changes) => BackupPart { changes, ..BackupPart::default() },
-        Piece::Cut(cut) => {
+        BackupChunk::Page(page) => BackupPart { page, ..BackupPart::default() },
+        BackupChunk::Changes(changes) => BackupPart { changes, ..BackupPart::default() },
+        BackupChunk::Cut(cut) => {
             let cut = Cut { epoch: cut.epoch.0, sequence: cut.sequence.0 };
             BackupPart { cut: Some(cut), ..BackupPart::default() }
         }

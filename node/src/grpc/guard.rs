@@ -9,7 +9,7 @@
 use super::Caller;
 use futures_util::future::{Either, Ready, ready};
 use http::{HeaderMap, header::AUTHORIZATION};
-use predis_access::{Access, Identity, Reason, Refusal};
+use predis_access::{Access, Denial, DenialReason, Identity};
 use predis_resp::Role;
 use predis_types::TenantId;
 use std::{
@@ -126,9 +126,9 @@ impl Permit {
 
     /// The same as of now, if the user may still do this.
     pub(super) fn renewed(&self, access: &Access) -> Result<Permit, Status> {
-        let identity = access.still(&self.identity).ok_or_else(|| {
+        let identity = access.revalidate(&self.identity).ok_or_else(|| {
             let words = "the token was revoked or has expired, or its user was disabled";
-            self.refuse(access, Reason::Auth, Status::unauthenticated(words))
+            self.refuse(access, DenialReason::Auth, Status::unauthenticated(words))
         })?;
         admit(access, self.method, identity, self.client.clone())
     }
@@ -140,22 +140,22 @@ impl Permit {
 
     /// Whether the caller may see and change what is this tenant's.
     pub(super) fn covers(&self, tenant: TenantId) -> bool {
-        self.identity.is_of_cluster() || self.identity.tenant == tenant
+        self.identity.has_cluster_scope() || self.identity.tenant == tenant
     }
 
     /// The refusal of what is another tenant's, noted.
     pub(super) fn crossing(&self, access: &Access, words: String) -> Status {
-        self.refuse(access, Reason::Tenant, Status::permission_denied(words))
+        self.refuse(access, DenialReason::Tenant, Status::permission_denied(words))
     }
 
-    fn refuse(&self, access: &Access, reason: Reason, status: Status) -> Status {
+    fn refuse(&self, access: &Access, reason: DenialReason, status: Status) -> Status {
         note(access, reason, self.method, &self.identity.user, &self.client);
         status
     }
 }
 
-fn note(access: &Access, reason: Reason, method: &Method, user: &str, client: &str) {
-    access.refused(Refusal {
+fn note(access: &Access, reason: DenialReason, method: &Method, user: &str, client: &str) {
+    access.record_denial(Denial {
         reason,
         context: "grpc",
         object: method.full_name(),
@@ -195,13 +195,13 @@ fn admit(
     if *role < method.role {
         let (has, needs) = (role.name(), method.role.name());
         let words = format!("{}.{} needs role {needs}, user {user} has {has}", method.service, method.name);
-        return Err(permit.refuse(access, Reason::Command, Status::permission_denied(words)));
+        return Err(permit.refuse(access, DenialReason::Command, Status::permission_denied(words)));
     }
-    if method.scope == Scope::Cluster && !permit.identity.is_of_cluster() {
+    if method.scope == Scope::Cluster && !permit.identity.has_cluster_scope() {
         let words = format!(
             "{}.{} affects the whole cluster and is only for users of the default tenant; user {user} \
              belongs to tenant {}",
-            method.service, method.name, permit.identity.gate.name
+            method.service, method.name, permit.identity.tenant_state.name
         );
         return Err(permit.crossing(access, words));
     }
@@ -231,7 +231,7 @@ impl<S> Guarded<S> {
             return Err(Status::unavailable("this node has not joined a cluster yet"));
         }
         let identity = identify(access, request.headers())
-            .inspect_err(|_| note(access, Reason::Auth, method, "", &client))?;
+            .inspect_err(|_| note(access, DenialReason::Auth, method, "", &client))?;
         admit(access, method, identity, client)
     }
 }

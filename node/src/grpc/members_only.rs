@@ -5,7 +5,7 @@
 use super::{Caller, Shared};
 use crate::io::Peer;
 use crate::tls::MEMBER_NAME;
-use predis_access::{Access, Reason, Refusal};
+use predis_access::{Access, Denial, DenialReason};
 use std::sync::Arc;
 use tonic::{
     Request, Status,
@@ -38,8 +38,8 @@ impl Interceptor for MembersOnly {
         if !self.enforced || caller.is_some_and(|caller| caller.peer == Peer::Member) {
             return Ok(request);
         }
-        self.access.refused(Refusal {
-            reason: Reason::Certificate,
+        self.access.record_denial(Denial {
+            reason: DenialReason::Certificate,
             context: "grpc",
             object: self.service.to_owned(),
             user: String::new(),

@@ -205,7 +205,7 @@ impl Node for Membership {
             seq: request.sequence,
         };
         let RenewRequest { wall_ms, answered_us, since_us, steady_ms, .. } = request;
-        self.0.time.learn(steady_ms);
+        self.0.time.adopt_from_member(steady_ms);
         let sent = Sent { wall_ms, answered_us, since_us };
         let furthest = (request.furthest != 0).then_some((NodeId(request.furthest), request.furthest_us));
         let said = Said { sent, judges_by_ms: request.judges_by_ms, furthest };
@@ -232,7 +232,11 @@ impl Node for Membership {
             }
         };
         let at_us = self.0.clock.mono_us();
-        Ok(Response::new(RenewReply { result: Some(result), at_us, steady_ms: self.0.time.agreed_at(at_us) }))
+        Ok(Response::new(RenewReply {
+            result: Some(result),
+            at_us,
+            steady_ms: self.0.time.synchronized_ms_at(at_us),
+        }))
     }
 
     async fn vitals(&self, request: Request<VitalsRequest>) -> Result<Response<VitalsReply>, Status> {
@@ -252,8 +256,10 @@ impl Node for Membership {
         let running = self.0.status.running().ok_or_else(|| Status::unavailable("this node is not up"))?;
         let insight = &running.front.insight;
         let spans = if request.get_ref().take_spans { insight.spans.take() } else { Vec::new() };
-        let reply =
-            predis_proto::admin::InsightsReply { keys: insight.keys.notable(&running.serving), spans };
+        let reply = predis_proto::admin::InsightsReply {
+            keys: insight.keys.hot_and_big_keys(&running.serving),
+            spans,
+        };
         Ok(Response::new(InsightsReply { encoded: prost::Message::encode_to_vec(&reply).into() }))
     }
 

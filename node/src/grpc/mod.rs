@@ -213,7 +213,7 @@ async fn report(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -
             Err(_) => ServingStatus::NotServing,
         };
         reporter.set_service_status("", health).await;
-        predis_server::cadence::beat(clock, REPORT).await;
+        predis_server::cadence::next_tick(clock, REPORT).await;
     }
 }
 

@@ -111,7 +111,7 @@ impl models_server::Models for Models {
         Permit::of(&request)?;
         let (running, state) = (self.running()?, self.0.shared.meta.published().state);
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
-        let Lesson { model, intervals, since_change } = running.serving.engine.memory.lesson(tenant);
+        let Lesson { model, intervals, since_change } = running.serving.engine.memory.training_stats(tenant);
         let table = model.map(|model| model.to_bytes()).unwrap_or_default().into();
         Ok(Response::new(LessonReply { table, intervals: intervals.into(), since_change }))
     }
@@ -202,7 +202,7 @@ impl models_server::Models for Models {
             return Err(Status::invalid_argument(format!("one_in: must be 1 to 1000000, got {one_in}")));
         }
         let collector = &running.front.collector;
-        let events = collector.take(one_in, EVENTS_AT_ONCE, running.serving.clock.mono_us());
+        let events = collector.drain(one_in, EVENTS_AT_ONCE, running.serving.clock.mono_us());
         let (more, (taken, dropped)) = (events.len() == EVENTS_AT_ONCE, collector.counts());
         let events = events.into_iter().map(|event| AccessEvent {
             at_us: event.at_us,
@@ -212,7 +212,7 @@ impl models_server::Models for Models {
             hit: event.hit,
             size_bytes: event.size_bytes,
             latency_ns: event.latency_ns,
-            on_trial: event.on_trial,
+            on_trial: event.in_treatment_arm,
         });
         let incarnation = running.serving.identity.incarnation.0;
         Ok(Response::new(CollectReply {

@@ -133,7 +133,7 @@ impl Following {
 impl Follower {
     /// Who was allowed to follow may have been disabled since, or its token have expired.
     fn identify(&mut self) -> Result<(), Status> {
-        self.identity = self.access.still(&self.identity).ok_or_else(|| {
+        self.identity = self.access.revalidate(&self.identity).ok_or_else(|| {
             Status::unauthenticated("the token was revoked or has expired, or its user was disabled")
         })?;
         Ok(())
@@ -144,7 +144,11 @@ impl Follower {
         let now = self.published.borrow_and_update().clone();
         self.access.update(&now);
         self.identify()?;
-        Ok(view_of(&now, self.identity.tenant, self.identity.gate.colocated.map(|home| u32::from(home.0))))
+        Ok(view_of(
+            &now,
+            self.identity.tenant,
+            self.identity.tenant_state.colocated.map(|home| u32::from(home.0)),
+        ))
     }
 }
 
@@ -154,7 +158,7 @@ fn is_news(view: &TopologyView, sent: Option<&TopologyView>) -> bool {
 }
 
 fn view_of(published: &Published, tenant: TenantId, colocated_in: Option<u32>) -> Option<TopologyView> {
-    let topology = topology::of(published)?;
+    let topology = topology::from_metadata(published)?;
     let state: &ClusterState = &published.state;
     let place = |member: &predis_meta::Member| Place {
         id: member.id.0,

@@ -22,11 +22,11 @@ impl Users {
     fn find<'a>(&self, permit: &Permit, state: &'a ClusterState, name: &str) -> Result<&'a User, Status> {
         let user = state.users().get(name);
         let shown: String = name.chars().take(80).collect();
-        if permit.identity.is_of_cluster() {
+        if permit.identity.has_cluster_scope() {
             return user.ok_or_else(|| super::codes::refused(&Rejected::UnknownUser { name: shown }));
         }
         user.filter(|user| permit.covers(user.tenant)).ok_or_else(|| {
-            let words = format!("tenant {} has no user {shown:?}", permit.identity.gate.name);
+            let words = format!("tenant {} has no user {shown:?}", permit.identity.tenant_state.name);
             permit.crossing(&self.0.shared.access, words)
         })
     }
@@ -39,11 +39,11 @@ impl Users {
         name: &str,
     ) -> Result<predis_types::TenantId, Status> {
         let own = &permit.identity;
-        if name.is_empty() || name == own.gate.name {
+        if name.is_empty() || name == own.tenant_state.name {
             return Ok(own.tenant);
         }
-        if !own.is_of_cluster() {
-            let words = format!("tenant: must be {}, the caller's own tenant", own.gate.name);
+        if !own.has_cluster_scope() {
+            let words = format!("tenant: must be {}, the caller's own tenant", own.tenant_state.name);
             return Err(permit.crossing(&self.0.shared.access, words));
         }
         Ok(tenants::find(state, name)?.id)
@@ -56,7 +56,7 @@ impl users_server::Users for Users {
         let permit = Permit::of(&request)?;
         let name = request.into_inner().tenant;
         let state = self.0.read_for(&permit).await?.state;
-        let all = name.is_empty() && permit.identity.is_of_cluster();
+        let all = name.is_empty() && permit.identity.has_cluster_scope();
         let tenant = self.tenant(&permit, &state, &name)?;
         let seen = state.users().values().filter(|user| all || user.tenant == tenant);
         Ok(Response::new(ListUsersReply { users: seen.map(|user| message(&state, user)).collect() }))

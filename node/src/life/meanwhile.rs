@@ -12,10 +12,10 @@ impl Lives {
     /// Answers clients until it is dropped, which ends their connections. Without a lease the node answers for no key; a client
     /// that asks where they are finds the others.
     pub(super) async fn answer_meanwhile(&self, incarnation: Incarnation) -> Infallible {
-        let refusing = predis_server::refuse_all(&self.resp, self.proxy.as_ref());
+        let refusing = predis_server::reject_all_commands(&self.resp, self.proxy.as_ref());
         let mut published = self.meta.watch();
         let known = published.wait_for(|now| {
-            let is_open = self.config.exposed && !access::is_required(&now.state);
+            let is_open = self.config.exposed && !access::requires_auth(&now.state);
             now.state.cluster().is_some() && !is_open
         });
         let known = tokio::select! {
@@ -28,7 +28,7 @@ impl Lives {
             self.serving(identity, &now, Arc::new(crate::saving::Saves::new(self.io.disk.clone(), 0)), None)
         });
         let Ok(serving) = serving else {
-            return predis_server::refuse_all(&self.resp, self.proxy.as_ref()).await;
+            return predis_server::reject_all_commands(&self.resp, self.proxy.as_ref()).await;
         };
         let front = serving.new_server();
         // Nobody tells it to stop: it is dropped.

@@ -7,7 +7,7 @@ use super::{
 use crate::state::NodeState;
 use predis_server::{
     Server,
-    tiers::{Family, families},
+    tiers::{MetricFamily, families},
 };
 
 /// The families whose values come from [`families`], which INFO uses too.
@@ -28,7 +28,7 @@ const TIER_METRICS: &[Metric] = &[
 ];
 
 pub(super) fn write(page: &mut Page, serving: &NodeState, front: &Server) {
-    for Family { name, label, samples, .. } in families(front) {
+    for MetricFamily { name, label, samples, .. } in families(front) {
         let metric = TIER_METRICS.iter().find(|metric| metric.name.strip_prefix("predis_") == Some(name));
         debug_assert!(metric.is_some(), "predis_{name} is missing from TIER_METRICS");
         let Some(metric) = metric else { continue };

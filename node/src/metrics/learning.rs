@@ -2,7 +2,7 @@
 
 use super::{catalog, page::Page};
 use crate::node::Running;
-use predis_engine::Judged;
+use predis_engine::ShadowReport;
 use predis_meta::ClusterState;
 use predis_model::{document::short, shadows::Score};
 
@@ -17,18 +17,18 @@ pub(super) fn write(page: &mut Page, running: &Running) {
         &[([("result", "taken")], taken), ([("result", "dropped")], dropped)],
     );
     let judged =
-        state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.judged(tenant.id)?)));
-    let judged: Vec<(&str, Judged)> = judged.collect();
+        state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.shadow_report(tenant.id)?)));
+    let judged: Vec<(&str, ShadowReport)> = judged.collect();
     if judged.is_empty() {
         return;
     }
     scores(page, &judged);
     drift(page, &judged);
-    let by_tenant = |value: fn(&Judged) -> u64| -> Vec<([(&str, &str); 1], u64)> {
+    let by_tenant = |value: fn(&ShadowReport) -> u64| -> Vec<([(&str, &str); 1], u64)> {
         judged.iter().map(|(name, of)| ([("tenant", *name)], value(of))).collect()
     };
     page.family(&catalog::DRIFTS_TOTAL, &by_tenant(|of| of.drift.1));
-    page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|of| u64::from(of.stand_in.is_some())));
+    page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|of| u64::from(of.fallback.is_some())));
     page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|of| of.entries as u64));
     page.family(&catalog::SHADOW_DROPPED_TOTAL, &by_tenant(|of| of.dropped));
 }
@@ -38,11 +38,11 @@ fn models(page: &mut Page, running: &Running, state: &ClusterState) {
     let in_force = state
         .tenants()
         .values()
-        .filter_map(|tenant| Some((&*tenant.name, memory.in_force(tenant.id)?.models)));
+        .filter_map(|tenant| Some((&*tenant.name, memory.active_models(tenant.id)?.models)));
     let in_force: Vec<_> = in_force.collect();
     let samples = in_force.iter().flat_map(|(tenant, models)| {
-        let share = models.trial.as_ref().map_or(0.0, |tried| f64::from(tried.share) / 10_000.0);
-        let tried = models.trial.as_ref().map(|tried| &tried.known);
+        let share = models.experiment.as_ref().map_or(0.0, |tried| f64::from(tried.share) / 10_000.0);
+        let tried = models.experiment.as_ref().map(|tried| &tried.treatment);
         let all = [
             ("production", models.production.as_ref(), 1.0 - share),
             ("trial", tried, share),
@@ -58,7 +58,7 @@ fn models(page: &mut Page, running: &Running, state: &ClusterState) {
     }
 }
 
-fn scores(page: &mut Page, judged: &[(&str, Judged)]) {
+fn scores(page: &mut Page, judged: &[(&str, ShadowReport)]) {
     let by_policy = |value: fn(&(Score, f64)) -> f64| -> Vec<([(&str, &str); 2], f64)> {
         let scores =
             judged.iter().flat_map(|(tenant, of)| of.scores.iter().map(move |score| (*tenant, score)));
@@ -71,7 +71,7 @@ fn scores(page: &mut Page, judged: &[(&str, Judged)]) {
     page.family(&catalog::SHADOW_REQUESTS_TOTAL, &by_policy(|(score, _)| score.requests as f64));
 }
 
-fn drift(page: &mut Page, judged: &[(&str, Judged)]) {
+fn drift(page: &mut Page, judged: &[(&str, ShadowReport)]) {
     let scores = judged.iter().flat_map(|(tenant, of)| {
         let scores = of.drift.0;
         let tests = [

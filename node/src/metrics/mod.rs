@@ -136,7 +136,7 @@ fn replication(page: &mut Page, running: &Running) {
     let shards = &running.serving.engine;
     let progress = shards.replication.progress();
     page.family(&catalog::REPLICATION_LAG_ENTRIES, &[(&[][..], progress.lag)]);
-    page.family(&catalog::REPLICATION_COPIES_BEING_MADE, &[(&[][..], progress.copying)]);
+    page.family(&catalog::REPLICATION_COPIES_BEING_MADE, &[(&[][..], progress.full_syncs)]);
     page.family(&catalog::REPLICATION_LOG_BYTES, &[(&[][..], progress.log_bytes)]);
     let standby = shards.executor.standby();
     page.family(
@@ -154,7 +154,7 @@ fn replication(page: &mut Page, running: &Running) {
         (&catalog::REPLICATION_APPLIED_TOTAL, &counts.applied),
         (&catalog::REPLICATION_PAGES_TOTAL, &counts.pages),
         (&catalog::REPLICATION_PROMOTIONS_TOTAL, &counts.promotions),
-        (&catalog::REPLICATION_SPOILED_TOTAL, &counts.spoiled),
+        (&catalog::REPLICATION_SPOILED_TOTAL, &counts.forced_resyncs),
         (&catalog::REPLICATION_LOST_ENTRIES_TOTAL, &counts.lost),
     ];
     for (metric, count) in counters {
@@ -193,7 +193,7 @@ fn keys(page: &mut Page, running: &Running) {
     let samples: Vec<_> = labels.iter().map(|label| &label[..]).zip(connections).collect();
     page.family(&catalog::TENANT_CONNECTIONS, &samples);
     budgets(page, running, &tenants);
-    if let Some(bytes) = serving.engine.memory.bytes() {
+    if let Some(bytes) = serving.engine.memory.limit_bytes() {
         page.family(&catalog::MEMORY_BUDGET_BYTES, &[(&[][..], bytes)]);
     }
 }
@@ -221,16 +221,16 @@ fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
 
 fn clients(page: &mut Page, running: &Running) {
     let stats = running.front.stats();
-    page.family(&catalog::NOTES_DROPPED_TOTAL, &[(&[][..], running.serving.channels.relay.dropped())]);
+    page.family(&catalog::NOTES_DROPPED_TOTAL, &[(&[][..], running.serving.channels.bus.dropped())]);
     page.family(&catalog::CONNECTED_CLIENTS, &[(&[][..], running.front.client_count())]);
     page.family(
         &catalog::CONNECTIONS_TOTAL,
         &[
             (&[("result", "accepted")][..], stats.connections_received()),
-            (&[("result", "refused")][..], stats.connections_refused()),
+            (&[("result", "refused")][..], stats.connections_rejected()),
         ],
     );
-    page.family(&catalog::CLIENTS_CUT_OFF_TOTAL, &[(&[][..], stats.clients_cut_off())]);
+    page.family(&catalog::CLIENTS_CUT_OFF_TOTAL, &[(&[][..], stats.query_buffer_disconnections())]);
     page.family(&catalog::FORWARDED_COMMANDS_TOTAL, &[(&[][..], stats.forwarded())]);
     page.family(
         &catalog::NETWORK_BYTES_TOTAL,
@@ -241,7 +241,7 @@ fn clients(page: &mut Page, running: &Running) {
     );
     let tracking = running.serving.tracking.client_count();
     page.family(&catalog::TRACKING_CLIENTS, &[(&[][..], tracking)]);
-    let refusals = running.serving.access.refusal_counts();
+    let refusals = running.serving.access.denial_counts();
     let labels: Vec<[(&str, &str); 1]> = refusals.iter().map(|(reason, _)| [("reason", *reason)]).collect();
     let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(refusals.iter().map(|(_, n)| *n)).collect();
     page.family(&catalog::REFUSALS_TOTAL, &samples);

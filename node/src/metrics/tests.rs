@@ -76,7 +76,7 @@ async fn a_node_with_a_device_exports_the_catalog() {
         start: Start::Bootstrap(founding),
         max_clients: 100,
         timeout_s: 0,
-        query_buffer_bytes: config::QUERY_BUFFER_BYTES,
+        query_buffer_bytes: config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
         profile: Profile::lan(),
     };

@@ -25,7 +25,7 @@ pub async fn receive(serving: &NodeState, request: ReplicateRequest) -> Result<R
     let heard = serving.engine.replicas.receive(from, told, made_after);
     let acks =
         partitions.into_iter().zip(heard).map(|(partition, heard)| wire::ack(partition, heard)).collect();
-    let full = serving.engine.memory.copies_full().into_iter();
+    let full = serving.engine.memory.replica_utilization().into_iter();
     let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
     let stopping = serving.stopping.load(Ordering::Relaxed);
     Ok(ReplicateReply { acks, at_us: serving.clock.mono_us(), full, stopping, takes_pieces: true })
@@ -37,11 +37,11 @@ pub async fn survey(serving: &NodeState, request: SurveyRequest) -> Result<Surve
     check(serving, &request.cluster, request.to.as_ref(), request.metadata_index).await?;
     let of = |partition: u32| {
         let has =
-            u16::try_from(partition).ok().and_then(|id| serving.engine.replicas.survey(PartitionId(id)));
+            u16::try_from(partition).ok().and_then(|id| serving.engine.replicas.position(PartitionId(id)));
         Survivor {
             partition,
             last: has.map(|has| has.last.0),
-            known: has.map_or(0, |has| has.known.0),
+            known: has.map_or(0, |has| has.primary_last.0),
             last_epoch: has.map(|has| has.last_epoch.0),
         }
     };
@@ -51,13 +51,13 @@ pub async fn survey(serving: &NodeState, request: SurveyRequest) -> Result<Surve
 /// Says which copies this node is making, and how far they are.
 pub fn copies(serving: &NodeState, request: &CopiesRequest) -> Result<CopiesReply, Status> {
     check_cluster(serving, &request.cluster)?;
-    let wire = |copying: predis_engine::Copying| Copying {
+    let wire = |copying: predis_engine::FullSyncProgress| Copying {
         partition: u32::from(copying.partition.0),
         node_id: copying.to.node.0,
-        share: copying.share,
-        no_room: copying.no_room,
+        share: copying.fraction_done,
+        no_room: copying.out_of_memory,
     };
-    Ok(CopiesReply { copies: serving.engine.replication.copies().into_iter().map(wire).collect() })
+    Ok(CopiesReply { copies: serving.engine.replication.full_syncs().into_iter().map(wire).collect() })
 }
 
 fn check_cluster(serving: &NodeState, cluster: &str) -> Result<(), Status> {

@@ -2,7 +2,7 @@
 
 use super::{FAR_ROOM_BYTES, LARGE_BYTES, ROOM_BYTES, agenda::Agenda, exchange::Exchange, room::Room, wire};
 use crate::state::NodeState;
-use predis_engine::{Outgoing, Queue};
+use predis_engine::{PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
 use predis_replica::Row;
 use predis_types::{Epoch, PartitionId, Replica, TenantId};
@@ -64,7 +64,7 @@ pub async fn send(serving: Arc<NodeState>) -> String {
 
 struct Sender {
     serving: Arc<NodeState>,
-    queue: Arc<Queue>,
+    queue: Arc<ReplicationQueue>,
     exchange: Exchange,
     /// What its last answer said of when it was given; 0: there was none yet.
     answered_us: u64,
@@ -77,39 +77,41 @@ struct Sender {
 impl Sender {
     async fn run(mut self) {
         let (mut agenda, mut beaten_us) = (Agenda::default(), 0);
-        let mut ticks = Queue::ticks();
+        let mut ticks = ReplicationQueue::ticks();
         while let Some(news) = self.queue.next(&mut ticks).await {
             let now_us = self.serving.clock.mono_us();
             if now_us.saturating_sub(beaten_us) >= BEAT.as_micros() as u64 {
                 beaten_us = now_us;
-                agenda.beat(self.serving.engine.replication.told(self.queue.to));
+                agenda.beat(self.serving.engine.replication.partitions_replicated_to(self.queue.to));
             }
             let due = agenda.due(news);
             let (outgoing, told) =
-                self.serving.engine.replication.parts(&self.queue, &due, self.room.of(self.most()));
+                self.serving.engine.replication.build_message(&self.queue, &due, self.room.of(self.most()));
             agenda.told(&due, told);
             if outgoing.is_empty() {
                 continue;
             }
             let sent: Vec<(PartitionId, Epoch, bool)> =
-                outgoing.iter().map(|told| (told.partition, told.part.epoch, told.beat)).collect();
+                outgoing.iter().map(|told| (told.partition, told.part.epoch, told.is_heartbeat)).collect();
             let copies = outgoing.iter().any(|told| told.page.is_some());
             let began = tokio::time::Instant::now();
             let answered = self.ask(outgoing).await;
             let shards = &self.serving.engine;
             // Over a long link it is not the nodes that take long.
             if copies && self.is_near() {
-                shards.replication.copying_took(began.elapsed().saturating_sub(self.serving.round_trip));
+                shards
+                    .replication
+                    .record_full_sync_latency(began.elapsed().saturating_sub(self.serving.round_trip));
             }
             match answered {
                 Ok(reply) if reply.acks.len() == sent.len() => {
                     self.answered_us = reply.at_us;
                     self.queue.set_stopping(reply.stopping);
                     let full = reply.full.iter().map(|full| (TenantId(full.tenant), full.permille));
-                    shards.memory.told_full(&self.queue, full.collect());
+                    shards.memory.record_replica_utilization(&self.queue, full.collect());
                     let answers = sent.into_iter().zip(&reply.acks);
                     let answers = answers.map(|((id, epoch, _), ack)| (id, epoch, wire::heard(ack)));
-                    shards.replication.acknowledged(&self.queue, answers);
+                    shards.replication.handle_replies(&self.queue, answers);
                 }
                 failed => {
                     let reason = failed
@@ -118,7 +120,7 @@ impl Sender {
                     tracing::debug!(to = %self.queue.to.node, reason, "cannot send changes to a replica");
                     // Of what was told before it is known that it was heard.
                     for (id, epoch, _) in sent.into_iter().filter(|(_, _, beat)| !beat) {
-                        shards.replication.unheard(&self.queue, id, epoch);
+                        shards.replication.handle_send_failure(&self.queue, id, epoch);
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -139,14 +141,14 @@ impl Sender {
     }
 
     fn excuse(&self, lasts: Duration) {
-        self.queue.excuse_until(self.serving.clock.mono_us() + lasts.as_micros() as u64);
+        self.queue.suspend_timeout_until(self.serving.clock.mono_us() + lasts.as_micros() as u64);
     }
 
-    async fn ask(&mut self, mut outgoing: Vec<Outgoing>) -> Result<ReplicateReply, String> {
+    async fn ask(&mut self, mut outgoing: Vec<PartitionUpdate>) -> Result<ReplicateReply, String> {
         let meta = &self.serving.meta;
         let to = self.queue.to;
         let addr = meta.address(to.node).ok_or("the replica's address is unknown")?;
-        let size_bytes: usize = outgoing.iter().map(Outgoing::size_bytes).sum();
+        let size_bytes: usize = outgoing.iter().map(PartitionUpdate::size_bytes).sum();
         let is_large = size_bytes > LARGE_BYTES;
         // Encoding it takes its time, too.
         if is_large && self.is_heard {
@@ -158,7 +160,7 @@ impl Sender {
             cluster: self.serving.topology.load().cluster.to_string(),
             from: Some(wire::life(self.serving.identity)),
             to: Some(wire::life(to)),
-            metadata_index: self.serving.engine.replicas.begun_index(),
+            metadata_index: self.serving.engine.replicas.applying_index(),
             parts: wire::parts(outgoing),
             answered_us: self.answered_us,
             ..Default::default()

@@ -4,7 +4,7 @@ use super::silence;
 use crate::agent::carry_out;
 use crate::state::NodeState;
 use crate::supervisor::Desk;
-use predis_engine::Due;
+use predis_engine::InSyncAction;
 use predis_meta::{Action, InSyncChange, Outcome, limits::CHANGES_PER_COMMAND};
 use predis_raft::ProposeError;
 use predis_replica::SetChange;
@@ -21,15 +21,15 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Proposes what is due, for as long as the life lasts.
 pub async fn keep_in_sync(serving: Arc<NodeState>, desk: Arc<Desk>) -> String {
     loop {
-        let partitions = serving.engine.replication.changes_due().await;
+        let partitions = serving.engine.replication.wait_for_in_sync_checks().await;
         let leadership = serving.meta.leadership();
         let (mut changes, mut forsaken) = (Vec::new(), Vec::new());
-        for (id, due) in serving.engine.replication.changes(&partitions, None) {
+        for (id, due) in serving.engine.replication.check_in_sync_sets(&partitions, None) {
             match due {
-                Due::Change(change) => changes.push((id, change)),
-                Due::Silence => forsaken.push(id),
+                InSyncAction::Propose(change) => changes.push((id, change)),
+                InSyncAction::CheckLiveness => forsaken.push(id),
                 // Only once it is known who is alive.
-                Due::StepAside(_) => {}
+                InSyncAction::StepAside(_) => {}
             }
         }
         let mut agreed = propose_all(&serving, &changes).await;
@@ -63,19 +63,19 @@ async fn step_aside(
     alive: &BTreeSet<Replica>,
 ) -> Vec<(PartitionId, SetChange)> {
     let (mut changes, mut asks) = (Vec::new(), Vec::new());
-    for (id, due) in serving.engine.replication.changes(forsaken, Some(alive)) {
+    for (id, due) in serving.engine.replication.check_in_sync_sets(forsaken, Some(alive)) {
         match due {
-            Due::Change(change) => changes.push((id, change)),
-            Due::StepAside(to) => {
+            InSyncAction::Propose(change) => changes.push((id, change)),
+            InSyncAction::StepAside(to) => {
                 tracing::warn!(
                     partition = id.0,
                     %to,
                     "the partition's replicas are alive but unreachable from this primary: switching over \
                      to one of them"
                 );
-                asks.extend(serving.engine.replicas.step_aside(id, to));
+                asks.extend(serving.engine.replicas.step_down(id, to));
             }
-            Due::Silence => {}
+            InSyncAction::CheckLiveness => {}
         }
     }
     for some in asks.chunks(CHANGES_PER_COMMAND) {
@@ -104,7 +104,7 @@ async fn propose(serving: &NodeState, due: &[(PartitionId, SetChange)]) -> bool 
         }
     };
     for (id, change) in due.iter().filter(|(id, _)| refused.contains(id)) {
-        serving.engine.replication.not_changed(*id, change, certain);
+        serving.engine.replication.in_sync_change_failed(*id, change, certain);
     }
     refused.is_empty()
 }

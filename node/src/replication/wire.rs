@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use predis_changes::Changes;
-use predis_engine::{Heard, Outgoing, Page};
+use predis_engine::{Page, PartitionUpdate, ReplicaReply};
 use predis_proto::replica as wire;
 use predis_replica::{Ack, Cursor, Entries, EpochEnd, PageHead, Part, Row, Run};
 use predis_types::{Epoch, Incarnation, NodeId, PartitionId, Replica, Sequence, TenantId};
@@ -17,7 +17,7 @@ pub(super) fn life_of(life: &wire::Life) -> Replica {
 }
 
 /// Each an encoded [`wire::Part`], all in one piece of memory: most of them are small.
-pub(super) fn parts(told: Vec<Outgoing>) -> Vec<Bytes> {
+pub(super) fn parts(told: Vec<PartitionUpdate>) -> Vec<Bytes> {
     let parts: Vec<(wire::Part, Changes)> = told.into_iter().map(part).collect();
     let lens: Vec<usize> =
         parts.iter().map(|(head, changes)| head.encoded_len() + changes.size_bytes()).collect();
@@ -32,14 +32,21 @@ pub(super) fn parts(told: Vec<Outgoing>) -> Vec<Bytes> {
 }
 
 /// One encoded part in pieces: its long values are not copied.
-pub(super) fn long_part(told: Outgoing) -> Vec<Bytes> {
+pub(super) fn long_part(told: PartitionUpdate) -> Vec<Bytes> {
     let (head, changes) = part(told);
     [head.encode_to_vec().into()].into_iter().chain(changes.into_pieces()).collect()
 }
 
 /// A part without its entries, and these.
-fn part(told: Outgoing) -> (wire::Part, Changes) {
-    let Outgoing { partition, part, page, vouched, beat: _, sizes } = told;
+fn part(told: PartitionUpdate) -> (wire::Part, Changes) {
+    let PartitionUpdate {
+        partition,
+        part,
+        page,
+        primary_was_serving: vouched,
+        is_heartbeat: _,
+        bytes_by_tenant: sizes,
+    } = told;
     let runs = part.entries.runs().iter().map(|run| wire::Run { epoch: run.epoch.0, count: run.count });
     let page = part.page.zip(page).map(|(head, page)| wire::Page {
         copy: head.copy,
@@ -76,7 +83,7 @@ fn part(told: Outgoing) -> (wire::Part, Changes) {
 
 /// `None` when it is no part: damaged, of a partition that cannot be, or with entries of which it is not said where they are
 /// from.
-pub(super) fn part_of(part: &Bytes) -> Option<Outgoing> {
+pub(super) fn part_of(part: &Bytes) -> Option<PartitionUpdate> {
     let (changes, rest) = Changes::take_out(part)?;
     let part = wire::Part::decode(rest).ok()?;
     let partition = PartitionId(u16::try_from(part.partition).ok()?);
@@ -108,17 +115,24 @@ pub(super) fn part_of(part: &Bytes) -> Option<Outgoing> {
             .map(|end| EpochEnd { epoch: Epoch(end.epoch), last: Sequence(end.last) })
             .collect(),
     };
-    Some(Outgoing { partition, part, page, vouched, beat: false, sizes })
+    Some(PartitionUpdate {
+        partition,
+        part,
+        page,
+        primary_was_serving: vouched,
+        is_heartbeat: false,
+        bytes_by_tenant: sizes,
+    })
 }
 
-pub(super) fn ack(partition: PartitionId, heard: Heard) -> wire::Ack {
+pub(super) fn ack(partition: PartitionId, heard: ReplicaReply) -> wire::Ack {
     let partition = u32::from(partition.0);
     match heard {
-        Heard::OtherEpoch(epoch) => {
+        ReplicaReply::OtherEpoch(epoch) => {
             wire::Ack { partition, other_epoch: Some(epoch.0), ..wire::Ack::default() }
         }
-        Heard::NoRoom => wire::Ack { partition, no_room: true, ..wire::Ack::default() },
-        Heard::Ack(Ack { session, matched, copying }) => {
+        ReplicaReply::OutOfMemory => wire::Ack { partition, no_room: true, ..wire::Ack::default() },
+        ReplicaReply::Ack(Ack { session, matched, copying }) => {
             let (copy, pages) = copying.unwrap_or_default();
             wire::Ack {
                 partition,
@@ -133,13 +147,13 @@ pub(super) fn ack(partition: PartitionId, heard: Heard) -> wire::Ack {
     }
 }
 
-pub(super) fn heard(ack: &wire::Ack) -> Heard {
+pub(super) fn heard(ack: &wire::Ack) -> ReplicaReply {
     match ack.other_epoch {
-        Some(epoch) => Heard::OtherEpoch(Epoch(epoch)),
-        None if ack.no_room => Heard::NoRoom,
+        Some(epoch) => ReplicaReply::OtherEpoch(Epoch(epoch)),
+        None if ack.no_room => ReplicaReply::OutOfMemory,
         None => {
             let copying = (ack.copy != 0).then_some((ack.copy, ack.pages));
-            Heard::Ack(Ack { session: ack.session, matched: Sequence(ack.matched), copying })
+            ReplicaReply::Ack(Ack { session: ack.session, matched: Sequence(ack.matched), copying })
         }
     }
 }
@@ -184,14 +198,20 @@ mod tests {
             history: vec![EpochEnd { epoch: Epoch(5), last: Sequence(6) }],
             ..got.part
         };
-        let told = Outgoing { part: sent.clone(), page: Some(page()), vouched: true, beat: false, ..got };
+        let told = PartitionUpdate {
+            part: sent.clone(),
+            page: Some(page()),
+            primary_was_serving: true,
+            is_heartbeat: false,
+            ..got
+        };
         let encoded = parts(vec![told, received()]);
         let generated: Vec<_> =
             encoded.iter().map(|part| wire::Part::decode(part.clone()).unwrap()).collect();
         assert_eq!(generated[0].entries, plain(&[b"a", b"", b"c"]).entries);
         assert_eq!(generated[1..], [plain(&[b"a", b"", b"c"])]);
         let got = part_of(&encoded[0]).unwrap();
-        assert_eq!((got.partition, got.part, got.vouched), (PartitionId(2), sent, true));
+        assert_eq!((got.partition, got.part, got.primary_was_serving), (PartitionId(2), sent, true));
         let got = got.page.unwrap();
         assert_eq!((got.change, got.next), (page().change, page().next));
     }
@@ -208,10 +228,10 @@ mod tests {
     #[test]
     fn answers_come_back() {
         for heard_before in [
-            Heard::OtherEpoch(Epoch(3)),
-            Heard::NoRoom,
-            Heard::Ack(Ack { session: 2, matched: Sequence(4), copying: None }),
-            Heard::Ack(Ack { session: 1, matched: Sequence(0), copying: Some((1, 0)) }),
+            ReplicaReply::OtherEpoch(Epoch(3)),
+            ReplicaReply::OutOfMemory,
+            ReplicaReply::Ack(Ack { session: 2, matched: Sequence(4), copying: None }),
+            ReplicaReply::Ack(Ack { session: 1, matched: Sequence(0), copying: Some((1, 0)) }),
         ] {
             assert_eq!(heard(&ack(PartitionId(5), heard_before)), heard_before);
         }

@@ -86,7 +86,7 @@ async fn every_command_of_the_table_is_carried_out_somewhere() {
         let line = name + &" 1".repeat(missing);
         let reply = rig.client().call(&line).await;
         let absent =
-            matches!(&reply, Reply::Error(message) if message.contains("cannot be carried out here"));
+            matches!(&reply, Reply::Error(message) if message.contains("cannot be executed in this context"));
         assert!(!absent, "{line}: {reply:?}");
     }
 }

@@ -30,7 +30,7 @@ async fn connections_beyond_the_limit_are_refused_in_redis_s_words() {
         tokio::task::yield_now().await;
     }
     assert_eq!(rig.client().call("PING").await, Reply::simple("PONG"));
-    assert_eq!((rig.front.stats().connections_refused(), rig.front.stats().connections_received()), (1, 3));
+    assert_eq!((rig.front.stats().connections_rejected(), rig.front.stats().connections_received()), (1, 3));
 }
 
 #[tokio::test]

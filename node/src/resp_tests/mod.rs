@@ -125,7 +125,7 @@ impl Rig {
             hand_over: HandOverConfig::default(),
             stream: predis_replica::StreamConfig::default(),
             device: device::from_environment(),
-            sink: Some(Box::new(Subscribers(tracking.clone(), channels.clone()))),
+            sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
         };
         let rng = Box::new(SplitMix64::new(1));
         let shards = Arc::new(Engine::new(shards, clock.clone(), lease.clone(), rng));

@@ -65,7 +65,7 @@ async fn a_client_may_send_all_before_it_reads_an_answer() {
     assert!(processed > 0 && processed < COUNT as u64, "{processed}");
     let session = &rig.front.sessions()[0];
     let mut line = Vec::new();
-    session.describe(0, &mut line);
+    session.write_client_info(0, &mut line);
     let line = String::from_utf8(line).unwrap();
     let memory = line.split(' ').find_map(|field| field.strip_prefix("tot-mem=")).unwrap();
     assert!(memory.parse::<usize>().unwrap() < 4 * 1024 * 1024, "{line}");
@@ -89,7 +89,7 @@ async fn a_client_that_sends_too_much_before_it_reads_is_cut_off() {
     (0..100_000).for_each(|_| encode_command(&["INCR", "counter"], &mut out));
     let (_read, mut write) = tokio::io::split(client.stream);
     assert!(write.write_all(&out).await.is_err());
-    assert_eq!(rig.front.stats().clients_cut_off(), 1);
+    assert_eq!(rig.front.stats().query_buffer_disconnections(), 1);
 }
 
 #[tokio::test]

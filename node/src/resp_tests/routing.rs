@@ -1,7 +1,7 @@
 //! Who may be asked for which keys: CROSSSLOT, MOVED, CLUSTERDOWN.
 
 use super::*;
-use predis_engine::Heard;
+use predis_engine::ReplicaReply;
 use predis_replica::Ack;
 use predis_types::{Replica, SLOTS, key_slot};
 
@@ -86,7 +86,7 @@ async fn a_partition_on_the_move_holds_requests_and_then_redirects_them_in_order
     let mut client = rig.client();
     let (slot, partition) = (key_slot(b"foo"), partition_of("foo"));
     rig.replicate(&[partition]).await;
-    assert!(!rig.serving.engine.replicas.begin_hand_over(PartitionId(partition), OTHER.node).is_empty());
+    assert!(!rig.serving.engine.replicas.begin_switchover(PartitionId(partition), OTHER.node).is_empty());
     client.send("GET foo").await;
     client.send("PING").await;
     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -103,7 +103,7 @@ async fn a_move_that_takes_long_is_answered_tryagain_and_a_scan_comes_back_to_it
     let partition = partition_of("foo");
     assert!(partition > 0);
     rig.replicate(&[partition]).await;
-    rig.serving.engine.replicas.begin_hand_over(PartitionId(partition), OTHER.node);
+    rig.serving.engine.replicas.begin_switchover(PartitionId(partition), OTHER.node);
     let words = "TRYAGAIN Multiple keys request during rehashing of slot";
     assert_eq!(client.error("GET foo").await, words);
     assert_eq!(client.error("DBSIZE").await, words);
@@ -126,9 +126,9 @@ async fn wait_answers_how_many_replicas_have_what_the_client_wrote() {
     let (epoch, last) = shards.replication.last_change(partition).unwrap();
     let queue =
         shards.replication.queue_to(Replica { node: OTHER.node, incarnation: OTHER.incarnation }).unwrap();
-    shards.replication.parts(&queue, &[(partition, false)], 1000);
-    let heard = Heard::Ack(Ack { session: 1, matched: last, copying: None });
-    shards.replication.acknowledged(&queue, [(partition, epoch, heard)]);
+    shards.replication.build_message(&queue, &[(partition, false)], 1000);
+    let heard = ReplicaReply::Ack(Ack { session: 1, matched: last, copying: None });
+    shards.replication.handle_replies(&queue, [(partition, epoch, heard)]);
     assert_eq!(client.reply().await, Reply::Integer(1));
     assert_eq!(client.call("FLUSHALL").await, Reply::ok());
     assert_eq!(client.call("WAIT 1 10").await, Reply::Integer(0), "nor that all is gone");

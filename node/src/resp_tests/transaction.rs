@@ -5,7 +5,7 @@ use super::tenants::{shared, user};
 use super::users::token;
 use super::*;
 use predis_meta::UserRole;
-use predis_server::transaction::{QUEUED_ARGS, WATCHED_KEYS};
+use predis_server::{QUEUED_ARGS, WATCHED_KEYS};
 use predis_types::key_slot;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";

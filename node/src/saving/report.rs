@@ -28,7 +28,7 @@ pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
     let mut in_memory: BTreeMap<PartitionId, Saved> = copies.retained().into_iter().collect();
     let vacant =
         (0..).map(PartitionId).zip(state.partitions()).filter(|(_, partition)| partition.is_vacant());
-    for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, copies.lagging(id)?))) {
+    for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, copies.describe_lagging(id)?))) {
         if in_memory.get(&id).is_none_or(|retained| retained.rank() <= lagging.rank()) {
             in_memory.insert(id, lagging);
         }

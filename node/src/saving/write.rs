@@ -9,7 +9,7 @@ use super::{
 };
 use crate::state::NodeState;
 use crate::supervisor::{Replies, rank_of};
-use predis_engine::{Piece, Saved};
+use predis_engine::{BackupChunk, Saved};
 use predis_meta::{ClusterState, PartitionState};
 use predis_replica::Cursor;
 use predis_types::{
@@ -73,9 +73,9 @@ async fn write_served(
     let mut tenants = BTreeSet::new();
     while let Some(piece) = reading.next().await {
         let changes = match piece.map_err(failed)? {
-            Piece::Page(change) => vec![change],
-            Piece::Changes(changes) => changes,
-            Piece::Cut(cut) => {
+            BackupChunk::Page(change) => vec![change],
+            BackupChunk::Changes(changes) => changes,
+            BackupChunk::Cut(cut) => {
                 let saved = Saved {
                     epoch: cut.epoch,
                     last: cut.sequence,

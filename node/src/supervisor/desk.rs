@@ -123,7 +123,7 @@ impl Desk {
     /// Watches for moments in which this process, or its machine, stood still. Never ends.
     pub async fn watch_time(self: Arc<Self>) {
         loop {
-            predis_server::cadence::beat(&*self.clock, PULSE).await;
+            predis_server::cadence::next_tick(&*self.clock, PULSE).await;
             drop(self.lock());
         }
     }

@@ -127,7 +127,7 @@ impl Supervisor {
             }
             if leadership.is_me {
                 self.tend().await;
-                predis_server::cadence::beat(&*self.clock, self.profile.supervise).await;
+                predis_server::cadence::next_tick(&*self.clock, self.profile.supervise).await;
             } else {
                 // Nothing to do until leadership changes.
                 self.meta.leadership_changed(leadership).await;

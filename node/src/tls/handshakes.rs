@@ -1,7 +1,7 @@
 //! How handshakes ended, counted by port, and told to those who want to know.
 
 use super::Tls;
-use predis_access::{Reason, Refusal};
+use predis_access::{Denial, DenialReason};
 use std::{
     net::SocketAddr,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -106,8 +106,8 @@ impl Tls {
         self.handshakes.count(Some(port), outcome);
         tracing::info!(port = port.name(), %client, reason, "a TLS handshake failed");
         if outcome == Outcome::Refused {
-            self.access.refused(Refusal {
-                reason: Reason::Certificate,
+            self.access.record_denial(Denial {
+                reason: DenialReason::Certificate,
                 context: port.name(),
                 object: reason.to_owned(),
                 user: String::new(),

@@ -12,7 +12,7 @@ pub(super) fn member_name() -> ServerName<'static> {
 
 /// Who presented this chain, which has been verified.
 pub(super) fn of(chain: Option<&[CertificateDer<'_>]>) -> Peer {
-    let Some(certificate) = chain.and_then(<[_]>::first) else { return Peer::Unproven };
+    let Some(certificate) = chain.and_then(<[_]>::first) else { return Peer::Unverified };
     let is_member = EndEntityCert::try_from(certificate)
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&member_name()).is_ok());
     if is_member { Peer::Member } else { Peer::Client }

@@ -24,7 +24,7 @@ async fn founder(directory: &Path, founding: Founding) -> Node {
         start: Start::Bootstrap(founding),
         max_clients: 100,
         timeout_s: 7,
-        query_buffer_bytes: predis_node::config::QUERY_BUFFER_BYTES,
+        query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
         tls: None,
         proxy_listen: None,
@@ -49,7 +49,9 @@ async fn serves(node: &Node, incarnation: Incarnation) {
 
 /// Waits until the shards of the life that serves may take this much.
 async fn budget_is(node: &Node, bytes: Option<u64>) {
-    let is = || node.status().running().is_some_and(|running| running.serving.engine.memory.bytes() == bytes);
+    let is = || {
+        node.status().running().is_some_and(|running| running.serving.engine.memory.limit_bytes() == bytes)
+    };
     let waiting = async {
         while !is() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -100,7 +102,7 @@ async fn what_is_set_while_a_node_runs_outlives_its_lives() {
     node.meta().propose(&command, LIMIT).await.unwrap();
     serves(&node, Incarnation(2)).await;
     let running = node.status().running().unwrap();
-    assert_eq!(running.serving.engine.memory.bytes(), Some(2 << 20));
+    assert_eq!(running.serving.engine.memory.limit_bytes(), Some(2 << 20));
     assert_eq!((running.front.max_clients(), running.serving.tunables.timeout_s()), (200, 0));
     node.tunables().set_memory_bytes(None);
     budget_is(&node, None).await;

@@ -105,7 +105,7 @@ fn config(directory: &Path, number: usize, start: Start) -> NodeConfig {
         start,
         max_clients: 100,
         timeout_s: 0,
-        query_buffer_bytes: predis_node::config::QUERY_BUFFER_BYTES,
+        query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
         profile: Profile::lan(),
     }

@@ -158,7 +158,7 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
         }),
         max_clients: 100,
         timeout_s: 0,
-        query_buffer_bytes: predis_node::config::QUERY_BUFFER_BYTES,
+        query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
         profile: Profile::lan(),
     };

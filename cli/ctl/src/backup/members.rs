@@ -128,7 +128,7 @@ impl<'a> Members<'a> {
 
     /// Classifies a gRPC error as retryable or final.
     pub(super) fn refused(&self, asked: &Asked, status: &Status) -> CallFailure {
-        let failure = self.session.failure_of(&asked.addr, status).say(|said| asked.words(&said));
+        let failure = self.session.failure_of(&asked.addr, status).map_message(|said| asked.words(&said));
         match status.code() {
             Code::Aborted
             | Code::Unavailable

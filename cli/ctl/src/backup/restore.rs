@@ -171,7 +171,7 @@ impl Restoring<'_> {
                 written.map_err(|status| {
                     self.session
                         .failure(&status)
-                        .say(|words| format!("functions of tenant {}: {words}", home.name))
+                        .map_message(|words| format!("functions of tenant {}: {words}", home.name))
                 })?;
             }
         }
@@ -337,7 +337,7 @@ fn unfinished(failure: Failure, sent: u64, created: &[String]) -> Failure {
         0 => String::new(),
         _ => format!("; the restore is incomplete ({sent} keys were sent): run it again with --overwrite"),
     };
-    failure.say(|words| format!("{words}{made}{part}"))
+    failure.map_message(|words| format!("{words}{made}{part}"))
 }
 
 #[cfg(test)]

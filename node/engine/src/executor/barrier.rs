@@ -1,129 +1,142 @@
-//! What the answers of a turn rest on, and waiting until they may be given.
+//! The reply barrier: what must hold before the replies of a batch may be sent, and the waits that lead there.
 //!
-//! A hand-over holds requests for a moment, and under quorum answers wait until what they saw is committed; both wait
-//! for the event, not by looking again and again. Does not know what was asked.
+//! Under async acknowledgement the node only needs to hold its lease still. Under quorum, every change that the replies may have
+//! observed must also be committed on the in-sync replicas.
 
-use super::{request::Rejection, serve::Executor};
+use super::{Executor, Rejection};
 use crate::{
-    memory::Owed,
+    memory::PendingEviction,
     partitions::{LockedPartition, Partition},
 };
 use predis_replica::{Decision, HandOver, Lead, may_reply};
 use predis_types::{Epoch, PartitionId, Sequence, TenantId, probe::Event};
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
-/// What the answers of a turn rest on.
+/// The conditions for sending the replies of one batch. Pass it to [`Executor::wait_for`].
 #[derive(Default)]
 pub struct ReplyBarrier {
-    /// Room that is to be made for what was written, before anything else is.
-    pub(super) owed: Option<Owed>,
-    /// Whether a long command is among them.
+    /// Eviction that the batch's writes made necessary. It finishes first, so that a fast writer cannot outrun its budget.
+    pub(super) eviction: Option<PendingEviction>,
+    /// Whether the batch executed a long command.
     pub ran_long: bool,
-    served: bool,
-    commits: Vec<Observation>,
+    /// Whether the batch executed any command as a primary. Reads from a replica do not need the lease.
+    needs_lease: bool,
+    /// What the replies observed in each partition. It is empty under async acknowledgement.
+    observations: Vec<Observation>,
 }
 
-/// What answers of a partition rest on under quorum.
+/// The state of one partition that replies to a quorum tenant have observed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Observation {
     pub(super) partition: PartitionId,
-    /// The epoch of the shard that they are of.
+    /// The epoch in which the commands were executed.
     pub(super) epoch: Epoch,
-    /// The last change that they may have seen: it has to be committed.
+    /// The last change that the commands may have seen. It must be committed before they reply.
     pub(super) observed: Sequence,
-    /// Whether some of them are of writes that as many copies have to have as `min-in-sync` says.
+    /// Whether any of the commands was a write, which must have reached `min-in-sync` replicas.
     pub(super) wrote: bool,
 }
 
-/// Whether answers may be given.
-enum Standing {
-    /// They may.
-    Good,
-    /// Not yet: what they saw is not committed.
-    Uncommitted,
-    /// They may never be given.
-    Gone,
+/// Whether the replies that depend on an observation may be sent.
+enum CommitStatus {
+    /// They may be sent now.
+    Committed,
+    /// They must wait for replicas.
+    Pending,
+    /// They may never be sent, because this node has lost the partition or too many replicas.
+    Lost,
 }
 
-/// Which answers of a turn may not be given.
+/// The replies of a batch that must not be sent.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Suppressed {
-    /// None.
+    /// All replies may be sent.
     Nothing,
-    /// All that are not of a replica's copy.
+    /// No reply to an executed command may be sent.
     All,
-    /// Those of these partitions.
+    /// The replies of commands on these partitions may not be sent.
     Partitions(BTreeSet<PartitionId>),
 }
 
+/// The result of waiting at a reply barrier.
+pub struct Release {
+    /// The replies that must be replaced by errors.
+    pub suppressed: Suppressed,
+    /// When the wait ended, in microseconds of the node's monotonic clock.
+    pub at_us: u64,
+}
+
 impl ReplyBarrier {
-    /// Of answers from these partitions, each named once.
-    pub(super) fn on(commits: Vec<Observation>) -> ReplyBarrier {
-        ReplyBarrier { served: true, commits, ..ReplyBarrier::default() }
+    /// Creates a barrier for replies that need the lease and depend on these observations, at most one for each partition.
+    pub(super) fn on(observations: Vec<Observation>) -> ReplyBarrier {
+        ReplyBarrier { needs_lease: true, observations, ..ReplyBarrier::default() }
     }
 
-    /// What becomes of a reply that may not be given.
-    pub(super) fn refusal(&self) -> Rejection {
+    /// Returns the rejection that replaces a suppressed reply of this batch.
+    pub(super) fn rejection(&self) -> Rejection {
         if self.ran_long { Rejection::Interrupted } else { Rejection::Suppressed }
     }
 
-    /// One more answer. One basis for each partition is enough: the last one saw the most.
+    /// Records one more reply. A partition's latest observation covers its earlier ones in the same epoch, and replaces them.
     #[inline]
-    pub(super) fn add(&mut self, basis: Option<Observation>) {
-        self.served = true;
-        let Some(basis) = basis else { return };
-        match self.commits.iter_mut().find(|known| known.partition == basis.partition) {
-            Some(known) if known.epoch == basis.epoch => {
-                *known = Observation { wrote: known.wrote || basis.wrote, ..basis };
+    pub(super) fn add(&mut self, observation: Option<Observation>) {
+        self.needs_lease = true;
+        let Some(observation) = observation else { return };
+        match self.observations.iter_mut().find(|known| known.partition == observation.partition) {
+            Some(known) if known.epoch == observation.epoch => {
+                *known = Observation { wrote: known.wrote || observation.wrote, ..observation };
             }
-            _ => self.commits.push(basis),
+            _ => self.observations.push(observation),
         }
     }
 }
 
 impl Executor {
-    /// Waits until there is room for what a turn wrote, and until its answers may be given; which of them may not, and when
-    /// that was decided, in microseconds of the node's monotonic clock.
-    pub async fn wait_for(&self, barrier: ReplyBarrier) -> (Suppressed, u64) {
-        if let Some(owed) = barrier.owed {
-            self.memory.finish_room(owed).await;
+    /// Waits until the replies of a batch may be sent, or it is certain that some of them never may.
+    pub async fn wait_for(&self, barrier: ReplyBarrier) -> Release {
+        if let Some(eviction) = barrier.eviction {
+            self.memory.finish_eviction(eviction).await;
         }
         let now_us = self.partitions.clock.mono_us();
-        if barrier.commits.is_empty() {
-            let may = !barrier.served || self.partitions.lease.is_valid_at(now_us);
-            return (if may { Suppressed::Nothing } else { Suppressed::All }, now_us);
+        if barrier.observations.is_empty() {
+            let may_reply = !barrier.needs_lease || self.partitions.lease.is_valid_at(now_us);
+            let suppressed = if may_reply { Suppressed::Nothing } else { Suppressed::All };
+            return Release { suppressed, at_us: now_us };
         }
-        let mut gone = BTreeSet::new();
-        let mut waiting = Vec::new();
-        for basis in &barrier.commits {
-            let Some(partition) = self.partitions.get(basis.partition) else { continue };
-            match self.standing(&partition.lock(), basis) {
-                Standing::Good => {}
-                Standing::Uncommitted => waiting.push((partition, basis)),
-                Standing::Gone => drop(gone.insert(basis.partition)),
+
+        let mut lost = BTreeSet::new();
+        let mut pending = Vec::new();
+        for observation in &barrier.observations {
+            let Some(partition) = self.partitions.get(observation.partition) else { continue };
+            match self.commit_status(&partition.lock(), observation) {
+                CommitStatus::Committed => {}
+                CommitStatus::Pending => pending.push((partition, observation)),
+                CommitStatus::Lost => drop(lost.insert(observation.partition)),
             }
         }
-        if waiting.len() > 1 {
-            // The first is waited for before the others are looked at, whose replicas may be elsewhere.
-            self.replication.hurry();
+        if pending.len() > 1 {
+            // The partitions are awaited one by one, and their replicas may be on different nodes. Sending to all of them now
+            // makes the round trips overlap.
+            self.replication.request_flush();
         }
-        for (partition, basis) in waiting {
-            let stands = |guarded: &LockedPartition| match self.standing(guarded, basis) {
-                Standing::Good => Some(true),
-                Standing::Uncommitted => None,
-                Standing::Gone => Some(false),
+        for (partition, observation) in pending {
+            let is_committed = |locked: &LockedPartition| match self.commit_status(locked, observation) {
+                CommitStatus::Committed => Some(true),
+                CommitStatus::Pending => None,
+                CommitStatus::Lost => Some(false),
             };
-            if !self.partitions.with_each_commit(partition, stands).await {
-                gone.insert(basis.partition);
+            if !self.partitions.poll_on_commit(partition, is_committed).await {
+                lost.insert(observation.partition);
             }
         }
-        let withheld = if gone.is_empty() { Suppressed::Nothing } else { Suppressed::Partitions(gone) };
-        (withheld, self.partitions.clock.mono_us())
+        let suppressed = if lost.is_empty() { Suppressed::Nothing } else { Suppressed::Partitions(lost) };
+        Release { suppressed, at_us: self.partitions.clock.mono_us() }
     }
 
-    /// Waits until the replicas in sync have all that a partition has now; whether they came to. `None` without replicas.
+    /// Waits until the in-sync replicas have every change that the partition has now. Returns false if this node loses the
+    /// partition first, and `None` if it is not the primary or has no replicas.
     pub async fn replicated(&self, partition: PartitionId) -> Option<bool> {
-        let last = |lead: &Lead<_>| {
+        let latest = |lead: &Lead<_>| {
             lead.has_followers().then(|| Observation {
                 partition,
                 epoch: lead.epoch(),
@@ -131,11 +144,11 @@ impl Executor {
                 wrote: false,
             })
         };
-        let basis = last(&self.partitions.get(partition)?.lock().primary()?.lead)?;
-        Some(self.wait_for(ReplyBarrier::on(vec![basis])).await.0 == Suppressed::Nothing)
+        let observation = latest(&self.partitions.get(partition)?.lock().primary()?.stream)?;
+        Some(self.wait_for(ReplyBarrier::on(vec![observation])).await.suppressed == Suppressed::Nothing)
     }
 
-    /// Waits until what another's step of this epoch has done for a tenant's client may be told.
+    /// Waits until the reply of a blocked command may be sent. Another client's operation executed that command, in `epoch`.
     pub(super) async fn wait_for_woken(
         &self,
         tenant: TenantId,
@@ -143,64 +156,66 @@ impl Executor {
         epoch: Epoch,
         wrote: bool,
     ) -> Result<(), Rejection> {
-        let basis = self.memory.tenants.load().is_quorum(tenant).then(|| {
-            let observed = partition.lock().primary().map_or(Sequence(0), |leading| leading.lead.last());
+        let observation = self.memory.tenants.load().is_quorum(tenant).then(|| {
+            let observed = partition.lock().primary().map_or(Sequence(0), |primary| primary.stream.last());
             Observation { partition: partition.id, epoch, observed, wrote }
         });
-        let barrier = ReplyBarrier::on(basis.into_iter().collect());
-        (self.wait_for(barrier).await.0 == Suppressed::Nothing).then_some(()).ok_or(Rejection::Suppressed)
+        let release = self.wait_for(ReplyBarrier::on(observation.into_iter().collect())).await;
+        (release.suppressed == Suppressed::Nothing).then_some(()).ok_or(Rejection::Suppressed)
     }
 
-    /// Whether an answer may be given that rests on this.
-    fn standing(&self, guarded: &LockedPartition, basis: &Observation) -> Standing {
-        let &Observation { partition, epoch, observed, wrote } = basis;
-        // One that steps aside answers for nothing more: others may lead already.
-        let leaves = guarded.switchover.as_ref().is_some_and(HandOver::leaves);
-        if leaves || !may_reply(&self.partitions.look(guarded), &guarded.owner, epoch) {
-            return Standing::Gone;
+    /// Decides whether the replies that depend on an observation may be sent.
+    fn commit_status(&self, locked: &LockedPartition, observation: &Observation) -> CommitStatus {
+        let &Observation { partition, epoch, observed, wrote } = observation;
+        // A primary that is stepping down acknowledges nothing more, because another node may have been promoted already.
+        let is_stepping_down = locked.switchover.as_ref().is_some_and(HandOver::leaves);
+        if is_stepping_down || !may_reply(&self.partitions.local_state(locked), &locked.owner, epoch) {
+            return CommitStatus::Lost;
         }
-        let lead = guarded.primary().map(|leading| &leading.lead);
+        let lead = locked.primary().map(|primary| &primary.stream);
         if observed > lead.map_or(Sequence(0), Lead::committed) {
-            return Standing::Uncommitted;
+            return CommitStatus::Pending;
         }
-        // Those that were in sync when it was carried out may have left without it.
-        if wrote && !lead.is_some_and(|lead| self.replication.has_enough(lead)) {
-            return Standing::Gone;
+        // A write also counts as committed when the replicas that lack it leave the in-sync set, so they are counted again.
+        if wrote && !lead.is_some_and(|lead| self.replication.has_min_in_sync(lead)) {
+            return CommitStatus::Lost;
         }
         if self.partitions.probe.is_watching() {
             self.partitions.probe.event(Event::Acknowledged { partition, epoch, sequence: observed.0 });
         }
-        Standing::Good
+        CommitStatus::Committed
     }
 
-    /// Waits until the requests on a partition are let go that were held since a time, in microseconds of the node's clock.
+    /// Waits until a request that got [`Rejection::Wait`] should be retried. `since_us` is when the request first had to wait,
+    /// on the node's monotonic clock.
     ///
     /// # Errors
-    /// They were held for as long as they may be.
+    /// [`Rejection::Busy`] if a script holds the partition for too long, and [`Rejection::TryAgain`] if a switchover does.
     pub async fn wait_for_partition(&self, id: PartitionId, since_us: u64) -> Result<(), Rejection> {
         let Some(partition) = self.partitions.get(id) else { return Ok(()) };
         let mut has_waited = false;
         loop {
+            // Subscribe before checking the partition, so that a release in between is not missed.
             let mut released = pin!(partition.released.notified());
-            // Listens before it looks, so that no release falls in between.
             released.as_mut().enable();
-            let limit = match &*partition.lock() {
-                guarded if self.partitions.decide(guarded) != Decision::Wait => return Ok(()),
+            let timeout = match &*partition.lock() {
+                locked if self.partitions.decide(locked) != Decision::Wait => return Ok(()),
                 LockedPartition { script: Some(script), .. } => {
                     Some((script.since_us + self.busy_ms() * 1000, Rejection::Busy))
                 }
-                // The caller may not be one that can wait for a long command, so it asks again.
-                LockedPartition { busy: Some(_), .. } if has_waited => return Ok(()),
-                // As in Redis, a client waits for another's long command however long that takes.
-                LockedPartition { busy: Some(_), .. } => None,
+                // A long command has begun meanwhile. The caller may not be allowed to wait for one, and a retry finds that out.
+                LockedPartition { checkout: Some(_), .. } if has_waited => return Ok(()),
+                // As in Redis, a client waits for another client's long command however long that takes.
+                LockedPartition { checkout: Some(_), .. } => None,
                 _ => Some((since_us.saturating_add(self.hold_us), Rejection::TryAgain)),
             };
-            let Some((until_us, refused)) = limit else {
+            let Some((deadline_us, rejection)) = timeout else {
                 released.await;
                 return Ok(());
             };
-            let left = Duration::from_micros(until_us.saturating_sub(self.partitions.clock.mono_us()));
-            tokio::time::timeout(left, released).await.map_err(|_| refused)?;
+            let remaining =
+                Duration::from_micros(deadline_us.saturating_sub(self.partitions.clock.mono_us()));
+            tokio::time::timeout(remaining, released).await.map_err(|_| rejection)?;
             has_waited = true;
         }
     }

@@ -1,27 +1,27 @@
-//! Some steps of one client, carried out one after the other on the thread that asks for them.
+//! A batch: consecutive commands of one client, executed on the caller's thread without waiting for anything.
 //!
 //! ```text
-//! for each: lock its partition -> decide -> the step: replies are written where they go out from -> unlock
-//! at the end: may they be given? -> under async while the lease holds, under quorum once what they saw is committed
+//! for each command:  lock its partition -> check ownership -> execute -> queue its effects for replicas -> unlock
+//! at the end:        return a ReplyBarrier, at which the caller waits before it sends the buffered replies
 //! ```
-//! What is the same for all of them is looked up once: the time, the tenant's budget, the lease. The budget is looked up anew
-//! when tenants were changed: what was changed before a partition was locked holds for it. An answer is looked at after it
-//! was made, so one of a node that stood still in between is withheld. Knows no sockets and waits for nothing.
+//! The time and the lease are read once for the whole batch. That is safe because the barrier checks the lease again after the
+//! replies have been made, so a node that was paused in between sends none of them.
 
 mod long_running;
 
-pub(super) use long_running::Occupying;
+pub(super) use long_running::SuspendGuard;
 
 use super::{
+    Executor,
     barrier::{Observation, ReplyBarrier},
     keyspace::{KeyspaceCommand, KeyspaceReply},
-    operation::{Operation, Output},
+    operation::Operation,
+    reply_buffer::ReplyBuffer,
     request::{KeyCommand, Rejection, WatchVersion},
-    serve::Executor,
 };
 use crate::{
-    memory::{Memory, Table, is_over},
-    partitions::{Caller, Checkout, LockedPartition, LongScript, Moment},
+    memory::{Memory, TenantTable, is_over_budget},
+    partitions::{Caller, Checkout, LockedPartition, LongScript, Timestamp},
     replication::{ChangeOrigin, EffectBuffer},
 };
 use arc_swap::Guard;
@@ -33,222 +33,251 @@ use predis_types::{Epoch, PartitionId};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Over how many fields of collections a turn goes before others have theirs.
-const TURN_FIELDS: usize = 1 << 14;
+/// A batch ends after it has visited this many collection elements, so that other clients on the thread can run.
+const MAX_BATCH_WORK: usize = 1 << 14;
 
-/// So many commands are best prefetched together: what is fetched has come when they are carried out, and nothing of it is
-/// pushed out of the nearest cache meanwhile.
+/// The number of commands whose keys are prefetched together. It is large enough to hide the latency of memory, and small enough
+/// for the prefetched lines to stay in the L1 cache until their commands run.
 pub const PREFETCH_GROUP: usize = 16;
 
-/// Some steps of one client.
-pub struct Batch<'s> {
-    executor: &'s Executor,
-    table: Guard<Arc<Table>>,
-    /// That of the table, or an older one.
-    version: u64,
+/// Executes consecutive commands of one client. Create it with [`Executor::batch`], and end it with [`Batch::finish`].
+pub struct Batch<'e> {
+    executor: &'e Executor,
+    /// The tenants' budgets and policies.
+    tenants: Guard<Arc<TenantTable>>,
+    /// The version of `tenants`, or an older one.
+    tenants_version: u64,
     caller: Caller,
-    quorum: bool,
-    now: Moment,
+    is_quorum: bool,
+    now: Timestamp,
     lease_valid: bool,
+    /// The effects of the current operation. The buffer is reused from one operation to the next.
     effects: EffectBuffer,
     barrier: ReplyBarrier,
-    /// The script in the middle of which its step has paused.
-    pub(super) paused: Option<Arc<LongScript>>,
-    /// The shard on which its long command runs.
+    /// The script that has paused in the middle of the current operation.
+    paused: Option<Arc<LongScript>>,
+    /// The shard that the current operation has taken out of its partition, to run a long command without the lock.
     checkout: Option<Box<Checkout>>,
 }
 
+/// How far an operation got.
+pub(super) enum Outcome<R> {
+    /// It has finished.
+    Done(Result<R, Rejection>),
+    /// It is running a script that has used up its time slice. The partition stays reserved until the operation is resumed.
+    Paused(Arc<LongScript>),
+}
+
 impl Executor {
-    /// Begins with steps of a client, at this moment of the node's monotonic clock, in microseconds.
+    /// Starts a batch for a client. `now_us` is the current time on the node's monotonic clock.
     pub fn batch(&self, caller: Caller, now_us: u64) -> Batch<'_> {
-        let version = self.memory.tenants.version();
-        let table = self.memory.tenants.load();
-        let mut ledger = EffectBuffer::new(false, false);
-        ledger.writer = caller.tracking_id;
+        // The version is read first, so that a concurrent change makes the table look stale and never current.
+        let tenants_version = self.memory.tenants.version();
+        let tenants = self.memory.tenants.load();
+        let mut effects = EffectBuffer::new(false, false);
+        effects.writer = caller.tracking_id;
         Batch {
             executor: self,
-            version,
-            quorum: table.is_quorum(caller.tenant),
-            table,
+            tenants_version,
+            is_quorum: tenants.is_quorum(caller.tenant),
+            tenants,
             caller,
             paused: None,
             checkout: None,
-            now: self.partitions.moment(now_us),
+            now: self.partitions.timestamp_at(now_us),
             lease_valid: self.partitions.lease.is_valid_at(now_us),
-            effects: ledger,
+            effects,
             barrier: ReplyBarrier::default(),
         }
     }
 }
 
 impl Batch<'_> {
-    /// Whether its answers wait for replicas.
+    /// Returns true if the client's tenant uses quorum acknowledgement, so that its replies wait for replicas.
     pub fn is_quorum(&self) -> bool {
-        self.quorum
+        self.is_quorum
     }
 
-    /// The hash of a key.
+    /// Returns the hash of a key, as the shards' indexes use it.
     #[inline]
     pub fn hash(&self, key: &[u8]) -> u64 {
         self.executor.partitions.hash(key)
     }
 
-    /// The hash of a command's first key.
+    /// Returns the hash of a command's first key.
     #[inline]
     pub fn hash_of(&self, spec: &CommandSpec, args: &[&[u8]]) -> u64 {
         self.executor.partitions.hash_of(spec, args)
     }
 
-    /// Prefetches that by which [`Batch::prefetch_records`] finds the key with this hash.
+    /// Prefetches the index bucket of a key, without taking a lock. Call it before [`Batch::prefetch_records`].
     #[inline]
     pub fn prefetch_index(&self, partition: PartitionId, hash: u64) {
-        if let Some(signposts) = self.executor.partitions.signposts(partition) {
-            signposts.fetch(hash);
+        if let Some(directory) = self.executor.partitions.prefetch_directory(partition) {
+            directory.fetch(hash);
         }
     }
 
-    /// Prefetches the records that commands on the keys with these hashes will read, a [`BATCH`] at most. Each partition is
-    /// locked for a moment.
+    /// Prefetches the records of up to [`PREFETCH_GROUP`] keys, each given by its partition and hash.
     #[inline]
     pub fn prefetch_records(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
-        let record = |(partition, hash)| {
-            let guarded = self.executor.partitions.get(partition)?.lock();
-            guarded.replica.as_ref()?.shard.record_lines(self.caller.tenant, hash)
+        let locate = |(partition, hash)| {
+            let locked = self.executor.partitions.get(partition)?.lock();
+            locked.replica.as_ref()?.shard.record_lines(self.caller.tenant, hash)
         };
-        let records: SmallVec<[Lines; PREFETCH_GROUP]> = keys.filter_map(record).collect();
+        // All records are located first, so that the prefetches overlap and no lock operation comes between them.
+        let records: SmallVec<[Lines; PREFETCH_GROUP]> = keys.filter_map(locate).collect();
         records.iter().for_each(|lines| lines.fetch());
     }
 
-    /// Carries out a command and adds its reply to `out`.
+    /// Executes a command and appends its reply to `replies`.
     ///
     /// # Errors
-    /// See [`Rejection`].
+    /// See [`Rejection`]. Nothing is appended then.
     #[inline]
-    pub fn execute(
-        &mut self,
-        asked: &KeyCommand<'_>,
-        (bytes, long, gaps): Output<'_>,
-    ) -> Result<(), Rejection> {
-        if asked.may_use_replica
-            && asked.request.command.id != CommandId::SortRo
-            && let Some(read) = self.read_copy(asked, bytes)
+    pub fn execute(&mut self, command: &KeyCommand<'_>, replies: &mut ReplyBuffer) -> Result<(), Rejection> {
+        if command.may_use_replica
+            && command.request.command.id != CommandId::SortRo
+            && let Some(result) = self.read_from_replica(command, &mut replies.bytes)
         {
-            return read;
+            return result;
         }
-        let caller = Caller { tracked_reader: asked.tracked_reader, ..self.caller };
+        let caller = Caller { tracked_reader: command.tracked_reader, ..self.caller };
         let mut runs_long = false;
-        let operation = |operation: &mut Operation<'_>| {
-            runs_long = operation.shard.runs_long(caller.tenant, &asked.request);
+        let execute = |operation: &mut Operation<'_>| {
+            // The estimate depends on the size of the keys, so it can only be made under the lock.
+            runs_long = operation.shard.runs_long(caller.tenant, &command.request);
             if runs_long {
                 return Err(Rejection::WouldBlock);
             }
-            operation
-                .admits(&asked.request)
-                .then(|| operation.execute(&caller, &asked.request, (bytes, long, gaps)))
-                .ok_or(Rejection::OutOfMemory)
+            operation.admit_and_execute(&caller, &command.request, replies)
         };
-        let done = self.run(asked.partition, asked.writes(), operation, || asked.size_bytes());
-        if runs_long && caller.may_block { self.long_command(asked, (bytes, long, gaps)) } else { done }
+        let result = self.run(command.partition, command.writes(), execute, || command.size_bytes());
+        if runs_long && caller.may_block { self.execute_unlocked(command, replies) } else { result }
     }
 
-    /// Watches keys of a partition, as they are stored; what [`super::Transaction::watched`] takes.
+    /// Watches keys of one partition, and returns the version to pass in [`super::Transaction::watched`]. The keys must already
+    /// carry their database's prefix.
     ///
     /// # Errors
     /// See [`Rejection`].
     pub fn watch(&mut self, partition: PartitionId, keys: &[&[u8]]) -> Result<WatchVersion, Rejection> {
-        let operation = |operation: &mut Operation<'_>| {
-            Ok(WatchVersion {
-                epoch: operation.epoch,
-                number: operation.shard.watch(&operation.cx, keys, operation.effects),
-            })
+        let watch = |operation: &mut Operation<'_>| {
+            let number = operation.shard.watch(&operation.cx, keys, operation.effects);
+            Ok(WatchVersion { epoch: operation.epoch, number })
         };
-        self.run(partition, false, operation, || 0)
+        self.run(partition, false, watch, || 0)
     }
 
-    /// Does some work on all of the caller's keys in a partition.
+    /// Executes a command on all of the client's keys in one partition.
     ///
     /// # Errors
     /// See [`Rejection`].
     pub fn execute_on_keyspace(
         &mut self,
         partition: PartitionId,
-        work: &KeyspaceCommand,
+        command: &KeyspaceCommand,
     ) -> Result<KeyspaceReply, Rejection> {
-        let (Caller { database, may_block, .. }, mut runs_long) = (self.caller, false);
-        let operation = |operation: &mut Operation<'_>| {
-            runs_long = work.runs_long(operation);
-            if runs_long { Err(Rejection::WouldBlock) } else { work.on(operation, database) }
+        let database = self.caller.database;
+        let mut runs_long = false;
+        let execute = |operation: &mut Operation<'_>| {
+            runs_long = command.runs_long(operation);
+            if runs_long { Err(Rejection::WouldBlock) } else { command.on(operation, database) }
         };
-        let mut done = self.run(partition, work.writes(), operation, || work.size_bytes());
-        if runs_long && may_block {
-            done = self.run_unlocked(
-                partition,
-                work.writes(),
-                |operation| (work.on(operation, database), None),
-                || work.size_bytes(),
-            );
+        let mut result = self.run(partition, command.writes(), execute, || command.size_bytes());
+        if runs_long && self.caller.may_block {
+            let execute = |operation: &mut Operation<'_>| Outcome::Done(command.on(operation, database));
+            result = self.run_unlocked(partition, command.writes(), execute, || command.size_bytes());
         }
-        let (answer, discarded) = done?;
-        drop(discarded);
-        Ok(answer)
+        let (reply, flushed) = result?;
+        // Freeing flushed keys takes long, so it happens here, after the lock has been released.
+        drop(flushed);
+        Ok(reply)
     }
 
-    /// Carries out a step on a partition, if this node serves it. `size_bytes` says how much it brought.
+    /// Returns true if the batch must be finished before the next command: either keys have to be evicted for what it wrote, or
+    /// it has kept its thread for long enough.
+    pub fn must_end(&self) -> bool {
+        self.barrier.eviction.is_some() || self.should_yield()
+    }
+
+    /// Returns true if the batch has done so much work that other tasks on this thread should run next.
+    pub(super) fn should_yield(&self) -> bool {
+        self.effects.elements_visited > MAX_BATCH_WORK || self.barrier.ran_long
+    }
+
+    /// Finishes the batch. Its replies may be sent only after [`Executor::wait_for`] has passed the returned barrier.
+    pub fn finish(&mut self) -> ReplyBarrier {
+        std::mem::take(&mut self.barrier)
+    }
+
+    /// Runs one operation on a partition under its lock, provided that this node serves the partition. `size_bytes` returns how
+    /// much data the operation brought, and is only called if keys have to be evicted for it.
     #[inline]
     pub(super) fn run<R>(
         &mut self,
         id: PartitionId,
         writes: bool,
-        work: impl FnOnce(&mut Operation<'_>) -> Result<R, Rejection>,
+        body: impl FnOnce(&mut Operation<'_>) -> Result<R, Rejection>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
-        self.run_resumable(id, writes, |operation| (work(operation), None), size_bytes)
+        self.run_resumable(id, writes, |operation| Outcome::Done(body(operation)), size_bytes)
     }
 
-    /// The same for a step that may pause in a script: then the partition is kept for the next call, which goes on with it.
+    /// Like [`Batch::run`], for an operation that may pause in a script. If it pauses, this returns [`Rejection::Wait`] and
+    /// [`Batch::is_paused`] becomes true; the next call then resumes the same operation.
     #[inline]
     pub(super) fn run_resumable<R>(
         &mut self,
         id: PartitionId,
         writes: bool,
-        work: impl FnOnce(&mut Operation<'_>) -> (Result<R, Rejection>, Option<Arc<LongScript>>),
+        body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
-        let (executor, tenant, goes_on) = (self.executor, self.caller.tenant, self.is_suspended());
+        let executor = self.executor;
+        let tenant = self.caller.tenant;
+        let is_resumed = self.is_suspended();
+
         let partition = executor.partitions.get(id).ok_or(Rejection::ClusterDown)?;
-        let mut guarded = partition.lock();
-        self.look_up_anew();
-        let epoch = if goes_on { self.go_on(&mut guarded)? } else { self.begin(&guarded, writes)? };
-        let rng = guarded.random();
-        let (LockedPartition { replica: Some(copy), waiters, .. }, Some(pool)) =
-            (&mut *guarded, self.table.pool(tenant))
-        else {
+        let mut locked = partition.lock();
+        self.refresh_tenants();
+        let epoch = if is_resumed { self.resume(&mut locked)? } else { self.begin(&locked, writes)? };
+
+        let rng = locked.random();
+        let LockedPartition { replica: Some(replica), waiters, .. } = &mut *locked else {
             return Err(Rejection::TryAgain);
         };
-        let (shard, cx) = copy.on(tenant, pool, self.now, rng);
+        let Some(pool) = self.tenants.pool(tenant) else { return Err(Rejection::TryAgain) };
+        let (shard, cx) = replica.shard_and_context(tenant, pool, self.now, rng);
         let mut operation =
             Operation { executor, partition: id, epoch, shard, cx, effects: &mut self.effects, waiters };
-        let (done, paused) = work(&mut operation);
-        if paused.is_some() {
-            (guarded.script, self.paused) = (paused.clone(), paused);
-            return done;
-        }
+        let result = match body(&mut operation) {
+            Outcome::Done(result) => result,
+            Outcome::Paused(script) => {
+                locked.script = Some(script.clone());
+                self.paused = Some(script);
+                return Err(Rejection::Wait);
+            }
+        };
+
+        // Blocked clients are served within the same operation, so no other command can take their elements first.
         if !operation.waiters.is_empty() {
-            operation.wake();
+            operation.wake_blocked_clients();
         }
+
+        // Effects are queued for replicas under the lock, which keeps them in the order in which they happened.
         let has_changed = !self.effects.is_empty();
         if has_changed {
-            let at_us = if goes_on { executor.partitions.clock.mono_us() } else { self.now.mono_us };
-            executor.replication.deliver(
-                id,
-                copy,
-                ChangeOrigin { tenant, is_quorum: self.quorum, at_us },
-                &self.effects,
-            );
+            let at_us = if is_resumed { executor.partitions.clock.mono_us() } else { self.now.mono_us };
+            let origin = ChangeOrigin { tenant, is_quorum: self.is_quorum, at_us };
+            executor.replication.deliver(id, replica, origin, &self.effects);
         }
-        let is_over = has_changed && is_over(pool);
-        if done.is_ok() {
-            let observed = copy.leading().filter(|_| self.quorum).map(|leading| leading.lead.last());
+        let is_over_budget = has_changed && is_over_budget(pool);
+
+        // Under quorum even a read has to wait, because it may have seen a write that is not committed yet.
+        if result.is_ok() {
+            let observed =
+                replica.as_primary().filter(|_| self.is_quorum).map(|primary| primary.stream.last());
             self.barrier.add(observed.map(|observed| Observation {
                 partition: id,
                 epoch,
@@ -256,99 +285,103 @@ impl Batch<'_> {
                 wrote: writes,
             }));
         }
-        // A partition that is failing over discards what this operation wrote.
-        let is_abandoned = goes_on && guarded.switchover.is_some();
-        if goes_on {
-            executor.memory.republish(&mut guarded);
+
+        // If `busy-timeout` began a failover while the operation was suspended, what it wrote will be discarded.
+        let is_abandoned = is_resumed && locked.switchover.is_some();
+        if is_resumed {
+            executor.memory.republish(&mut locked);
         }
-        drop(guarded);
-        if goes_on {
+        drop(locked);
+        if is_resumed {
             partition.released.notify_waiters();
         }
-        if is_over {
-            self.barrier.owed = executor.memory.begin_room(tenant, size_bytes(), self.now.mono_us);
+
+        // Eviction locks other partitions, so it may only begin after this one is unlocked.
+        if is_over_budget {
+            self.barrier.eviction = executor.memory.begin_eviction(tenant, size_bytes(), self.now.mono_us);
         }
-        if is_abandoned { Err(Rejection::Interrupted) } else { done }
+        if is_abandoned { Err(Rejection::Interrupted) } else { result }
     }
 
-    /// Begins a step, if it may be carried out; in which epoch.
+    /// Checks that this node may execute an operation on the partition now, and returns the partition's epoch.
     #[inline(always)]
-    fn begin(&mut self, guarded: &LockedPartition, writes: bool) -> Result<Epoch, Rejection> {
+    fn begin(&mut self, locked: &LockedPartition, writes: bool) -> Result<Epoch, Rejection> {
         let Executor { partitions, replication, .. } = self.executor;
-        let decision = decide(&partitions.look_with(guarded, self.lease_valid), &guarded.owner);
-        let (Decision::Serve { epoch }, Some(leading)) = (decision, guarded.primary()) else {
-            let would_block = decision == Decision::Wait && guarded.busy.is_some() && !self.caller.may_block;
+        let decision = decide(&partitions.local_state_with_lease(locked, self.lease_valid), &locked.owner);
+        let (Decision::Serve { epoch }, Some(primary)) = (decision, locked.primary()) else {
+            let would_block =
+                decision == Decision::Wait && locked.checkout.is_some() && !self.caller.may_block;
             return Err(if would_block { Rejection::WouldBlock } else { decision.into() });
         };
-        if writes && self.quorum && !replication.has_enough(&leading.lead) {
+        if writes && self.is_quorum && !replication.has_min_in_sync(&primary.stream) {
             return Err(Rejection::NoReplicas);
         }
-        self.effects.begin(leading.is_told(), replication.is_heard() || !guarded.waiters.is_empty());
+        // Effects are only recorded in the forms that somebody needs: encoded for replicas, or as values for subscribers and
+        // blocked clients.
+        self.effects
+            .begin(primary.records_changes(), replication.is_sink_listening() || !locked.waiters.is_empty());
         Ok(epoch)
     }
 
-    /// Goes on with the step that paused, unless its copy was dropped meanwhile.
+    /// Resumes the suspended operation, and returns the partition's epoch. Fails if the replica was dropped meanwhile.
     #[cold]
-    fn go_on(&mut self, guarded: &mut LockedPartition) -> Result<Epoch, Rejection> {
+    fn resume(&mut self, locked: &mut LockedPartition) -> Result<Epoch, Rejection> {
         let is_own =
-            |own: Arc<LongScript>| guarded.script.take_if(|script| Arc::ptr_eq(script, &own)).is_some();
+            |own: Arc<LongScript>| locked.script.take_if(|script| Arc::ptr_eq(script, &own)).is_some();
         let has_script = self.paused.take().is_none_or(is_own);
         let has_shard =
-            self.checkout.take().is_none_or(|checkout| self.executor.memory.check_in(guarded, checkout));
-        let leading = guarded.primary().filter(|_| has_script && has_shard);
-        leading.map(|leading| leading.lead.epoch()).ok_or(Rejection::Interrupted)
+            self.checkout.take().is_none_or(|checkout| self.executor.memory.check_in(locked, checkout));
+        let primary = locked.primary().filter(|_| has_script && has_shard);
+        primary.map(|primary| primary.stream.epoch()).ok_or(Rejection::Interrupted)
     }
 
-    /// Whether it is in the middle of an operation, and occupies a partition without holding its lock.
+    /// Returns true if a script has paused in the middle of the current operation.
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused.is_some()
+    }
+
+    /// Returns true if the batch is in the middle of an operation, and occupies a partition without holding its lock.
     #[inline]
-    pub(super) fn is_suspended(&self) -> bool {
+    fn is_suspended(&self) -> bool {
         self.paused.is_some() || self.checkout.is_some()
     }
 
-    /// Takes up tenants as they are now, if they were changed.
+    /// Reloads the tenant table if it has changed. Call it after locking a partition, so that a budget or policy that was
+    /// changed before then applies to the operation.
     #[inline]
-    fn look_up_anew(&mut self) {
-        self.executor.memory.tenants.refresh(&mut self.version, &mut self.table);
+    fn refresh_tenants(&mut self) {
+        self.executor.memory.tenants.refresh(&mut self.tenants_version, &mut self.tenants);
     }
 
-    /// Answers from a copy that is not served, which stays as it is; `None`: it is to be served as any other command.
+    /// Serves a READONLY read from the local replica, without modifying the replica. Returns `None` if the command has to take
+    /// the usual path instead, for example because this node is the primary.
     #[inline(never)]
-    fn read_copy(&mut self, asked: &KeyCommand<'_>, out: &mut BytesMut) -> Option<Result<(), Rejection>> {
+    fn read_from_replica(
+        &mut self,
+        command: &KeyCommand<'_>,
+        out: &mut BytesMut,
+    ) -> Option<Result<(), Rejection>> {
         let partitions = &self.executor.partitions;
-        let mut guarded = partitions.get(asked.partition)?.lock();
-        self.look_up_anew();
-        let decision = decide(&partitions.look_with(&guarded, self.lease_valid), &guarded.owner);
-        match self.executor.reading(&guarded, decision) {
+        let mut locked = partitions.get(command.partition)?.lock();
+        self.refresh_tenants();
+        let decision = decide(&partitions.local_state_with_lease(&locked, self.lease_valid), &locked.owner);
+        match self.executor.reading(&locked, decision) {
             Reading::Copy => {}
             Reading::TooOld => return Some(Err(Rejection::Stale)),
             Reading::As(_) => return None,
         }
-        let rng = guarded.random();
-        let copy = guarded.replica.as_mut()?;
-        let Some(pool) = Memory::pool_of(copy, &self.table, self.caller.tenant) else {
+        let rng = locked.random();
+        let replica = locked.replica.as_mut()?;
+        let Caller { tenant, database, protocol, .. } = self.caller;
+        let Some(pool) = Memory::pool_of(replica, &self.tenants, tenant) else {
             return Some(Err(Rejection::TryAgain));
         };
-        let (shard, cx) = copy.on(self.caller.tenant, pool, self.now, rng);
-        let (Caller { database, protocol, .. }, request) = (self.caller, &asked.request);
+        let (shard, cx) = replica.shard_and_context(tenant, pool, self.now, rng);
+        let request = &command.request;
         let reply = self
             .executor
             .in_database(database, request, |request| shard.read(&cx, request.command, request.args))?;
         request.command.shape(request.args.len(), reply, protocol).encode(protocol, out);
         Some(Ok(()))
-    }
-
-    /// Whether it is to be ended before the next step: what it wrote takes more than the tenant may have, or it took long.
-    pub fn must_end(&self) -> bool {
-        self.barrier.owed.is_some() || self.took_long()
-    }
-
-    /// Whether others on this thread should come before its client goes on.
-    pub(super) fn took_long(&self) -> bool {
-        self.effects.work > TURN_FIELDS || self.barrier.ran_long
-    }
-
-    /// Ends it: what its answers rest on.
-    pub fn finish(&mut self) -> ReplyBarrier {
-        std::mem::take(&mut self.barrier)
     }
 }

@@ -1,11 +1,12 @@
-//! Blocking commands. One that finds nothing waits with its partition, and is carried out within the step that brings something:
-//! so nobody comes between, and replicas get both as one change.
+//! Blocking commands, such as BLPOP and XREAD BLOCK.
+//!
+//! A command that finds nothing registers as a waiter with its partition. It is then executed within the operation that adds
+//! data, so no other client can take the data first, and replicas receive the push and the pop as one change.
 
 use super::{
-    batch::Batch,
+    Executor, OwnedCommand, Rejection,
+    batch::{Batch, Outcome},
     operation::{Operation, borrowed},
-    request::{OwnedCommand, Rejection},
-    serve::Executor,
 };
 use crate::partitions::{Caller, Partition, Waiter};
 use predis_resp::{CommandSpec, Reply};
@@ -13,25 +14,27 @@ use predis_types::{Epoch, PartitionId, TenantId};
 use std::{pin::pin, time::Duration};
 use tokio::sync::oneshot;
 
-/// How often a command that waits looks whether the node still has its lease.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often a blocked command checks that the node still has its lease.
+const LEASE_POLL: Duration = Duration::from_secs(1);
 
-/// A place among a partition's waiters, given up when dropped.
-struct Waiting<'a> {
+/// A blocked command's entry among its partition's waiters. Dropping it removes the entry.
+struct Registration<'a> {
     partition: &'a Partition,
     id: u64,
     epoch: Epoch,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.partition.lock().waiters.remove(self.id);
     }
 }
 
 impl Executor {
-    /// Carries out a command, once it finds something; `None` if `over` comes first. Ids that mean "now" are replaced in `call`, so
-    /// that it can be made again.
+    /// Executes a blocking command as soon as it finds data. Returns `None` if `cancelled` resolves first.
+    ///
+    /// Stream ids that mean "from now on", such as `$`, are resolved in `command`, so that it can be retried on another node
+    /// without skipping entries.
     ///
     /// # Errors
     /// See [`Rejection`].
@@ -39,96 +42,103 @@ impl Executor {
         &self,
         caller: Caller,
         id: PartitionId,
-        call: &mut OwnedCommand,
-        over: impl Future<Output = ()>,
+        command: &mut OwnedCommand,
+        cancelled: impl Future<Output = ()>,
     ) -> Result<Option<Reply>, Rejection> {
-        let (partition, writes, mut over) =
-            (self.partitions.get(id).ok_or(Rejection::ClusterDown)?, call.spec.may_write(), pin!(over));
+        let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
+        let writes = command.spec.may_write();
+        let mut cancelled = pin!(cancelled);
         loop {
-            let mut entered = None;
+            let mut registered = None;
             let attempt = |batch: &mut Batch<'_>| {
-                if batch.run(id, writes, |operation| Ok(runs_long(operation, call)), || 0)? {
-                    let take = |operation: &mut Operation<'_>| (Ok(execute(operation, caller, call)), None);
+                if batch.run(id, writes, |operation| Ok(runs_long(operation, command)), || 0)? {
+                    let take = |operation: &mut Operation<'_>| {
+                        Outcome::Done(Ok(execute(operation, caller, command)))
+                    };
                     let reply = batch.run_unlocked(id, writes, take, || 0)?;
                     if reply != Reply::Null {
                         return Ok(reply);
                     }
                 }
-                let take_or_wait = |operation: &mut Operation<'_>| {
-                    let reply = execute(operation, caller, call);
-                    entered = (reply == Reply::Null).then(|| enter(operation, partition, caller, call));
+                // Finding nothing and registering happen under one lock, so that no push falls in between.
+                let take_or_register = |operation: &mut Operation<'_>| {
+                    let reply = execute(operation, caller, command);
+                    registered =
+                        (reply == Reply::Null).then(|| register(operation, partition, caller, command));
                     Ok(reply)
                 };
-                batch.run(id, writes, take_or_wait, || 0)
+                batch.run(id, writes, take_or_register, || 0)
             };
-            let reply = self.once(caller, id, attempt).await?;
-            let Some((waiting, mut answer)) = entered else { return Ok(Some(reply)) };
-            let (epoch, mut is_over) = (waiting.epoch, false);
-            let served = tokio::select! {
+            let reply = self.run_one(caller, id, attempt).await?;
+            let Some((registration, mut woken)) = registered else { return Ok(Some(reply)) };
+
+            let epoch = registration.epoch;
+            let mut is_cancelled = false;
+            let reply = tokio::select! {
                 biased;
-                served = &mut answer => served.ok(),
+                reply = &mut woken => reply.ok(),
                 () = self.lease_lost() => None,
-                () = &mut over => {
-                    is_over = true;
+                () = &mut cancelled => {
+                    is_cancelled = true;
                     None
                 }
             };
-            // Nobody serves it from here on; somebody may have until now.
-            drop(waiting);
-            match served.or_else(|| answer.try_recv().ok()) {
+            // The command may have been served until it was deregistered, and that reply must not be lost.
+            drop(registration);
+            match reply.or_else(|| woken.try_recv().ok()) {
                 Some(reply) => {
                     return self
                         .wait_for_woken(caller.tenant, partition, epoch, writes)
                         .await
                         .map(|()| Some(reply));
                 }
-                None if is_over => return Ok(None),
+                None if is_cancelled => return Ok(None),
+                // The partition or the lease may be gone. The next attempt finds out which rejection applies.
                 None => {}
             }
         }
     }
 
-    /// For how many keys a tenant's clients wait here with some commands.
-    pub fn blocking_keys(&self, tenant: TenantId, counts: fn(&CommandSpec) -> bool) -> usize {
-        self.partitions.all().iter().map(|partition| partition.lock().waiters.key_count(tenant, counts)).sum()
+    /// Returns the number of keys on which a tenant's clients are blocked, counting only commands that `filter` accepts.
+    pub fn blocking_keys(&self, tenant: TenantId, filter: fn(&CommandSpec) -> bool) -> usize {
+        self.partitions.all().iter().map(|partition| partition.lock().waiters.key_count(tenant, filter)).sum()
     }
 
     async fn lease_lost(&self) {
         while self.partitions.lease.is_valid() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(LEASE_POLL).await;
         }
     }
 }
 
-fn runs_long(operation: &Operation<'_>, call: &OwnedCommand) -> bool {
-    operation.shard.runs_long(operation.cx.tenant, &operation.shard.request(call.spec, &borrowed(&call.args)))
+fn runs_long(operation: &Operation<'_>, command: &OwnedCommand) -> bool {
+    operation
+        .shard
+        .runs_long(operation.cx.tenant, &operation.shard.request(command.spec, &borrowed(&command.args)))
 }
 
-fn execute(operation: &mut Operation<'_>, caller: Caller, call: &OwnedCommand) -> Reply {
-    operation.execute_to_value(&caller, &operation.shard.request(call.spec, &borrowed(&call.args)))
+fn execute(operation: &mut Operation<'_>, caller: Caller, command: &OwnedCommand) -> Reply {
+    operation.execute_to_value(&caller, &operation.shard.request(command.spec, &borrowed(&command.args)))
 }
 
-fn enter<'p>(
+/// Adds a command to the partition's waiters, and returns its registration and the channel on which its reply will arrive.
+fn register<'p>(
     operation: &mut Operation<'_>,
     partition: &'p Partition,
     caller: Caller,
-    call: &mut OwnedCommand,
-) -> (Waiting<'p>, oneshot::Receiver<Reply>) {
-    let (spec, given) = (call.spec, call.args.clone());
-    let args = operation.executor.in_database(
-        caller.database,
-        &operation.shard.request(spec, &borrowed(&given)),
-        |request| operation.shard.pinned(&operation.cx, request, operation.effects),
-    );
+    command: &mut OwnedCommand,
+) -> (Registration<'p>, oneshot::Receiver<Reply>) {
+    let spec = command.spec;
+    let given = command.args.clone();
+    let given = borrowed(&given);
+    let request = operation.shard.request(spec, &given);
+    let args = operation.executor.in_database(caller.database, &request, |request| {
+        operation.shard.pinned(&operation.cx, request, operation.effects)
+    });
+    // Only the resolved ids are copied back. The caller's keys must stay without the database's prefix.
     let ids = spec.keys_of(&args).last().map_or(0, |last| last + 1)..;
-    call.args[ids.clone()].clone_from_slice(&args[ids]);
-    let (answer, answered) = oneshot::channel();
-    (
-        Waiting {
-            partition,
-            id: operation.waiters.add(Waiter { caller, spec, args, answer }),
-            epoch: operation.epoch,
-        },
-        answered,
-    )
+    command.args[ids.clone()].clone_from_slice(&args[ids]);
+    let (answer, woken) = oneshot::channel();
+    let id = operation.waiters.add(Waiter { caller, spec, args, reply_sender: answer });
+    (Registration { partition, id, epoch: operation.epoch }, woken)
 }

@@ -7,13 +7,13 @@
 //! of them are read again in one step.
 
 use super::{
+    Executor,
     barrier::{Observation, ReplyBarrier, Suppressed},
-    device_reads::DeviceReads,
+    reply_buffer::ReplyBuffer,
     request::{KeyCommand, OwnedCommand},
-    serve::Executor,
 };
 use crate::partitions::Caller;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use predis_device::DeviceQueue;
 use predis_kernels::{Keys, MISSING, Query, Rows, lengths};
 use predis_replica::Decision;
@@ -139,7 +139,7 @@ impl Lookup<'_> {
     fn mark(&self, id: PartitionId) -> Option<Mark> {
         let guarded = self.executor.partitions.get(id)?.lock();
         let Decision::Serve { epoch } = self.executor.partitions.decide(&guarded) else { return None };
-        let (shard, last) = (&guarded.replica.as_ref()?.shard, guarded.primary()?.lead.last());
+        let (shard, last) = (&guarded.replica.as_ref()?.shard, guarded.primary()?.stream.last());
         Some(Mark { version: (epoch, last), space: shard.space(self.tenant)?, time_ms: shard.time_ms() })
     }
 
@@ -166,7 +166,8 @@ impl Lookup<'_> {
         let mut marks: BTreeMap<_, Mark> =
             reached.into_iter().filter_map(|id| Some((id, self.mark(id)?))).collect();
         marks.iter().for_each(|(id, mark)| spaces[usize::from(id.0)] = mark.space);
-        let now_ms = marks.values().map(|mark| mark.time_ms).fold(partitions.now().told.steady_ms, u64::max);
+        let now_ms =
+            marks.values().map(|mark| mark.time_ms).fold(partitions.now().steady.steady_ms, u64::max);
         let ticket =
             device.look_up(Query { keys: self.keys.clone(), tenant: self.tenant.0, spaces, now_ms }, rows);
         // The device may have been told half of a change that came in between.
@@ -183,7 +184,7 @@ impl Lookup<'_> {
             wrote: false,
         };
         let barrier = ReplyBarrier::on(marks.iter().filter(|_| is_quorum).map(basis).collect());
-        (self.executor.wait_for(barrier).await.0 == Suppressed::Nothing).then_some((found, marks))
+        (self.executor.wait_for(barrier).await.suppressed == Suppressed::Nothing).then_some((found, marks))
     }
 
     /// Reads keys of one partition in one step, as MGET.
@@ -204,7 +205,7 @@ impl Lookup<'_> {
         let (now_us, every) =
             (self.executor.partitions.clock.mono_us(), (lengths.len() / TOUCHED).clamp(1, TOUCHED));
         let (mut batch, mut replies) =
-            (self.executor.batch(Caller::new(self.tenant, Protocol::Resp2), now_us), BytesMut::new());
+            (self.executor.batch(Caller::new(self.tenant, Protocol::Resp2), now_us), ReplyBuffer::default());
         let Some(command) = find(b"touch") else { return };
         for index in (mix64(now_us) as usize % every..lengths.len())
             .step_by(every)
@@ -219,7 +220,7 @@ impl Lookup<'_> {
                 may_use_replica: false,
             };
             // Nobody hears the answer.
-            let _ = batch.execute(&asked, (&mut replies, &mut Vec::new(), &mut DeviceReads::default()));
+            let _ = batch.execute(&asked, &mut replies);
         }
     }
 }

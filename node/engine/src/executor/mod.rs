@@ -1,37 +1,227 @@
-//! The one way to a partition's data for those who use the cache: single commands, commands carried out as one, and work on
-//! all of a partition's keys.
+//! Executes clients' commands on the partitions whose primary this node is.
 //!
 //! ```text
-//! Turn: lock -> decide -> a step on the shard -> one change, told -> unlock -> room for it     turn.rs
-//! strings on the device are being fetched while it goes on                                     gaps.rs
-//! at its end: may it be told what was seen? (the lease; under quorum: committed)               rests.rs
+//! Batch         for each command: lock the partition -> check ownership -> execute -> replicate -> unlock      batch.rs
+//! Operation     what runs under one lock: the command, its notifications, and waking blocked clients           operation.rs
+//! ReplyBarrier  after the batch: replies may leave if the lease holds and, under quorum, writes are committed  barrier.rs
 //! ```
-//! Clients' connections take turns themselves. Whoever has none (the proxy, a command on all keys) asks here, and is answered
-//! once the turn is over.
+//! A connection drives a [`Batch`] itself, so that a pipeline costs one barrier. Other callers use the async methods of
+//! [`Executor`], which run the batch and wait at the barrier for them.
 
 mod barrier;
 mod batch;
 mod blocking;
-mod device_reads;
 mod keyless;
 mod keyspace;
 mod lookup;
 mod operation;
+mod reply_buffer;
 mod request;
 mod script;
-mod serve;
 mod standby;
 mod transaction;
-mod wait;
 
-pub use barrier::{ReplyBarrier, Suppressed};
+pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, PREFETCH_GROUP};
-pub use device_reads::DeviceReads;
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
 pub use lookup::Found;
-pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, ReplyBuffer, WatchVersion};
+pub use reply_buffer::ReplyBuffer;
+pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
 pub use script::{Program, SCRIPT_LIMIT_US, TransactionEvent};
-pub use serve::Executor;
 pub use standby::Standby;
-pub use transaction::{Transaction, TransactionCommand};
+pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
+
+use crate::{
+    memory::Memory,
+    partitions::{Caller, Partitions},
+    replication::Replication,
+};
+use predis_script::Machine;
+use predis_shard::{Kind, Request};
+use predis_types::{Database, PartitionId, TenantId};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+};
+
+/// The default for [`Executor::busy_ms`]. It is shorter than a proxy waits for a silent node, so the BUSY reply arrives first.
+const DEFAULT_BUSY_MS: u64 = 1_000;
+
+/// Executes commands on the partitions whose primary this node is.
+pub struct Executor {
+    partitions: Arc<Partitions>,
+    replication: Arc<Replication>,
+    memory: Arc<Memory>,
+    /// How long a request may wait for a switchover of its partition, in microseconds.
+    hold_us: u64,
+    /// How far a replica may lag and still serve READONLY reads, in microseconds.
+    max_stale_us: AtomicU64,
+    /// The metadata version of the oldest cluster member. Commands that this member could not replicate are rejected.
+    metadata_version: AtomicU32,
+    busy_ms: AtomicU64,
+    /// Idle Lua interpreters, each with the tenant that it belongs to. The most recently used is last.
+    machines: Mutex<Vec<(TenantId, Machine)>>,
+}
+
+impl Executor {
+    pub(crate) fn new(
+        partitions: Arc<Partitions>,
+        replication: Arc<Replication>,
+        memory: Arc<Memory>,
+        hold_us: u64,
+    ) -> Executor {
+        Executor {
+            partitions,
+            replication,
+            memory,
+            hold_us,
+            max_stale_us: AtomicU64::new(u64::MAX),
+            metadata_version: AtomicU32::new(Kind::LEVEL),
+            busy_ms: AtomicU64::new(DEFAULT_BUSY_MS),
+            machines: Mutex::default(),
+        }
+    }
+
+    /// Returns how long a script may run before other clients of its partition get BUSY, in milliseconds.
+    pub fn busy_ms(&self) -> u64 {
+        self.busy_ms.load(Relaxed)
+    }
+
+    /// Sets how long a script may run before other clients of its partition get BUSY, in milliseconds.
+    pub fn set_busy_ms(&self, ms: u64) {
+        self.busy_ms.store(ms, Relaxed);
+    }
+
+    /// Records the metadata version of the oldest cluster member, which decides what may be written during a rolling upgrade.
+    pub fn set_metadata_version(&self, version: u32) {
+        self.metadata_version.store(version, Relaxed);
+    }
+
+    /// Parses the database number that SELECT or SWAPDB was given.
+    ///
+    /// # Errors
+    /// The error text for the client, without the `ERR` prefix.
+    pub fn database(&self, number: &[u8]) -> Result<Database, &'static str> {
+        let number = predis_resp::parse_integer(number).ok_or("value is not an integer or out of range")?;
+        let database = Database::new(number).ok_or("DB index is out of range")?;
+        let is_supported = number == 0 || self.metadata_version.load(Relaxed) >= Kind::LEVEL;
+        is_supported.then_some(database).ok_or("only database 0 can be selected until all nodes are upgraded")
+    }
+
+    /// Executes commands on one partition in order, and returns each one's reply or rejection.
+    pub async fn execute_all(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        commands: &[OwnedCommand],
+    ) -> Vec<Result<ReplyBuffer, Rejection>> {
+        let execute = |batch: &mut Batch<'_>, index: usize| {
+            let OwnedCommand { spec, args: owned } = &commands[index];
+            let args: Vec<&[u8]> = owned.iter().map(|arg| &arg[..]).collect();
+            let request = Request { command: spec, args: &args, owned, hash: batch.hash_of(spec, &args) };
+            let command = KeyCommand {
+                partition,
+                request,
+                tracked_reader: caller.tracked_reader,
+                may_use_replica: false,
+            };
+            let mut reply = ReplyBuffer::default();
+            batch.execute(&command, &mut reply)?;
+            Ok(reply)
+        };
+        let mut results = self.run_all(caller, partition, commands.len(), execute).await;
+        for result in &mut results {
+            if let Ok(reply) = result
+                && !self.complete_device_reads(reply).await
+            {
+                *result = Err(Rejection::Suppressed);
+            }
+        }
+        results
+    }
+
+    /// Executes a command on all of the caller's keys in one partition.
+    ///
+    /// # Errors
+    /// See [`Rejection`].
+    pub async fn execute_on_keyspace(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        command: KeyspaceCommand,
+    ) -> Result<KeyspaceReply, Rejection> {
+        self.run_one(caller, partition, |batch| batch.execute_on_keyspace(partition, &command)).await
+    }
+
+    /// Watches keys of one partition, and returns the version that EXEC will compare against.
+    ///
+    /// # Errors
+    /// See [`Rejection`].
+    pub async fn watch(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        keys: &[&[u8]],
+    ) -> Result<WatchVersion, Rejection> {
+        self.run_one(caller, partition, |batch| batch.watch(partition, keys)).await
+    }
+
+    /// Runs one request on a partition, and waits until its result may be released. See [`Executor::run_all`].
+    async fn run_one<R>(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        mut request: impl FnMut(&mut Batch<'_>) -> Result<R, Rejection>,
+    ) -> Result<R, Rejection> {
+        let results = self.run_all(caller, partition, 1, |batch, _| request(batch)).await;
+        results.into_iter().next().unwrap_or(Err(Rejection::TryAgain))
+    }
+
+    /// Runs `count` requests on a partition in order, in as few batches as possible. Waits whenever the partition is held, and
+    /// at each batch's reply barrier.
+    async fn run_all<R>(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        count: usize,
+        mut request: impl FnMut(&mut Batch<'_>, usize) -> Result<R, Rejection>,
+    ) -> Vec<Result<R, Rejection>> {
+        let started_us = self.partitions.clock.mono_us();
+        let mut results: Vec<Result<R, Rejection>> = Vec::with_capacity(count);
+        while results.len() < count {
+            let first = results.len();
+            let mut must_wait = false;
+            let should_yield;
+            let barrier = {
+                let mut batch = self.batch(caller, self.partitions.clock.mono_us());
+                while results.len() < count && !must_wait && !batch.must_end() {
+                    match request(&mut batch, results.len()) {
+                        Err(Rejection::Wait) => must_wait = true,
+                        Err(Rejection::Interrupted) => results.push(Err(Rejection::Interrupted)),
+                        // This request will be retried. Later ones may use the same key, so they must not overtake it.
+                        Err(rejection) if !rejection.is_final() => {
+                            results.resize_with(count, || Err(rejection))
+                        }
+                        result => results.push(result),
+                    }
+                }
+                should_yield = batch.should_yield();
+                batch.finish()
+            };
+            let rejection = barrier.rejection();
+            if self.wait_for(barrier).await.suppressed != Suppressed::Nothing {
+                let executed = results[first..].iter_mut().filter(|result| result.is_ok());
+                executed.for_each(|result| *result = Err(rejection));
+                results.resize_with(count, || Err(Rejection::TryAgain));
+            }
+            if should_yield {
+                tokio::task::yield_now().await;
+            }
+            if must_wait && let Err(rejection) = self.wait_for_partition(partition, started_us).await {
+                results.resize_with(count, || Err(rejection));
+            }
+        }
+        results
+    }
+}

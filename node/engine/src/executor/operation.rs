@@ -1,20 +1,20 @@
-//! What is done while a partition is locked: commands in a caller's database, with what others have to hear of them.
+//! An operation: everything that one client does to a partition while it holds the lock. Replicas receive it as one atomic change.
+//!
+//! Besides the command itself, that includes database prefixes, client tracking, keyspace notifications and blocked clients.
 
-use super::{device_reads::DeviceReads, serve::Executor};
+use super::{Executor, Rejection, ReplyBuffer};
 use crate::{
     partitions::{Caller, Waiters},
     replication::EffectBuffer,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use predis_resp::{CommandId, Flag, Group, Reply};
-use predis_shard::{Context, Event, Kind, Long, Out, Request, Shard, ensure_patterns_in_slot, events};
+use predis_shard::{Context, Event, Kind, Request, Shard, ensure_patterns_in_slot, events};
 use predis_types::{Database, Epoch, PartitionId};
+use smallvec::SmallVec;
 use std::{borrow::Cow, collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
-/// Where replies go: their bytes, the long strings between those, and what [`NodeState::complete_device_reads`] is still to put in.
-pub(super) type Output<'o> = (&'o mut BytesMut, &'o mut Vec<Long>, &'o mut DeviceReads);
-
-/// A locked partition that this node serves. All that is done to it is one change.
+/// Exclusive access to a partition that this node serves, for the duration of one atomic change.
 pub(super) struct Operation<'a> {
     pub(super) executor: &'a Executor,
     pub(super) partition: PartitionId,
@@ -25,148 +25,176 @@ pub(super) struct Operation<'a> {
     pub(super) waiters: &'a mut Waiters,
 }
 
-pub(super) fn borrowed(args: &[Bytes]) -> smallvec::SmallVec<[&[u8]; 8]> {
+/// Returns owned arguments as the slices that a [`Request`] needs.
+pub(super) fn borrowed(args: &[Bytes]) -> SmallVec<[&[u8]; 8]> {
     args.iter().map(|arg| &arg[..]).collect()
 }
 
 impl Executor {
-    /// Has something done with a request whose keys are as a database stores them.
+    /// Calls `body` with the request rewritten for a database. Keys in databases other than 0 are stored with a prefix.
     pub(super) fn in_database<R>(
         &self,
         database: Database,
         request: &Request<'_>,
-        work: impl FnOnce(&Request<'_>) -> R,
+        body: impl FnOnce(&Request<'_>) -> R,
     ) -> R {
         if database == Database::FIRST {
-            return work(request);
+            return body(request);
         }
         let keys: Vec<Cow<'_, [u8]>> = request.keys().map(|key| database.stored(key)).collect();
         let mut args = request.args.to_vec();
         request.command.keys_of(request.args).zip(&keys).for_each(|(at, key)| args[at] = key);
-        work(&Request { args: &args, hash: self.partitions.hash_of(request.command, &args), ..*request })
+        body(&Request { args: &args, hash: self.partitions.hash_of(request.command, &args), ..*request })
     }
 }
 
 impl Operation<'_> {
-    /// Whether there is room for what a command adds.
+    /// Returns true if the tenant's memory budget allows the command. Reads are always allowed.
     #[inline]
     pub(super) fn admits(&mut self, request: &Request<'_>) -> bool {
         !request.command.flags.contains(Flag::Write) || self.shard.admits(&self.cx, request, self.effects)
     }
 
-    /// Carries out a command and writes its reply.
+    /// Executes a command and appends its reply, unless the tenant's memory budget does not allow it.
     #[inline(always)]
-    pub(super) fn execute(
+    pub(super) fn admit_and_execute(
         &mut self,
         caller: &Caller,
         request: &Request<'_>,
-        (bytes, long, gaps): Output<'_>,
-    ) {
-        let (start, protocol) = (bytes.len(), caller.protocol);
-        let mut out = Out { protocol, bytes, long, gaps: &mut gaps.left };
-        let is_plain = caller.database == Database::FIRST
+        replies: &mut ReplyBuffer,
+    ) -> Result<(), Rejection> {
+        if !self.admits(request) {
+            return Err(Rejection::OutOfMemory);
+        }
+        self.execute(caller, request, replies);
+        Ok(())
+    }
+
+    /// Executes a command and appends its reply, without checking the memory budget.
+    #[inline(always)]
+    pub(super) fn execute(&mut self, caller: &Caller, request: &Request<'_>, replies: &mut ReplyBuffer) {
+        let start = replies.bytes.len();
+        let protocol = caller.protocol;
+        let mut out = replies.writer(protocol);
+        // Most commands need none of the features in `with_hooks`, and go straight to the shard.
+        let needs_no_hooks = caller.database == Database::FIRST
             && caller.tracked_reader.is_none()
             && !caller.no_touch
             && self.effects.recorded.is_none()
             && !request.command.flags.contains(Flag::Movablekeys)
             && self.executor.metadata_version.load(Relaxed) >= Kind::LEVEL;
-        if is_plain {
+        if needs_no_hooks {
             self.shard.answer(&self.cx, request, self.effects, &mut out);
-        } else if let Err(error) = self.checked(caller, request, |operation, request| {
-            match caller
-                .no_touch
-                .then(|| operation.shard.look(&operation.cx, request, operation.effects))
-                .flatten()
-            {
+        } else if let Err(error) = self.with_hooks(caller, request, |operation, request| {
+            let Operation { shard, cx, effects, .. } = operation;
+            match caller.no_touch.then(|| shard.look(cx, request, *effects)).flatten() {
                 Some(reply) => out.say(&request.command.shape(request.args.len(), reply, protocol)),
-                None => operation.shard.answer(&operation.cx, request, operation.effects, &mut out),
+                None => shard.answer(cx, request, *effects, &mut out),
             }
         }) {
-            error.encode(protocol, bytes);
+            error.encode(protocol, &mut replies.bytes);
         }
-        if gaps.has_new()
+        if replies.has_unqueued_reads()
             && let Some(device) = self.executor.partitions.device()
         {
-            gaps.fetch(device, start, (bytes, long));
+            replies.queue_device_reads(device, start);
         }
     }
 
-    /// Carries out a command; its reply, as RESP3 has it.
+    /// Executes a command and returns its reply as a value, in its RESP3 shape.
     pub(super) fn execute_to_value(&mut self, caller: &Caller, request: &Request<'_>) -> Reply {
-        self.checked(caller, request, |operation, request| {
+        let execute = |operation: &mut Self, request: &Request<'_>| {
             operation.shard.reply(&operation.cx, request, operation.effects)
-        })
-        .unwrap_or_else(|error| error)
+        };
+        self.with_hooks(caller, request, execute).unwrap_or_else(|error| error)
     }
 
-    /// Has a command carried out in its database, if it may be, and tells the sink what it read and did.
+    /// Calls `execute` with the request rewritten for the caller's database, registers the keys for client tracking, and emits
+    /// keyspace notifications. Returns an error reply, without calling `execute`, if the cluster cannot allow the command.
     #[inline(never)]
-    fn checked<R>(
+    fn with_hooks<R>(
         &mut self,
         caller: &Caller,
         request: &Request<'_>,
-        carry_out: impl FnOnce(&mut Self, &Request<'_>) -> R,
+        execute: impl FnOnce(&mut Self, &Request<'_>) -> R,
     ) -> Result<R, Reply> {
-        let (executor, tenant, command) = (self.executor, caller.tenant, request.command);
-        let is_confined = matches!(command.id, CommandId::Sort | CommandId::SortRo) && !caller.is_colocated;
-        let allowed = if is_confined { ensure_patterns_in_slot(request) } else { Ok(()) };
-        allowed
+        let executor = self.executor;
+        let tenant = caller.tenant;
+        let command = request.command;
+
+        // The BY and GET patterns of SORT could name keys in other partitions.
+        let has_patterns = matches!(command.id, CommandId::Sort | CommandId::SortRo) && !caller.is_colocated;
+        let patterns = if has_patterns { ensure_patterns_in_slot(request) } else { Ok(()) };
+        patterns
             .and(Kind::ensure_writable(request, executor.metadata_version.load(Relaxed)))
-            .map_err(|rule| Reply::error(format!("ERR {rule}")))?;
+            .map_err(|reason| Reply::error(format!("ERR {reason}")))?;
+
         Ok(executor.in_database(caller.database, request, |request| {
-            let Some(sink) = executor.replication.sink() else { return carry_out(self, request) };
-            let reads = command.flags.contains(Flag::Readonly);
-            if let Some(reader) = caller.tracked_reader.filter(|_| reads) {
+            let Some(sink) = executor.replication.sink() else { return execute(self, request) };
+            let is_read = command.flags.contains(Flag::Readonly);
+            if let Some(reader) = caller.tracked_reader.filter(|_| is_read) {
                 request.keys().for_each(|key| sink.read(self.partition, tenant, key, reader));
             }
             if self.effects.recorded.is_none() || !sink.is_notified(tenant) {
-                return carry_out(self, request);
+                return execute(self, request);
             }
+
+            // The events `keymiss`, `new` and `xgroup-createconsumer` do not follow from the effects. They are found by
+            // comparing the keys before and after the command.
             let mut absent: Vec<&[u8]> = request.keys().filter(|key| !self.shard.has(tenant, key)).collect();
-            let lacked = self.shard.lacking_consumer(tenant, request);
-            let done = carry_out(self, request);
-            let lacking: BTreeSet<&[u8]> = self.shard.lacking_consumer(tenant, request).into_iter().collect();
-            let joined = lacked.into_iter().filter(|key| !lacking.contains(key));
-            absent.retain(|key| reads || self.shard.has(tenant, key));
-            let (class, name) = if reads { (b'm', "keymiss") } else { (b'n', "new") };
+            let without_consumer_before = self.shard.lacking_consumer(tenant, request);
+            let result = execute(self, request);
+            let without_consumer: BTreeSet<&[u8]> =
+                self.shard.lacking_consumer(tenant, request).into_iter().collect();
+            let with_new_consumer =
+                without_consumer_before.into_iter().filter(|key| !without_consumer.contains(key));
+            absent.retain(|key| is_read || self.shard.has(tenant, key));
+            let (class, name) = if is_read { (b'm', "keymiss") } else { (b'n', "new") };
+
             let effects = self.effects.recorded_from(self.effects.notified);
-            let all: Vec<Event<'_>> = absent
+            let notifications: Vec<Event<'_>> = absent
                 .into_iter()
                 .map(|key| Event { class, name, key })
-                .chain(joined.map(|key| Event { class: b't', name: "xgroup-createconsumer", key }))
+                .chain(with_new_consumer.map(|key| Event { class: b't', name: "xgroup-createconsumer", key }))
                 .chain(events(Some(request), effects))
                 .collect();
-            sink.events(tenant, &all);
+            sink.events(tenant, &notifications);
             self.effects.notified += effects.len();
-            done
+            result
         }))
     }
 
-    /// Serves those who wait for keys that the step has changed, and those who wait for what that changes in turn.
+    /// Serves the clients that are blocked on keys which this operation has changed. Serving one can change further keys, as
+    /// BLMOVE does, so this repeats until there are no new effects.
     #[inline(never)]
-    pub(super) fn wake(&mut self) {
-        let (tenant, mut seen) = (self.cx.tenant, 0);
+    pub(super) fn wake_blocked_clients(&mut self) {
+        let mut seen = 0;
         while let changed @ [_, ..] = self.effects.recorded_from(seen) {
             seen += changed.len();
+            // An effect without a key is a flush, which concerns every key that a client is blocked on.
             let keys: Option<Vec<Bytes>> = changed.iter().map(|effect| effect.key().cloned()).collect();
-            let mut keys = keys.unwrap_or_else(|| self.waiters.keys(tenant));
+            let mut keys = keys.unwrap_or_else(|| self.waiters.keys(self.cx.tenant));
             keys.dedup();
-            keys.iter().for_each(|key| self.wake_for(key));
+            keys.iter().for_each(|key| self.wake_clients_of(key));
         }
     }
 
-    fn wake_for(&mut self, key: &Bytes) {
+    /// Executes the commands that are blocked on a key again, oldest first. Those that still find nothing stay blocked.
+    fn wake_clients_of(&mut self, key: &Bytes) {
         let mut after = 0;
         while let Some((id, waiter)) = self.waiters.next(self.cx.tenant, key, after) {
             after = id;
-            if waiter.answer.is_closed() || !self.shard.wakes(self.cx.tenant, key, waiter.spec) {
+            if waiter.reply_sender.is_closed() || !self.shard.wakes(self.cx.tenant, key, waiter.spec) {
                 continue;
             }
-            let (caller, spec, args) =
-                (Caller { database: Database::FIRST, ..waiter.caller }, waiter.spec, waiter.args.clone());
+            // The waiter's keys already carry their database's prefix.
+            let caller = Caller { database: Database::FIRST, ..waiter.caller };
+            let spec = waiter.spec;
+            let args = waiter.args.clone();
             let args = borrowed(&args);
             let request = self.shard.request(spec, &args);
-            // A dropped waiter tries again by itself, without the lock. Pops are served here, because their order is a promise.
+            // A removed waiter retries by itself, and can then run without the lock. Pops are always served here, because
+            // Redis promises to serve them in the order in which they blocked.
             if spec.group == Group::Stream && self.shard.runs_long(self.cx.tenant, &request) {
                 self.waiters.remove(id);
                 continue;
@@ -175,8 +203,8 @@ impl Operation<'_> {
             if reply != Reply::Null
                 && let Some(waiter) = self.waiters.remove(id)
             {
-                // A client that has left this very moment loses it, as one does that leaves a moment later.
-                let _ = waiter.answer.send(reply);
+                // If the client has just disconnected, the element is lost, as it would be if it had disconnected a moment later.
+                let _ = waiter.reply_sender.send(reply);
             }
         }
     }

@@ -1,81 +1,50 @@
-//! What is asked of a partition, and why it may not be done, as plain values.
+//! The commands that the executor takes, and the reasons for which it rejects one.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use predis_replica::Decision;
-use predis_resp::{CommandSpec, Flag, parse_integer};
-use predis_shard::{Long, Request};
+use predis_resp::{CommandSpec, Flag};
+use predis_shard::Request;
 use predis_types::{Epoch, NodeId, PartitionId};
 use std::{fmt, str::FromStr};
 
-/// One command as it was read.
+/// A command on the keys of one partition. Its arguments are borrowed from the connection's input buffer.
 #[derive(Clone, Copy)]
 pub struct KeyCommand<'a> {
-    /// Where its keys are.
+    /// The partition that holds the command's keys.
     pub partition: PartitionId,
-    /// The command, with the hash of its first key by [`super::Batch::hash`].
+    /// The command and its arguments. The hash of the first key must come from [`super::Batch::hash_of`].
     pub request: Request<'a>,
-    /// The client that keeps copies of what it reads by this, if it does.
+    /// The client's CLIENT TRACKING id, if the client will cache what this command reads.
     pub tracked_reader: Option<u64>,
-    /// Whether it may be answered from a replica's copy, if it only reads.
+    /// Whether a replica may serve the command. That requires a read-only command on a READONLY connection.
     pub may_use_replica: bool,
 }
 
 impl KeyCommand<'_> {
-    /// Whether it may change something.
+    /// Returns true if the command may modify its keys.
     pub(super) fn writes(&self) -> bool {
         self.request.command.flags.contains(Flag::Write)
     }
 
-    /// How many bytes its arguments have.
+    /// Returns the total size of the command's arguments.
     pub(super) fn size_bytes(&self) -> usize {
         self.request.args.iter().map(|arg| arg.len()).sum()
     }
 }
 
-/// A command with memory of its own.
+/// A command that owns its arguments, so that it can be queued, forwarded or kept while it blocks.
 #[derive(Clone, Debug)]
 pub struct OwnedCommand {
-    /// Which command.
+    /// The command's row in the command table.
     pub spec: &'static CommandSpec,
-    /// Its arguments, its name first.
+    /// The arguments, beginning with the command's name.
     pub args: Vec<Bytes>,
 }
 
-/// A reply as it goes out.
-#[derive(Debug, Default)]
-pub struct ReplyBuffer {
-    /// All of it but the long strings.
-    pub bytes: BytesMut,
-    /// Those, each with its place between the bytes.
-    pub long: Vec<Long>,
-}
-
-impl ReplyBuffer {
-    /// The strings of an MGET's reply in RESP2, none of them copied; `None` for an error.
-    pub(super) fn into_strings(self) -> Option<Vec<Option<Bytes>>> {
-        let (bytes, mut long) = (self.bytes.freeze(), self.long.into_iter().peekable());
-        let number = |at: &mut usize| {
-            let end = *at + bytes[*at..].iter().position(|byte| *byte == b'\r')?;
-            parse_integer(&bytes[std::mem::replace(at, end + 2) + 1..end])
-        };
-        let mut at = 0;
-        let strings = (0..number(&mut at)?).map(|_| {
-            let length = usize::try_from(number(&mut at)?).ok()?;
-            let (string, here) = match long.next_if(|long| long.at == at) {
-                Some(long) => (long.bytes, 0),
-                None => (bytes.slice(at..at + length), length),
-            };
-            at += here + 2;
-            Some(string)
-        });
-        Some(strings.collect())
-    }
-}
-
-/// A moment in the life of a partition, by which it is known whether a watched key has changed since.
+/// The point in a partition's history at which WATCH ran. EXEC fails if a watched key has changed since then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchVersion {
-    /// Another epoch is another primary, which knows nothing of what was watched before.
+    /// The partition's epoch. A new primary does not know what was watched, so after a failover every key counts as changed.
     pub(super) epoch: Epoch,
     pub(super) number: u64,
 }
@@ -95,43 +64,43 @@ impl FromStr for WatchVersion {
     }
 }
 
-/// Redis's words for [`Rejection::OutOfMemory`].
+/// Redis's error text for [`Rejection::OutOfMemory`].
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// Why something was not carried out or, as [`Rejection::Suppressed`] alone, may not be answered.
+/// Why a command has no reply. It was not executed, unless [`Rejection::was_executed`] returns true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// A switchover, a script or a long command holds it: to be asked again once [`super::NodeState::wait_for_partition`] says so.
+    /// A switchover, a script or a long command holds the partition. Retry after [`super::Executor::wait_for_partition`].
     Wait,
-    /// A script has had the partition for long.
+    /// A script has held the partition for longer than [`super::Executor::busy_ms`].
     Busy,
-    /// Another node serves the partition.
+    /// The given node is the partition's primary.
     Moved(NodeId),
-    /// Nobody does, or this node has no lease.
+    /// The partition has no primary, or this node has no lease.
     ClusterDown,
-    /// There is a copy, but older than may be read, and no primary.
+    /// The local replica lags by more than `max-staleness-ms`, and there is no primary to redirect to.
     Stale,
-    /// Too few copies are in sync to write.
+    /// Fewer replicas are in sync than a quorum write needs.
     NoReplicas,
-    /// There is no room for what it would add.
+    /// The tenant's memory budget has no space for what the command would add.
     OutOfMemory,
-    /// The same request may be served in a moment.
+    /// The partition is changing hands, and a retry may succeed in a moment.
     TryAgain,
-    /// It was carried out, but the node may not say what came of it, nor whether that will last.
+    /// The command was executed, but this node lost the partition before it could reply. A write may or may not survive.
     Suppressed,
-    /// The same for a long command. It must not be sent to another node, because it may be why this one failed.
+    /// A long command was cut off by a failover. It must not be retried on another node, because it may have caused that.
     Interrupted,
-    /// It would have to wait for a long command, or be one, and its caller may not block.
+    /// The command is long, or would wait for a long one, and it came on a connection that a proxy shares between clients.
     WouldBlock,
 }
 
 impl Rejection {
-    /// Whether the request was executed, although it has no reply.
+    /// Returns true if the command was executed, although it has no reply.
     pub fn was_executed(self) -> bool {
         matches!(self, Rejection::Suppressed | Rejection::Interrupted)
     }
 
-    /// Whether the same would be said wherever and whenever it is asked next.
+    /// Returns true if the rejection is the command's result, so that redirecting or retrying the command would not help.
     pub fn is_final(self) -> bool {
         matches!(self, Rejection::NoReplicas | Rejection::OutOfMemory | Rejection::Busy)
     }

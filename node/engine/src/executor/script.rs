@@ -1,9 +1,9 @@
 //! A script on a partition: its machine is driven, and what it calls is checked as a client's commands are.
 
 use super::{
+    Executor,
     operation::{Operation, borrowed},
     request::{OUT_OF_MEMORY, OwnedCommand},
-    serve::Executor,
 };
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;

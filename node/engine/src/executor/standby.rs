@@ -3,8 +3,8 @@
 //! Which reads are answered from one, `predis_replica` decides; how old it may be is the cluster's setting. Knows no
 //! commands.
 
-use super::serve::Executor;
-use crate::partitions::{Following, LockedPartition, Stream};
+use super::Executor;
+use crate::partitions::{LockedPartition, ReplicaRole, ReplicaState};
 use predis_replica::{Decision, Reading, reading};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -51,15 +51,17 @@ impl Executor {
     /// How much of what happened the copy may lack, at most; `None`: it is not to be read, unless it is served.
     fn stale_us(&self, guarded: &LockedPartition) -> Option<u64> {
         let now_us = self.partitions.clock.mono_us();
-        match &guarded.replica.as_ref()?.stream {
-            Stream::Follow(Following { follow, fresh, .. }) => fresh.stale_us(follow, now_us),
+        match &guarded.replica.as_ref()?.role {
+            ReplicaRole::Replica(ReplicaState { stream: follow, freshness: fresh, .. }) => {
+                fresh.stale_us(follow, now_us)
+            }
             // A primary without a lease was the only one for as long as it had it, and everybody has what it shows.
-            Stream::Lead(leading) => {
+            ReplicaRole::Primary(leading) => {
                 let stands = guarded.owner.primary == Some(self.partitions.identity)
-                    && guarded.owner.epoch == leading.lead.epoch()
-                    && !guarded.is_stopped()
-                    && leading.lead.lag() == 0;
-                if stands { self.partitions.lease.over_for_us() } else { None }
+                    && guarded.owner.epoch == leading.stream.epoch()
+                    && !guarded.is_frozen()
+                    && leading.stream.lag() == 0;
+                if stands { self.partitions.lease.expired_for_us() } else { None }
             }
         }
     }

@@ -1,20 +1,17 @@
-//! Commands and scripts that are carried out as one step: nobody sees some of them done and others not.
+//! Executes several commands, or a script, as one atomic operation.
 //!
-//! A step that runs a script lets go of its thread and its lock every millisecond, and keeps the partition meanwhile. One
-//! that is expected to run long does so without the lock. Memory is checked once, before the first write.
+//! A script releases its thread and the partition's lock every millisecond, while the partition stays reserved for it. A
+//! transaction that is expected to run long runs without the lock. The memory budget is checked once, before the first write.
 
 use super::{
-    barrier::Suppressed,
-    batch::Occupying,
-    device_reads::DeviceReads,
+    Executor, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
+    batch::{Outcome, SuspendGuard},
     operation::{Operation, borrowed},
-    request::{OwnedCommand, Rejection, ReplyBuffer, WatchVersion},
     script::{Observer, Program, Run, TOO_MUCH, TransactionEvent},
-    serve::Executor,
 };
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
-use predis_resp::Reply;
+use predis_resp::{CommandSpec, Reply};
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
     PartitionId, mix64,
@@ -22,64 +19,70 @@ use predis_types::{
 };
 use std::sync::Arc;
 
-/// How much the replies may come to before further reads are rejected: all of them are made at once.
-const REPLY_BYTES: usize = 256 << 20;
+/// Further reads of a transaction are rejected once its replies exceed this size, because all of them are buffered at once.
+const MAX_REPLY_BYTES: usize = 256 << 20;
 
 /// One command of a transaction.
 pub struct TransactionCommand<'a> {
-    /// The command.
+    /// The command and its arguments.
     pub call: &'a OwnedCommand,
-    /// What it runs, or the error that it gets for naming nothing, if it runs a script.
+    /// For EVAL and FCALL, the script to run, or the error reply if it was not found. `None` for other commands.
     pub program: Option<Result<Program, Reply>>,
 }
 
-/// Commands that are carried out as one.
+/// Commands to execute atomically on one partition.
 pub struct Transaction<'a> {
-    /// Where all their keys are.
+    /// The partition that holds all of the commands' keys.
     pub partition: PartitionId,
-    /// Keys, as they are stored, that must not have changed since the version at which each was watched.
+    /// The watched keys, with their database's prefix, each with the version at which it was watched.
     pub watched: &'a [(Bytes, WatchVersion)],
-    /// The commands.
+    /// The commands, in order.
     pub commands: &'a [TransactionCommand<'a>],
-    /// Hears what is done, while the partition is locked.
+    /// Called for each command that is executed, for MONITOR and statistics. The partition is locked during the call.
     pub observer: Observer<'a>,
 }
 
-/// How far a transaction is.
-struct Progress<'a> {
+/// The replies of a transaction's commands.
+#[derive(Default)]
+pub struct TransactionReplies {
+    /// The encoded replies, one after the other.
+    pub buffer: ReplyBuffer,
+    /// The offset in `buffer` at which each reply begins.
+    pub starts: Vec<usize>,
+}
+
+/// The state of a transaction that is being executed. It survives the pauses of a script.
+struct Execution<'a> {
     transaction: &'a Transaction<'a>,
     caller: Caller,
-    replied: ReplyBuffer,
-    gaps: DeviceReads,
-    /// Where the reply of each task begins that has begun.
-    starts: Vec<usize>,
-    run: Option<Run<'a>>,
-    /// Whether its commands together are expected to run long.
+    /// The replies so far. `starts` has one offset for each command that has begun.
+    replies: TransactionReplies,
+    /// The script that is running.
+    script: Option<Run<'a>>,
+    /// Whether the commands together are expected to run long.
     runs_long: bool,
 }
 
 impl Executor {
-    /// Why a command that is kept for a transaction would be refused here now, if that is for want of room or for a script.
+    /// Returns the OOM or BUSY rejection that a command would get if it were executed now. As in Redis, these are reported
+    /// already when the command is queued after MULTI.
     pub fn precheck(
         &self,
         caller: Caller,
         id: PartitionId,
-        spec: &'static predis_resp::CommandSpec,
+        spec: &'static CommandSpec,
         args: &[&[u8]],
     ) -> Option<Rejection> {
         let mut batch = self.batch(caller, self.partitions.clock.mono_us());
-        match batch.run(
-            id,
-            false,
-            |operation| Ok(operation.admits(&operation.shard.request(spec, args))),
-            || 0,
-        ) {
-            Ok(admits) => (!admits).then_some(Rejection::OutOfMemory),
+        let admits =
+            |operation: &mut Operation<'_>| Ok(operation.admits(&operation.shard.request(spec, args)));
+        match batch.run(id, false, admits, || 0) {
+            Ok(is_admitted) => (!is_admitted).then_some(Rejection::OutOfMemory),
             Err(_) => self.is_busy(id).then_some(Rejection::Busy),
         }
     }
 
-    /// Carries out commands as one: their replies, and where each begins. `None`, and nothing is done, if a watched key has changed.
+    /// Executes a transaction and returns its replies. Returns `None`, without executing anything, if a watched key has changed.
     ///
     /// # Errors
     /// See [`Rejection`].
@@ -87,121 +90,134 @@ impl Executor {
         &self,
         caller: Caller,
         transaction: &Transaction<'_>,
-    ) -> Result<Option<(ReplyBuffer, Vec<usize>)>, Rejection> {
-        let &Transaction { partition, commands: tasks, .. } = transaction;
-        let writes = tasks.iter().any(|task| task.call.spec.may_write());
-        let size_bytes = || tasks.iter().flat_map(|task| &task.call.args).map(Bytes::len).sum();
-        let mut progress = Progress {
+    ) -> Result<Option<TransactionReplies>, Rejection> {
+        let &Transaction { partition, commands, .. } = transaction;
+        let writes = commands.iter().any(|command| command.call.spec.may_write());
+        let size_bytes = || commands.iter().flat_map(|command| &command.call.args).map(Bytes::len).sum();
+        let mut execution = Execution {
             transaction,
             caller,
-            replied: ReplyBuffer::default(),
-            gaps: DeviceReads::default(),
-            starts: Vec::new(),
-            run: None,
+            replies: TransactionReplies::default(),
+            script: None,
             runs_long: false,
         };
-        let since_us = self.partitions.clock.mono_us();
-        let mut occupying = Occupying { batch: self.batch(caller, since_us), partition };
-        let batch = &mut occupying.batch;
-        let is_done = loop {
-            let is_unlocked = progress.runs_long || progress.run.as_ref().is_some_and(Run::has_long_call);
-            let go_on = |operation: &mut Operation<'_>| progress.go_on(operation);
-            let done = if is_unlocked {
-                batch.run_unlocked(partition, writes, go_on, size_bytes)
+        let started_us = self.partitions.clock.mono_us();
+        let mut guard = SuspendGuard { batch: self.batch(caller, started_us), partition };
+        let batch = &mut guard.batch;
+        let was_executed = loop {
+            let is_unlocked =
+                execution.runs_long || execution.script.as_ref().is_some_and(Run::has_long_call);
+            let advance = |operation: &mut Operation<'_>| execution.advance(operation);
+            let result = if is_unlocked {
+                batch.run_unlocked(partition, writes, advance, size_bytes)
             } else {
-                batch.run_resumable(partition, writes, go_on, size_bytes)
+                batch.run_resumable(partition, writes, advance, size_bytes)
             };
-            match done {
-                _ if batch.paused.is_some() => tokio::task::yield_now().await,
+            match result {
+                _ if batch.is_paused() => tokio::task::yield_now().await,
+                // The commands turned out to be long, so the next attempt runs without the lock.
                 Err(Rejection::WouldBlock) if caller.may_block => {}
                 Err(Rejection::Wait) => {
-                    self.wait_for_partition(partition, since_us).await?;
+                    self.wait_for_partition(partition, started_us).await?;
+                    // The old batch's time and lease are out of date after the wait.
                     *batch = self.batch(caller, self.partitions.clock.mono_us());
                 }
-                done => break done?,
+                result => break result?,
             }
         };
         let barrier = batch.finish();
-        let refusal = barrier.refusal();
-        let Progress { mut replied, gaps, starts, .. } = progress;
-        let may_tell = self.wait_for(barrier).await.0 == Suppressed::Nothing
-            && self.complete_device_reads(gaps, (&mut replied.bytes, &mut replied.long)).await;
-        may_tell.then(|| is_done.then_some((replied, starts))).ok_or(refusal)
+        let rejection = barrier.rejection();
+        let mut replies = execution.replies;
+        let may_reply = self.wait_for(barrier).await.suppressed == Suppressed::Nothing
+            && self.complete_device_reads(&mut replies.buffer).await;
+        may_reply.then(|| was_executed.then_some(replies)).ok_or(rejection)
     }
 }
 
-impl Progress<'_> {
-    /// Whether it is carried out, and the script in which it pauses.
-    fn go_on(&mut self, operation: &mut Operation<'_>) -> (Result<bool, Rejection>, Option<Arc<LongScript>>) {
-        let begun = if self.starts.is_empty() { self.begin(operation) } else { Ok(true) };
-        (begun, if begun == Ok(true) { self.carry_on(operation).err() } else { None })
+impl Execution<'_> {
+    /// Begins or resumes the transaction. When it is done, the result is false if a watched key had changed.
+    fn advance(&mut self, operation: &mut Operation<'_>) -> Outcome<bool> {
+        if self.replies.starts.is_empty() {
+            let may_begin = self.check(operation);
+            if may_begin != Ok(true) {
+                return Outcome::Done(may_begin);
+            }
+        }
+        match self.execute_remaining(operation) {
+            Ok(()) => Outcome::Done(Ok(true)),
+            Err(script) => Outcome::Paused(script),
+        }
     }
 
-    fn begin(&mut self, operation: &mut Operation<'_>) -> Result<bool, Rejection> {
-        let commands = self.transaction.commands.iter().filter(|task| task.program.is_none());
-        let commands: Vec<_> = commands.map(|task| (task.call.spec, borrowed(&task.call.args))).collect();
+    /// Makes all checks that must pass before the first command runs. Returns false if a watched key has changed.
+    fn check(&mut self, operation: &mut Operation<'_>) -> Result<bool, Rejection> {
+        let Transaction { commands, watched, .. } = self.transaction;
+        let plain = commands.iter().filter(|command| command.program.is_none());
+        let plain: Vec<_> = plain.map(|command| (command.call.spec, borrowed(&command.call.args))).collect();
         let requests: Vec<Request<'_>> =
-            commands.iter().map(|(spec, args)| operation.shard.request(spec, args)).collect();
-        if !self.runs_long
-            && requests
-                .iter()
-                .map(|request| operation.shard.estimate(operation.cx.tenant, request))
-                .sum::<usize>()
-                >= LONG_WORK
-        {
+            plain.iter().map(|(spec, args)| operation.shard.request(spec, args)).collect();
+
+        let estimates = requests.iter().map(|request| operation.shard.estimate(operation.cx.tenant, request));
+        if !self.runs_long && estimates.sum::<usize>() >= LONG_WORK {
             self.runs_long = true;
             return Err(Rejection::WouldBlock);
         }
-        if self.transaction.commands.iter().any(|task| task.program.is_some()) {
-            // A replica may come while it pauses.
+        if commands.iter().any(|command| command.program.is_some()) {
+            // A replica may be assigned while a script is paused, so the effects are encoded even if there is none now.
             operation.effects.draft.get_or_insert_default();
         }
+
         let is_unchanged = |(key, version): &(Bytes, WatchVersion)| {
             version.epoch == operation.epoch
                 && operation.shard.is_unchanged(&operation.cx, key, version.number, operation.effects)
                 || planted::active(Bug::WatchIgnored)
         };
-        if !self.transaction.watched.iter().all(is_unchanged) {
+        if !watched.iter().all(is_unchanged) {
             return Ok(false);
         }
-        let programs =
-            self.transaction.commands.iter().filter_map(|task| task.program.as_ref()?.as_ref().ok());
+
+        let mut programs = commands.iter().filter_map(|command| command.program.as_ref()?.as_ref().ok());
         let is_admitted = requests.iter().all(|request| operation.admits(request))
             && operation.shard.admits_together(&operation.cx, &requests, operation.effects)
-            && !(programs.into_iter().any(Program::needs_room)
-                && operation.executor.memory.is_full(operation.cx.tenant));
+            && !(programs.any(Program::needs_room) && operation.executor.memory.is_full(operation.cx.tenant));
         is_admitted.then_some(true).ok_or(Rejection::OutOfMemory)
     }
 
-    fn carry_on(&mut self, operation: &mut Operation<'_>) -> Result<(), Arc<LongScript>> {
+    /// Executes the commands that have not run yet. Returns early, with the script, if one has to pause.
+    fn execute_remaining(&mut self, operation: &mut Operation<'_>) -> Result<(), Arc<LongScript>> {
         let locked_us = operation.executor.partitions.clock.mono_us();
+        let TransactionReplies { buffer, starts } = &mut self.replies;
         loop {
-            let ReplyBuffer { bytes, long } = &mut self.replied;
-            if let Some(run) = &mut self.run {
-                run.go_on(operation, locked_us, self.transaction.observer)?
-                    .encode(self.caller.protocol, bytes);
-                self.run.take().into_iter().for_each(|run| run.end(operation.executor));
+            if let Some(script) = &mut self.script {
+                script
+                    .go_on(operation, locked_us, self.transaction.observer)?
+                    .encode(self.caller.protocol, &mut buffer.bytes);
+                self.script.take().into_iter().for_each(|script| script.end(operation.executor));
             }
-            let Some(TransactionCommand { call, program }) = self.transaction.commands.get(self.starts.len())
+            let Some(TransactionCommand { call, program }) = self.transaction.commands.get(starts.len())
             else {
                 return Ok(());
             };
-            self.starts.push(bytes.len());
+            starts.push(buffer.bytes.len());
             (self.transaction.observer)(TransactionEvent::Begun(call));
+            // Each command gets its own seed, so that two SPOPs in one transaction draw independently.
             operation.cx.rng = mix64(operation.cx.rng);
-            let excess =
+            let too_much_written =
                 operation.excess().filter(|_| call.spec.may_write() && !operation.effects.is_empty());
+            // There is no reply to encode here if the command has appended its own, or has started a script.
             let reply = match program {
-                _ if bytes.len() > REPLY_BYTES && !call.spec.may_write() => Some(Reply::error(TOO_MUCH)),
-                _ if excess.is_some() => excess,
-                Some(Ok(program)) => {
-                    Run::begin(operation, self.caller, call, program).map(|run| self.run = Some(run)).err()
+                _ if buffer.bytes.len() > MAX_REPLY_BYTES && !call.spec.may_write() => {
+                    Some(Reply::error(TOO_MUCH))
                 }
+                _ if too_much_written.is_some() => too_much_written,
+                Some(Ok(program)) => Run::begin(operation, self.caller, call, program)
+                    .map(|script| self.script = Some(script))
+                    .err(),
                 Some(Err(error)) => Some(error.clone()),
                 None if Shard::executes(call.spec.id) => {
                     let args = borrowed(&call.args);
                     let request = Request { owned: &call.args, ..operation.shard.request(call.spec, &args) };
-                    operation.execute(&self.caller, &request, (bytes, long, &mut self.gaps));
+                    operation.execute(&self.caller, &request, buffer);
                     None
                 }
                 None => Some(
@@ -210,7 +226,7 @@ impl Progress<'_> {
                         .unwrap_or_else(|error| error),
                 ),
             };
-            reply.iter().for_each(|reply| reply.encode(self.caller.protocol, bytes));
+            reply.iter().for_each(|reply| reply.encode(self.caller.protocol, &mut buffer.bytes));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Admission control for replicas that move to this node. A full sync starts only if the partition fits into the budgets of
 //! its tenants, in addition to the syncs that are already in progress.
 
-use super::{Memory, table::Table};
+use super::{Memory, table::TenantTable};
 use predis_policy::PolicyKind;
 use predis_shard::Shard;
 use predis_types::{PartitionId, TenantId, lock};
@@ -68,7 +68,7 @@ impl SyncAdmission {
     }
 
     /// Returns true if a tenant's keys may be evicted for a sync, given that syncs have been blocked for `blocked_for_us`.
-    fn may_evict(&self, table: &Table, tenant: TenantId, blocked_for_us: u64, now_us: u64) -> bool {
+    fn may_evict(&self, table: &TenantTable, tenant: TenantId, blocked_for_us: u64, now_us: u64) -> bool {
         let can_evict =
             table.tenants.get(&tenant).is_some_and(|tenant| tenant.policy != PolicyKind::Noeviction);
         let is_full = table.last_eviction_us(tenant) > now_us.saturating_sub(RECENT_EVICTION_US);
@@ -89,8 +89,7 @@ impl Memory {
     /// Reserves memory for the full sync of a partition whose tenants have the given `sizes` in bytes. Returns false if the
     /// sync has to wait. `replaced_bytes` returns the memory that the sync will free for a tenant by replacing a retained
     /// replica.
-    #[deprecated = "reserve_for_sync"]
-    pub(crate) fn reserve(
+    pub(crate) fn reserve_for_sync(
         &self,
         id: PartitionId,
         sizes: &[(TenantId, u64)],
@@ -135,8 +134,7 @@ impl Memory {
     }
 
     /// Releases the memory that is reserved for a partition's full sync, if there is any.
-    #[deprecated = "release_reservation"]
-    pub(crate) fn release(&self, id: PartitionId) {
+    pub(crate) fn release_reservation(&self, id: PartitionId) {
         lock(&self.admission).reservations.remove(&id);
     }
 }

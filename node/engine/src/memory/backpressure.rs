@@ -9,7 +9,7 @@
 //! coordinate with each other. All utilizations and caps are in thousandths.
 
 use super::{Memory, table::FULL_PERMILLE, tenants::PrimaryUsage};
-use crate::partitions::Queue;
+use crate::partitions::ReplicationQueue;
 use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 
@@ -49,8 +49,7 @@ fn next_cap(cap: u32, utilization: u32) -> u32 {
 impl Memory {
     /// Returns this node's replica utilization, in thousandths, for each tenant whose replicas use more than half of their
     /// limit.
-    #[deprecated = "replica_utilization"]
-    pub fn copies_full(&self) -> Vec<(TenantId, u32)> {
+    pub fn replica_utilization(&self) -> Vec<(TenantId, u32)> {
         let table = self.tenants.load();
         table
             .ids()
@@ -61,8 +60,7 @@ impl Memory {
 
     /// Records the replica utilization, in thousandths by tenant, that the node behind `queue` has reported. The report is
     /// ignored if this node no longer replicates to that node, because no later report would correct it.
-    #[deprecated = "record_replica_utilization"]
-    pub fn told_full(&self, queue: &Queue, report: BTreeMap<TenantId, u32>) {
+    pub fn record_replica_utilization(&self, queue: &ReplicationQueue, report: BTreeMap<TenantId, u32>) {
         let mut reports = lock(&self.utilization_reports);
         if queue.is_closed() {
             return;
@@ -88,8 +86,7 @@ impl Memory {
 
     /// Adjusts the cap on each tenant's primaries to the memory that their replicas have. Call it about twice a second and
     /// not much more often, because the reports must already reflect the previous adjustment.
-    #[deprecated = "adjust_primary_caps"]
-    pub fn leave_room(&self) {
+    pub fn adjust_primary_caps(&self) {
         // The lock is taken before the reports are read. Otherwise an older report could lift a cap that
         // `record_replica_utilization` has just set.
         let update_guard = self.tenants.lock_for_update();

@@ -40,8 +40,7 @@ fn step_limit(written_bytes: usize) -> usize {
 /// Of several threads that write concurrently, at least one sees all of the writes. Without the fence, two threads that each
 /// charge one of the policy's classes and read the other's total could both miss that the budget is exceeded.
 #[inline]
-#[deprecated = "is_over_budget"]
-pub(crate) fn is_over(pool: &Pool) -> bool {
+pub(crate) fn is_over_budget(pool: &Pool) -> bool {
     if pool.budget() == u64::MAX {
         return false;
     }
@@ -51,8 +50,7 @@ pub(crate) fn is_over(pool: &Pool) -> bool {
 
 /// Eviction work that a write has started and that [`Memory::finish_eviction`] has to complete.
 #[derive(Clone, Copy, Debug)]
-#[deprecated = "PendingEviction"]
-pub(crate) struct Owed {
+pub(crate) struct PendingEviction {
     tenant: TenantId,
     remaining_steps: usize,
 }
@@ -61,16 +59,19 @@ impl Memory {
     /// Starts evicting after a write has taken a tenant over its budget. Returns the remaining work if a short burst is not
     /// enough. The total work is bounded by a constant plus a term for `written_bytes`, which suffices for a tenant that was
     /// within its budget before the write.
-    #[deprecated = "begin_eviction"]
-    pub(crate) fn begin_room(&self, tenant: TenantId, written_bytes: usize, now_us: u64) -> Option<Owed> {
+    pub(crate) fn begin_eviction(
+        &self,
+        tenant: TenantId,
+        written_bytes: usize,
+        now_us: u64,
+    ) -> Option<PendingEviction> {
         self.tenants.load().record_eviction(tenant, now_us);
         let remaining_steps = step_limit(written_bytes) - STEPS_PER_YIELD;
-        self.evict_tenant(tenant, STEPS_PER_YIELD).then_some(Owed { tenant, remaining_steps })
+        self.evict_tenant(tenant, STEPS_PER_YIELD).then_some(PendingEviction { tenant, remaining_steps })
     }
 
     /// Completes the work that [`Memory::begin_eviction`] left, yielding to other tasks between bursts.
-    #[deprecated = "finish_eviction"]
-    pub(crate) async fn finish_room(&self, pending: Owed) {
+    pub(crate) async fn finish_eviction(&self, pending: PendingEviction) {
         let mut remaining_steps = pending.remaining_steps;
         while remaining_steps > 0 {
             tokio::task::yield_now().await;
@@ -156,20 +157,20 @@ impl Memory {
         let now = self.partitions.now();
         let rng = locked.random();
         let is_same_pool = |other: &Arc<Pool>| Arc::ptr_eq(other, pool);
-        if locked.is_stopped() {
+        if locked.is_frozen() {
             // The partition must not change during a switchover, a script or a long command. `republish` undoes the
             // withdrawal.
-            locked.is_withdrawn = true;
+            locked.skipped_by_eviction = true;
             self.needs_eviction.store(true, Relaxed);
             pool.withdraw(partition_index);
             return true;
         }
         match &mut locked.replica {
             Some(replica)
-                if replica.leading().is_some() && replica.pools.get(tenant).is_some_and(is_same_pool) =>
+                if replica.as_primary().is_some() && replica.pools.get(tenant).is_some_and(is_same_pool) =>
             {
-                let mut effects = self.replication.ledger(replica);
-                let (shard, cx) = replica.on(tenant, pool, now, rng);
+                let mut effects = self.replication.new_effect_buffer(replica);
+                let (shard, cx) = replica.shard_and_context(tenant, pool, now, rng);
                 let evicted = shard.evict(&cx, class, &mut effects);
                 // Replicas never evict on their own, so the eviction is replicated like a write.
                 if !planted::active(Bug::EvictionUntold) {

@@ -29,17 +29,17 @@ mod tenants;
 mod tiers;
 
 pub use admission::MoveEviction;
-pub use expire::Expiry;
-pub use models::{Known, Models, Tried};
-pub use shadows::{InForce, Judged};
+pub use expire::ExpiryOutcome;
+pub use models::{ModelExperiment, Models, NamedModel};
+pub use shadows::{ActiveModels, ShadowReport};
 pub use table::Budget;
 pub use tiers::Tiers;
 
-pub(super) use evict::{Owed, is_over};
-pub(super) use table::{PartitionCounts, Table};
+pub(super) use evict::{PendingEviction, is_over_budget};
+pub(super) use table::{PartitionCounts, TenantTable};
 
 use crate::{
-    partitions::{Checkout, LocalReplica, LockedPartition, Partitions, Pools, Stream},
+    partitions::{Checkout, LocalReplica, LockedPartition, Partitions, Pools, ReplicaRole},
     replication::Replication,
 };
 use admission::SyncAdmission;
@@ -160,8 +160,7 @@ impl Memory {
 
     /// Sets the memory limit for all shards together, in bytes; `None` removes the limit. Excess keys are evicted as
     /// described for [`Memory::configure_tenant`].
-    #[deprecated = "set_limit_bytes"]
-    pub fn set_bytes(&self, memory_bytes: Option<u64>) {
+    pub fn set_limit_bytes(&self, memory_bytes: Option<u64>) {
         {
             let _update_guard = self.tenants.lock_for_update();
             self.tenants.set_node_bytes(memory_bytes);
@@ -170,8 +169,7 @@ impl Memory {
     }
 
     /// Returns the memory limit for all shards together, in bytes, or `None` if there is no limit.
-    #[deprecated = "limit_bytes"]
-    pub fn bytes(&self) -> Option<u64> {
+    pub fn limit_bytes(&self) -> Option<u64> {
         self.tenants.load().node_bytes
     }
 
@@ -235,12 +233,12 @@ impl Memory {
     /// does not exist.
     pub(crate) fn pool_of<'t>(
         replica: &LocalReplica,
-        table: &'t Table,
+        table: &'t TenantTable,
         tenant: TenantId,
     ) -> Option<&'t Arc<Pool>> {
-        match &replica.stream {
-            Stream::Lead(_) => table.pool(tenant),
-            Stream::Follow(_) => table.replica_pool(tenant),
+        match &replica.role {
+            ReplicaRole::Primary(_) => table.pool(tenant),
+            ReplicaRole::Replica(_) => table.replica_pool(tenant),
         }
     }
 
@@ -256,13 +254,14 @@ impl Memory {
         let promoted_bytes: Vec<_> = replica
             .pools
             .iter()
-            .filter(|_| replica.leading().is_some())
+            .filter(|_| replica.as_primary().is_some())
             .filter(is_replica_pool)
             .map(|(tenant, _)| (tenant, replica.shard.stats(tenant).cost))
             .collect();
         self.tenants.transfer(&promoted_bytes, |table| {
             let moved = replica.pools.tenants().into_iter().filter_map(|tenant| {
-                Memory::pool_of(replica, table, tenant).map(|pool| replica.take_up(tenant, pool, now, rng))
+                Memory::pool_of(replica, table, tenant)
+                    .map(|pool| replica.migrate_to_pool(tenant, pool, now, rng))
             });
             moved.sum()
         })
@@ -291,11 +290,11 @@ impl Memory {
     /// Publishes a partition's eviction candidates again, if eviction withdrew them while the partition was paused and the
     /// partition has resumed since.
     pub(crate) fn republish(&self, locked: &mut LockedPartition) {
-        if !locked.is_withdrawn || locked.is_stopped() {
+        if !locked.skipped_by_eviction || locked.is_frozen() {
             return;
         }
-        locked.is_withdrawn = false;
-        if let Some(LocalReplica { shard, pools, .. }) = locked.own() {
+        locked.skipped_by_eviction = false;
+        if let Some(LocalReplica { shard, pools, .. }) = locked.writable_primary() {
             let now = self.partitions.now();
             pools.iter().for_each(|(tenant, pool)| shard.republish(&now.context(tenant, 0, pool)));
             self.needs_eviction.store(true, Release);
@@ -338,7 +337,7 @@ impl Memory {
     pub(crate) fn clear_tenants(
         &self,
         replica: &mut LocalReplica,
-        should_clear: impl Fn(&Table, TenantId) -> bool,
+        should_clear: impl Fn(&TenantTable, TenantId) -> bool,
     ) -> Vec<Discarded> {
         let table = self.tenants.load();
         let tenants = replica.pools.tenants().into_iter().filter(|tenant| should_clear(&table, *tenant));

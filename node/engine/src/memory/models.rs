@@ -9,27 +9,24 @@ use std::sync::Arc;
 
 /// An eviction model and its ID. Two values are equal if their IDs are equal.
 #[derive(Clone, Debug)]
-#[deprecated = "NamedModel"]
-pub struct Known {
+pub struct NamedModel {
     /// The ID of the model.
     pub id: String,
     /// The model's parameters.
     pub model: Arc<Model>,
 }
 
-impl PartialEq for Known {
-    fn eq(&self, other: &Known) -> bool {
+impl PartialEq for NamedModel {
+    fn eq(&self, other: &NamedModel) -> bool {
         self.id == other.id
     }
 }
 
 /// An experiment in which a model makes the eviction decisions for a share of a tenant's keys, the treatment arm.
 #[derive(Clone, Debug, PartialEq)]
-#[deprecated = "ModelExperiment"]
-pub struct Tried {
+pub struct ModelExperiment {
     /// The model under test.
-    #[deprecated = "treatment"]
-    pub known: Known,
+    pub treatment: NamedModel,
     /// The share of the keys that are in the treatment arm, out of 10,000.
     pub share: u16,
     /// The salt of the hash that assigns keys to the treatment arm.
@@ -40,20 +37,19 @@ pub struct Tried {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Models {
     /// The model that the policy starts from, or `None` for the built-in initial model.
-    pub production: Option<Known>,
+    pub production: Option<NamedModel>,
     /// Whether the production model is inherited from the default tenant and has never been tested on this tenant's traffic.
     pub is_shared: bool,
     /// The experiment that is running on some of the tenant's keys, if any.
-    #[deprecated = "experiment"]
-    pub trial: Option<Tried>,
+    pub experiment: Option<ModelExperiment>,
     /// The model that is evaluated only in a shadow cache, if any.
-    pub candidate: Option<Known>,
+    pub candidate: Option<NamedModel>,
 }
 
 impl Models {
     /// Returns the model that a shadow cache evaluates: the experiment's model if there is one, and otherwise the candidate.
-    pub(super) fn shadow_candidate(&self) -> Option<&Known> {
-        self.trial.as_ref().map(|running| &running.known).or(self.candidate.as_ref())
+    pub(super) fn shadow_candidate(&self) -> Option<&NamedModel> {
+        self.experiment.as_ref().map(|running| &running.treatment).or(self.candidate.as_ref())
     }
 
     /// Switches `pool` from this production model to the one in `next`. The statistics that the pool has learned are
@@ -70,7 +66,8 @@ impl Models {
 
     /// Switches `pool`, which uses these models, to the models in `next`.
     pub(super) fn transition_to(&self, next: &Models, pool: &Pool) {
-        let treatment_of = |models: &Models| models.trial.as_ref().map(|running| running.known.clone());
+        let treatment_of =
+            |models: &Models| models.experiment.as_ref().map(|running| running.treatment.clone());
         let old_treatment = treatment_of(self);
         let new_treatment = treatment_of(next);
         let is_promoted =
@@ -82,9 +79,9 @@ impl Models {
         if self.production != next.production && !is_promoted {
             self.replace_production(next, pool);
         }
-        match &next.trial {
+        match &next.experiment {
             Some(running) if old_treatment != new_treatment => {
-                pool.begin_trial(running.known.model.clone(), running.share, running.salt)
+                pool.begin_trial(running.treatment.model.clone(), running.share, running.salt)
             }
             Some(_) if planted::active(Bug::ShareNotFollowed) => {}
             Some(running) => pool.set_share(running.share, running.salt),

@@ -6,7 +6,7 @@
 //! ```
 //! `predis_model` simulates the caches and compares the policies.
 
-use super::{Memory, models::Models, table::Table};
+use super::{Memory, models::Models, table::TenantTable};
 use predis_model::{
     drift::{Scores, Thresholds},
     shadows::{Score, Shadows},
@@ -55,8 +55,7 @@ impl TenantShadows {
 
 /// The results of a tenant's shadow caches.
 #[derive(Clone, Debug)]
-#[deprecated = "ShadowReport"]
-pub struct Judged {
+pub struct ShadowReport {
     /// The hit ratio of the tenant's real cache.
     pub hit_ratio: f64,
     /// The score of each simulated policy, and the hit ratio that the real cache would have had with that policy.
@@ -64,8 +63,7 @@ pub struct Judged {
     /// The ID of the candidate model that a shadow cache evaluates, if any.
     pub candidate: Option<String>,
     /// The fallback policy that replaces the tenant's configured policy, if any.
-    #[deprecated = "fallback"]
-    pub stand_in: Option<PolicyKind>,
+    pub fallback: Option<PolicyKind>,
     /// The latest scores of the drift tests, and the number of times that they have detected a change in the traffic.
     pub drift: (Scores, u64),
     /// The fraction of the keys that is sampled.
@@ -78,8 +76,7 @@ pub struct Judged {
 
 /// The models and the policy that are in effect for a tenant whose configured policy is `learned`.
 #[derive(Clone, Debug)]
-#[deprecated = "ActiveModels"]
-pub struct InForce {
+pub struct ActiveModels {
     /// The tenant's models, all of which have been verified.
     pub models: Arc<Models>,
     /// The share (out of 10,000) and the salt with which the pool assigns keys to the treatment arm, if an experiment is
@@ -92,16 +89,14 @@ pub struct InForce {
 impl Memory {
     /// Makes the caller, instead of the node's background task, responsible for calling [`Memory::learn`], so that runs are
     /// reproducible. It also resumes suspended models and discards the shadow caches.
-    #[deprecated = "enable_manual_learning"]
-    pub fn drive_learning(&self) {
+    pub fn enable_manual_learning(&self) {
         self.is_learning_manual.store(true, Relaxed);
         self.suspend_models(false);
         lock(&self.shadows).clear();
     }
 
     /// Returns true if [`Memory::enable_manual_learning`] has been called.
-    #[deprecated = "is_learning_manual"]
-    pub fn is_learning_driven(&self) -> bool {
+    pub fn is_learning_manual(&self) -> bool {
         self.is_learning_manual.load(Relaxed)
     }
 
@@ -109,7 +104,7 @@ impl Memory {
     /// fallback policies according to the results. `thresholds` configures drift detection. Call it ten times a second.
     pub fn learn(&self, thresholds: Thresholds) {
         let table = self.tenants.load();
-        let now_ms = self.partitions.now().told.steady_ms;
+        let now_ms = self.partitions.now().steady.steady_ms;
         let mut shadows = lock(&self.shadows);
         assign_shadows(&mut shadows, &table);
         let requests_per_tenant = REQUESTS_PER_CALL / shadows.len().max(1);
@@ -150,7 +145,7 @@ impl Memory {
     /// Sets a tenant's fallback policy; `None` switches back to `learned`.
     fn set_fallback(&self, tenant: TenantId, fallback: Option<PolicyKind>) {
         // The switch replaces the tenant's pools, so the model that has been learned so far is carried over.
-        let learned_model = self.lesson(tenant).model;
+        let learned_model = self.training_stats(tenant).model;
         let _update_guard = self.tenants.lock_for_update();
         if self.tenants.set_fallback(tenant, fallback) {
             if let Some((pool, model)) = self.tenants.load().pool(tenant).zip(learned_model) {
@@ -177,8 +172,7 @@ impl Memory {
 
     /// Returns the models and the policy that are in effect for a tenant, or `None` unless its configured policy is
     /// `learned`.
-    #[deprecated = "active_models"]
-    pub fn in_force(&self, tenant: TenantId) -> Option<InForce> {
+    pub fn active_models(&self, tenant: TenantId) -> Option<ActiveModels> {
         let table = self.tenants.load();
         let tenant = table.tenants.get(&tenant).filter(|tenant| tenant.policy == PolicyKind::Learned)?;
         let pool = &tenant.primary_pool;
@@ -187,19 +181,17 @@ impl Memory {
         } else {
             tenant.fallback.unwrap_or(PolicyKind::Lru)
         };
-        Some(InForce { models: tenant.models.clone(), split: pool.split(), policy })
+        Some(ActiveModels { models: tenant.models.clone(), split: pool.split(), policy })
     }
 
     /// Returns true if the tenant's key with this hash is in the treatment arm of an experiment.
-    #[deprecated = "is_in_treatment"]
-    pub fn is_on_trial(&self, tenant: TenantId, hash: u64) -> bool {
+    pub fn is_in_treatment(&self, tenant: TenantId, hash: u64) -> bool {
         self.tenants.load().pool(tenant).is_some_and(|pool| pool.is_on_trial(hash))
     }
 
     /// Returns the training statistics that this node has gathered from a tenant's traffic. While another policy evicts,
     /// they come from the shadow cache of `learned`.
-    #[deprecated = "training_stats"]
-    pub fn lesson(&self, tenant: TenantId) -> Lesson {
+    pub fn training_stats(&self, tenant: TenantId) -> Lesson {
         match self.tenants.load().pool(tenant).filter(|pool| pool.kind() == PolicyKind::Learned) {
             Some(pool) => pool.lesson(),
             None => lock(&self.shadows)
@@ -210,8 +202,7 @@ impl Memory {
     }
 
     /// Returns the results of a tenant's shadow caches, or `None` if the tenant has none.
-    #[deprecated = "shadow_report"]
-    pub fn judged(&self, tenant: TenantId) -> Option<Judged> {
+    pub fn shadow_report(&self, tenant: TenantId) -> Option<ShadowReport> {
         let dropped = self.tenants.load().pool(tenant)?.dropped();
         // Summing the counters locks every partition, so it is skipped for tenants without shadow caches.
         if !lock(&self.shadows).contains_key(&tenant) {
@@ -225,7 +216,7 @@ impl Memory {
         };
         let shadows = lock(&self.shadows);
         let TenantShadows { caches, models } = shadows.get(&tenant)?;
-        Some(Judged {
+        Some(ShadowReport {
             hit_ratio: hit_ratio_with(0.0),
             scores: caches
                 .scores()
@@ -233,7 +224,7 @@ impl Memory {
                 .map(|score| (score, hit_ratio_with(score.more_hits)))
                 .collect(),
             candidate: models.shadow_candidate().map(|named| named.id.clone()),
-            stand_in: caches.stand_in(),
+            fallback: caches.stand_in(),
             drift: caches.drift(),
             share: caches.share(),
             entries: caches.entries(),
@@ -251,7 +242,7 @@ impl Memory {
 
 /// Gives shadow caches to the tenants that have a budget and a policy that may evict any key, and removes the caches of all
 /// other tenants. If too many tenants qualify, those that use at least 90 % of their budget take priority.
-fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &Table) {
+fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &TenantTable) {
     let eligible = |id: TenantId| {
         table.tenants.get(&id).filter(|tenant| {
             tenant.primary_pool.budget() != u64::MAX && PolicyKind::ALL.contains(&tenant.policy)

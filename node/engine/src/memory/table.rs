@@ -75,15 +75,14 @@ pub(crate) struct PartitionCounts {
 
 /// A snapshot of this node's tenants. Successive snapshots share the pools, so memory usage is always current.
 #[derive(Clone, Default)]
-#[deprecated = "TenantTable"]
-pub(crate) struct Table {
+pub(crate) struct TenantTable {
     /// The memory limit for all shards together, in bytes, or `None` if there is no limit.
     pub(super) node_bytes: Option<u64>,
     pub(super) partition_counts: PartitionCounts,
     pub(super) tenants: BTreeMap<TenantId, Tenant>,
 }
 
-impl Table {
+impl TenantTable {
     /// Returns the tenant's primary pool, or `None` if the tenant does not exist.
     pub(crate) fn pool(&self, tenant: TenantId) -> Option<&Arc<Pool>> {
         self.tenants.get(&tenant).map(|tenant| &tenant.primary_pool)

@@ -6,7 +6,7 @@
 use super::{
     budget_split::BudgetSplit,
     models::Models,
-    table::{FULL_PERMILLE, PartitionCounts, Table, Tenant},
+    table::{FULL_PERMILLE, PartitionCounts, Tenant, TenantTable},
 };
 use arc_swap::{ArcSwap, Guard};
 use predis_policy::{PolicyKind, Pool};
@@ -43,7 +43,7 @@ pub(super) struct PrimaryUsage {
 /// The tenants of this node.
 pub(crate) struct TenantRegistry {
     partition_count: usize,
-    table: ArcSwap<Table>,
+    table: ArcSwap<TenantTable>,
     /// The number of times that the table has been replaced.
     version: AtomicU64,
     /// Serializes writers; see [`TenantRegistry::lock_for_update`].
@@ -56,7 +56,7 @@ pub(crate) struct TenantRegistry {
 impl TenantRegistry {
     /// Creates a registry without tenants. `node_bytes` is the node's memory limit, where `None` means unlimited.
     pub(super) fn new(partition_count: usize, node_bytes: Option<u64>) -> TenantRegistry {
-        let table = Table { node_bytes, ..Table::default() };
+        let table = TenantTable { node_bytes, ..TenantTable::default() };
         TenantRegistry {
             partition_count,
             table: ArcSwap::from_pointee(table),
@@ -67,7 +67,7 @@ impl TenantRegistry {
     }
 
     /// Returns the current table.
-    pub(crate) fn load(&self) -> Guard<Arc<Table>> {
+    pub(crate) fn load(&self) -> Guard<Arc<TenantTable>> {
         self.table.load()
     }
 
@@ -79,7 +79,7 @@ impl TenantRegistry {
 
     /// Reloads `table` and updates `version` if the tenants have changed since `version` was read.
     #[inline]
-    pub(crate) fn refresh(&self, version: &mut u64, table: &mut Guard<Arc<Table>>) {
+    pub(crate) fn refresh(&self, version: &mut u64, table: &mut Guard<Arc<TenantTable>>) {
         let current = self.version();
         if *version != current {
             *version = current;
@@ -88,7 +88,7 @@ impl TenantRegistry {
     }
 
     /// Recomputes the limits of the primary pools, and makes `table` the current table.
-    fn publish(&self, table: Table) {
+    fn publish(&self, table: TenantTable) {
         let _rebalance_guard = lock(&self.rebalance_lock);
         table.tenants.values().for_each(Tenant::rebalance);
         self.table.store(Arc::new(table));
@@ -110,7 +110,7 @@ impl TenantRegistry {
     pub(super) fn transfer<T>(
         &self,
         promoted_bytes: &[(TenantId, u64)],
-        move_keys: impl FnOnce(&Table) -> T,
+        move_keys: impl FnOnce(&TenantTable) -> T,
     ) -> T {
         let _rebalance_guard = lock(&self.rebalance_lock);
         let table = self.load();
@@ -141,7 +141,7 @@ impl TenantRegistry {
         if self.load().tenants.get(&id).is_some_and(is_unchanged) {
             return TenantChange::Unchanged;
         }
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         let previous = table.tenants.get(&id);
         // The pools and the fallback policy carry over only if the policy stays the same.
         let same_policy = previous.filter(|tenant| tenant.policy == policy);
@@ -190,7 +190,7 @@ impl TenantRegistry {
     /// Sets the fallback policy of a tenant whose policy is `learned`; `None` clears it. Returns true if it changed, in
     /// which case the tenant has new pools.
     pub(super) fn set_fallback(&self, id: TenantId, fallback: Option<PolicyKind>) -> bool {
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         let Some(tenant) = table
             .tenants
             .get_mut(&id)
@@ -213,7 +213,7 @@ impl TenantRegistry {
         if self.load().models(id).is_none_or(|current| **current == models) {
             return;
         }
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         let Some(tenant) = table.tenants.get_mut(&id) else { return };
         tenant.models.transition_to(&models, &tenant.primary_pool);
         tenant.models = Arc::new(models);
@@ -222,7 +222,7 @@ impl TenantRegistry {
 
     /// Removes a tenant and recomputes the budgets of the others. Returns true if the tenant existed.
     pub(super) fn remove(&self, id: TenantId) -> bool {
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         let existed = table.tenants.remove(&id).is_some();
         table.assign_budgets();
         self.publish(table);
@@ -231,7 +231,7 @@ impl TenantRegistry {
 
     /// Records how many partitions this node stores, and recomputes the budgets. Returns true if the counts changed.
     pub(super) fn set_partition_counts(&self, counts: PartitionCounts) -> bool {
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         let changed = table.partition_counts != counts;
         if changed {
             table.partition_counts = counts;
@@ -244,7 +244,7 @@ impl TenantRegistry {
     /// Sets the cap on each tenant's primaries to the result of `next_cap`, in thousandths of the tenant's budget. Tenants
     /// with an unlimited budget are skipped.
     pub(super) fn update_primary_caps(&self, next_cap: impl Fn(TenantId, PrimaryUsage) -> u32) {
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         let mut changed = false;
         for (id, tenant) in &mut table.tenants {
             let Some(BudgetSplit { total, primaries, .. }) = tenant.budget_split() else { continue };
@@ -261,7 +261,7 @@ impl TenantRegistry {
 
     /// Sets the node's memory limit, where `None` means unlimited, and recomputes all budgets.
     pub(super) fn set_node_bytes(&self, node_bytes: Option<u64>) {
-        let mut table = Table::clone(&self.load());
+        let mut table = TenantTable::clone(&self.load());
         table.node_bytes = node_bytes;
         table.assign_budgets();
         self.publish(table);

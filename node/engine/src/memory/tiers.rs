@@ -185,7 +185,10 @@ impl Tiers {
         for _ in 0..partitions.len().min(MAX_SAMPLED_PARTITIONS) {
             let partition = &partitions[self.next_partition.fetch_add(1, Relaxed) % partitions.len()];
             let contents = partition.lock_unless_busy().and_then(|locked| {
-                locked.replica.as_ref().map(|replica| (replica.pools.tenants(), replica.leading().is_some()))
+                locked
+                    .replica
+                    .as_ref()
+                    .map(|replica| (replica.pools.tenants(), replica.as_primary().is_some()))
             });
             let (tenants, is_primary) = contents.unwrap_or_default();
             for tenant in tenants {

@@ -6,21 +6,19 @@ use predis_changes::{Changes, Written};
 use predis_replica::Row;
 
 /// The maximum memory that the changes captured for one backup of one partition may use, in bytes.
-#[deprecated = "CAPTURE_LIMIT_BYTES"]
-pub(crate) const TAP_BYTES: usize = 64 << 20;
+pub(crate) const CAPTURE_LIMIT_BYTES: usize = 64 << 20;
 
 /// The changes made to a partition since a backup began to read it.
-#[deprecated = "ChangeCapture"]
-pub(crate) struct Tap {
+pub(crate) struct ChangeCapture {
     changes: Changes,
     limit_bytes: usize,
     overflowed: bool,
 }
 
-impl Tap {
+impl ChangeCapture {
     /// Creates an empty buffer that holds at most `limit_bytes` of changes.
-    pub(crate) fn new(limit_bytes: usize) -> Tap {
-        Tap { changes: Changes::default(), limit_bytes, overflowed: false }
+    pub(crate) fn new(limit_bytes: usize) -> ChangeCapture {
+        ChangeCapture { changes: Changes::default(), limit_bytes, overflowed: false }
     }
 
     /// Appends a change. If the change exceeds the limit, the buffer discards all changes and ignores further ones, because
@@ -38,8 +36,7 @@ impl Tap {
     }
 
     /// Returns true if the changes exceeded the limit and were discarded.
-    #[deprecated = "has_overflowed"]
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn has_overflowed(&self) -> bool {
         self.overflowed
     }
 
@@ -60,12 +57,12 @@ mod tests {
         let draft = Draft::default();
         let change = draft.of(TenantId(1), 0);
         // Each change takes four bytes: two of content and two for its length.
-        let mut capture = Tap::new(8);
+        let mut capture = ChangeCapture::new(8);
         capture.add(&change);
         capture.add(&change);
-        assert!(!capture.is_over());
+        assert!(!capture.has_overflowed());
         assert_eq!(capture.changes.len(), 2);
         capture.add(&change);
-        assert!(capture.is_over() && capture.into_changes().is_empty());
+        assert!(capture.has_overflowed() && capture.into_changes().is_empty());
     }
 }

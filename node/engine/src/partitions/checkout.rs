@@ -58,7 +58,7 @@ impl LockedPartition {
             database_sizes: database_sizes(&shard, tenant),
         });
         let record = Arc::new(CheckoutRecord { since_us, tenants: tenants.collect() });
-        self.busy = Some(record.clone());
+        self.checkout = Some(record.clone());
         Some(Box::new(Checkout { shard, pools: std::mem::take(&mut replica.pools), record }))
     }
 
@@ -67,7 +67,7 @@ impl LockedPartition {
     /// # Errors
     /// Returns the checkout if the partition has moved to another primary in the meantime.
     pub(crate) fn check_in(&mut self, checkout: Box<Checkout>) -> Result<(), Box<Checkout>> {
-        let is_expected = self.busy.take_if(|record| Arc::ptr_eq(record, &checkout.record)).is_some();
+        let is_expected = self.checkout.take_if(|record| Arc::ptr_eq(record, &checkout.record)).is_some();
         let Some(replica) = self.replica.as_mut().filter(|_| is_expected) else { return Err(checkout) };
         let Checkout { shard, pools, .. } = *checkout;
         replica.shard = shard;
@@ -77,7 +77,7 @@ impl LockedPartition {
 
     /// Returns the tenants that have used the shard, whether or not the shard is checked out.
     pub(crate) fn tenants(&self) -> Vec<TenantId> {
-        match &self.busy {
+        match &self.checkout {
             Some(record) => record.tenants.iter().map(|snapshot| snapshot.tenant).collect(),
             None => self.replica.iter().flat_map(|replica| replica.shard.tenants()).collect(),
         }
@@ -85,7 +85,7 @@ impl LockedPartition {
 
     /// Returns a tenant's statistics. While the shard is checked out, they are those from the time of the checkout.
     pub(crate) fn stats(&self, tenant: TenantId) -> Stats {
-        let stats = match &self.busy {
+        let stats = match &self.checkout {
             Some(record) => record.snapshot(tenant).map(|snapshot| snapshot.stats),
             None => self.replica.as_ref().map(|replica| replica.shard.stats(tenant)),
         };
@@ -95,7 +95,7 @@ impl LockedPartition {
     /// Returns the number of keys in each of a tenant's databases. While the shard is checked out, the numbers are those
     /// from the time of the checkout.
     pub(crate) fn database_sizes(&self, tenant: TenantId) -> [usize; Database::COUNT] {
-        let sizes = match &self.busy {
+        let sizes = match &self.checkout {
             Some(record) => record.snapshot(tenant).map(|snapshot| snapshot.database_sizes),
             None => self.replica.as_ref().map(|replica| database_sizes(&replica.shard, tenant)),
         };
@@ -103,8 +103,7 @@ impl LockedPartition {
     }
 
     /// Returns the memory usage in bytes of each tenant that has keys, according to [`LockedPartition::stats`].
-    #[deprecated = "bytes_by_tenant"]
-    pub(crate) fn sizes(&self) -> Vec<(TenantId, u64)> {
+    pub(crate) fn bytes_by_tenant(&self) -> Vec<(TenantId, u64)> {
         let stats = self.tenants().into_iter().map(|tenant| (tenant, self.stats(tenant)));
         stats.filter(|(_, stats)| stats.keys > 0).map(|(tenant, stats)| (tenant, stats.cost)).collect()
     }

@@ -3,7 +3,7 @@
 //!
 //! This file only holds state. The replication protocol's decisions are made in `predis_replica`.
 
-use super::{capture::Tap, queue::Queue, timestamp::Moment};
+use super::{capture::ChangeCapture, queue::ReplicationQueue, timestamp::Timestamp};
 use predis_changes::Changes;
 use predis_policy::Pool;
 use predis_replica::{Cursor, Follow, Freshness, Lead};
@@ -24,14 +24,11 @@ const MAX_INLINE_MIGRATION_KEYS: usize = 1_024;
     clippy::large_enum_variant,
     reason = "there is only one per partition, and every write reads the larger variant"
 )]
-#[deprecated = "ReplicaRole"]
-pub(crate) enum Stream {
+pub(crate) enum ReplicaRole {
     /// This node is the partition's primary.
-    #[deprecated = "Primary"]
-    Lead(PrimaryState),
+    Primary(PrimaryState),
     /// This node replicates the partition from its primary.
-    #[deprecated = "Replica"]
-    Follow(Following),
+    Replica(ReplicaState),
 }
 
 /// Identifies one page of one full sync.
@@ -48,13 +45,11 @@ pub(crate) struct PageId {
 /// The replication state of a partition's primary.
 pub(crate) struct PrimaryState {
     /// The sending side of the replication stream: the log, each replica's position, and the commit position.
-    #[deprecated = "stream"]
-    pub(crate) lead: Lead<Changes>,
+    pub(crate) stream: Lead<Changes>,
     /// One queue per replica. The partition is marked in each queue when it has something to send.
-    pub(crate) queues: Vec<Arc<Queue>>,
+    pub(crate) queues: Vec<Arc<ReplicationQueue>>,
     /// Collects the partition's changes while a backup reads it. This is `None` most of the time.
-    #[deprecated = "capture"]
-    pub(crate) tap: Option<Tap>,
+    pub(crate) capture: Option<ChangeCapture>,
     /// When the in-sync set is next checked, in microseconds of the monotonic clock. `None` means that no check is
     /// scheduled; the next write, reply or metadata update schedules one if necessary.
     pub(crate) next_check_us: Option<u64>,
@@ -71,9 +66,9 @@ impl PrimaryState {
     /// Creates the state of a primary that is not attached to any replica's queue yet.
     pub(crate) fn new(stream: Lead<Changes>) -> PrimaryState {
         PrimaryState {
-            lead: stream,
+            stream,
             queues: Vec::new(),
-            tap: None,
+            capture: None,
             next_check_us: None,
             page_remainders: BTreeMap::new(),
             backlog_until_us: None,
@@ -83,39 +78,34 @@ impl PrimaryState {
 
     /// Has new changes and the commit position sent to all replicas without delay. This matters in a switchover: under
     /// quorum, the next primary can reply immediately only for changes that it knows to be committed.
-    #[deprecated = "flush_queues"]
-    pub(crate) fn tell_at_once(&self, id: PartitionId) {
+    pub(crate) fn flush_queues(&self, id: PartitionId) {
         for queue in &self.queues {
             queue.mark(id);
-            queue.hurry();
+            queue.request_flush();
         }
     }
 
     /// Returns whether changes must be encoded, for a replica, the backlog or a backup.
-    #[deprecated = "records_changes"]
-    pub(crate) fn is_told(&self) -> bool {
-        self.tap.is_some() || self.lead.records_changes()
+    pub(crate) fn records_changes(&self) -> bool {
+        self.capture.is_some() || self.stream.records_changes()
     }
 
     /// Returns the replicas that could take over the partition: those that are in sync and have not reported that they are
     /// shutting down.
-    #[deprecated = "switchover_candidates"]
-    pub(crate) fn heirs(&self) -> impl Iterator<Item = Replica> + '_ {
-        let in_sync = &self.lead.members().in_sync;
-        let is_candidate = |queue: &&Arc<Queue>| in_sync.contains(&queue.to) && !queue.is_stopping();
+    pub(crate) fn switchover_candidates(&self) -> impl Iterator<Item = Replica> + '_ {
+        let in_sync = &self.stream.members().in_sync;
+        let is_candidate =
+            |queue: &&Arc<ReplicationQueue>| in_sync.contains(&queue.to) && !queue.is_stopping();
         self.queues.iter().filter(is_candidate).map(|queue| queue.to)
     }
 }
 
 /// The replication state of a replica that is not the primary.
-#[deprecated = "ReplicaState"]
-pub(crate) struct Following {
+pub(crate) struct ReplicaState {
     /// The receiving side of the replication stream.
-    #[deprecated = "stream"]
-    pub(crate) follow: Follow<Changes>,
+    pub(crate) stream: Follow<Changes>,
     /// Tracks how stale the replica's data may be.
-    #[deprecated = "freshness"]
-    pub(crate) fresh: Freshness,
+    pub(crate) freshness: Freshness,
     /// The position from which a full sync in progress has delivered no keys yet, or `None` if no full sync is in progress.
     pub(crate) cursor: Option<Cursor>,
     /// How many times the partition had lost its data and restarted when this replica was created.
@@ -135,10 +125,10 @@ pub(crate) enum Admission {
     Done,
 }
 
-impl Following {
+impl ReplicaState {
     /// Creates the state of a replica that already has its data and is not in a full sync.
-    pub(crate) fn complete(stream: Follow<Changes>, freshness: Freshness, lost: u64) -> Following {
-        Following { follow: stream, fresh: freshness, cursor: None, lost, admission: Admission::Done }
+    pub(crate) fn complete(stream: Follow<Changes>, freshness: Freshness, lost: u64) -> ReplicaState {
+        ReplicaState { stream, freshness, cursor: None, lost, admission: Admission::Done }
     }
 
     /// Returns true if the replica has not accepted a message from any primary yet.
@@ -148,7 +138,7 @@ impl Following {
 
     /// Returns true if the replica has received neither a change nor a page of a full sync.
     pub(crate) fn is_blank(&self) -> bool {
-        self.cursor.is_none() && self.follow.last().0 == 0
+        self.cursor.is_none() && self.stream.last().0 == 0
     }
 }
 
@@ -194,14 +184,13 @@ impl Pools {
 pub(crate) struct LocalReplica {
     pub(crate) shard: Shard,
     pub(crate) pools: Pools,
-    #[deprecated = "role"]
-    pub(crate) stream: Stream,
+    pub(crate) role: ReplicaRole,
 }
 
 impl LocalReplica {
     /// Creates a replica from an empty shard. No tenant has a pool in it yet.
-    pub(crate) fn new(shard: Shard, role: Stream) -> LocalReplica {
-        LocalReplica { shard, pools: Pools::default(), stream: role }
+    pub(crate) fn new(shard: Shard, role: ReplicaRole) -> LocalReplica {
+        LocalReplica { shard, pools: Pools::default(), role: role }
     }
 
     /// Returns the shard and the context for an operation on a tenant's keys.
@@ -210,19 +199,18 @@ impl LocalReplica {
     /// older pool. A small keyspace is migrated to `pool` immediately. A large one would take too long, so it stays in its
     /// previous pool until background maintenance migrates it.
     #[inline]
-    #[deprecated = "shard_and_context"]
-    pub(crate) fn on<'a>(
+    pub(crate) fn shard_and_context<'a>(
         &'a mut self,
         tenant: TenantId,
         pool: &'a Arc<Pool>,
-        now: Moment,
+        now: Timestamp,
         rng: u64,
     ) -> (&'a mut Shard, Context<'a>) {
         if self.uses_pool(tenant, pool) {
             return (&mut self.shard, now.context(tenant, rng, pool));
         }
         if self.shard.len(tenant) <= MAX_INLINE_MIGRATION_KEYS {
-            self.take_up(tenant, pool, now, rng);
+            self.migrate_to_pool(tenant, pool, now, rng);
         }
         (&mut self.shard, now.context(tenant, rng, self.pools.get(tenant).unwrap_or(pool)))
     }
@@ -233,8 +221,13 @@ impl LocalReplica {
     }
 
     /// Migrates a tenant's keys to `pool`, the tenant's current pool. Returns the number of keys that were in another pool.
-    #[deprecated = "migrate_to_pool"]
-    pub(crate) fn take_up(&mut self, tenant: TenantId, pool: &Arc<Pool>, now: Moment, rng: u64) -> usize {
+    pub(crate) fn migrate_to_pool(
+        &mut self,
+        tenant: TenantId,
+        pool: &Arc<Pool>,
+        now: Timestamp,
+        rng: u64,
+    ) -> usize {
         if self.uses_pool(tenant, pool) {
             return 0;
         }
@@ -244,38 +237,34 @@ impl LocalReplica {
     }
 
     /// Returns the replication state if this node is the primary.
-    #[deprecated = "as_primary"]
-    pub(crate) fn leading(&self) -> Option<&PrimaryState> {
-        match &self.stream {
-            Stream::Lead(primary) => Some(primary),
-            Stream::Follow(_) => None,
+    pub(crate) fn as_primary(&self) -> Option<&PrimaryState> {
+        match &self.role {
+            ReplicaRole::Primary(primary) => Some(primary),
+            ReplicaRole::Replica(_) => None,
         }
     }
 
     /// Returns the mutable replication state if this node is the primary.
-    #[deprecated = "as_primary_mut"]
-    pub(crate) fn leading_mut(&mut self) -> Option<&mut PrimaryState> {
-        match &mut self.stream {
-            Stream::Lead(primary) => Some(primary),
-            Stream::Follow(_) => None,
+    pub(crate) fn as_primary_mut(&mut self) -> Option<&mut PrimaryState> {
+        match &mut self.role {
+            ReplicaRole::Primary(primary) => Some(primary),
+            ReplicaRole::Replica(_) => None,
         }
     }
 
     /// Returns the replication state if this node is not the primary.
-    #[deprecated = "as_replica"]
-    pub(crate) fn following(&self) -> Option<&Following> {
-        match &self.stream {
-            Stream::Follow(replica) => Some(replica),
-            Stream::Lead(_) => None,
+    pub(crate) fn as_replica(&self) -> Option<&ReplicaState> {
+        match &self.role {
+            ReplicaRole::Replica(replica) => Some(replica),
+            ReplicaRole::Primary(_) => None,
         }
     }
 
     /// Returns the mutable replication state if this node is not the primary.
-    #[deprecated = "as_replica_mut"]
-    pub(crate) fn following_mut(&mut self) -> Option<&mut Following> {
-        match &mut self.stream {
-            Stream::Follow(replica) => Some(replica),
-            Stream::Lead(_) => None,
+    pub(crate) fn as_replica_mut(&mut self) -> Option<&mut ReplicaState> {
+        match &mut self.role {
+            ReplicaRole::Replica(replica) => Some(replica),
+            ReplicaRole::Primary(_) => None,
         }
     }
 }

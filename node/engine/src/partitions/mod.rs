@@ -15,13 +15,15 @@ mod waiters;
 
 pub use caller::Caller;
 pub use partition::LongScript;
-pub use queue::Queue;
+pub use queue::ReplicationQueue;
 pub use table::Partitions;
 
-pub(super) use capture::{TAP_BYTES, Tap};
+pub(super) use capture::{CAPTURE_LIMIT_BYTES, ChangeCapture};
 pub(super) use checkout::Checkout;
-pub(super) use local_replica::{Admission, Following, LocalReplica, PageId, Pools, PrimaryState, Stream};
+pub(super) use local_replica::{
+    Admission, LocalReplica, PageId, Pools, PrimaryState, ReplicaRole, ReplicaState,
+};
 pub(super) use partition::{LockedPartition, Partition};
-pub(super) use table::Circumstances;
-pub(super) use timestamp::Moment;
+pub(super) use table::NodeEnvironment;
+pub(super) use timestamp::Timestamp;
 pub(super) use waiters::{Waiter, Waiters};

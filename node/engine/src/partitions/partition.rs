@@ -6,7 +6,7 @@
 //! No thread ever holds the locks of two partitions. This file only holds state; `predis_replica` makes the decisions.
 
 use super::checkout::CheckoutRecord;
-use super::local_replica::{LocalReplica, PrimaryState, Stream};
+use super::local_replica::{LocalReplica, PrimaryState, ReplicaRole};
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
@@ -54,11 +54,9 @@ pub(crate) struct LockedPartition {
     /// Set while a long-running script occupies the partition.
     pub(crate) script: Option<Arc<LongScript>>,
     /// Set while a long-running command has checked the shard out of the partition.
-    #[deprecated = "checkout"]
-    pub(crate) busy: Option<Arc<CheckoutRecord>>,
+    pub(crate) checkout: Option<Arc<CheckoutRecord>>,
     /// Whether eviction has skipped the partition. If so, the partition must offer its keys for eviction again.
-    #[deprecated = "skipped_by_eviction"]
-    pub(crate) is_withdrawn: bool,
+    pub(crate) skipped_by_eviction: bool,
     /// The blocking commands that wait for keys of this partition.
     pub(crate) waiters: Waiters,
     rng_state: u64,
@@ -74,27 +72,26 @@ impl LockedPartition {
             None | Some(Hold::Open) if self.is_occupied() => Hold::Wait,
             hold => hold.unwrap_or(Hold::Open),
         };
-        Local { identity, lease_valid, hold, shard: self.primary().map(|primary| primary.lead.epoch()) }
+        Local { identity, lease_valid, hold, shard: self.primary().map(|primary| primary.stream.epoch()) }
     }
 
     /// Returns the summary from which `predis_replica` decides what becomes of the local replica when the cluster metadata
     /// changes, or `None` if there is no local replica.
-    #[deprecated = "replica_summary"]
-    pub(crate) fn held(&self) -> Option<Held> {
+    pub(crate) fn replica_summary(&self) -> Option<Held> {
         let drained = self.switchover.as_ref().is_some_and(HandOver::is_drained);
-        Some(match &self.replica.as_ref()?.stream {
-            Stream::Lead(primary) => Held {
-                epoch: primary.lead.epoch(),
-                lost: primary.lead.members().lost,
+        Some(match &self.replica.as_ref()?.role {
+            ReplicaRole::Primary(primary) => Held {
+                epoch: primary.stream.epoch(),
+                lost: primary.stream.members().lost,
                 whole: true,
                 clean: false,
                 role: Role::Lead { drained },
             },
-            Stream::Follow(replica) => Held {
-                epoch: replica.follow.epoch(),
+            ReplicaRole::Replica(replica) => Held {
+                epoch: replica.stream.epoch(),
                 lost: replica.lost,
-                whole: replica.follow.is_whole(),
-                clean: replica.fresh.is_clean(&replica.follow),
+                whole: replica.stream.is_whole(),
+                clean: replica.freshness.is_clean(&replica.stream),
                 role: Role::Follow,
             },
         })
@@ -102,51 +99,50 @@ impl LockedPartition {
 
     /// Returns the replication state if the local replica is the primary.
     pub(crate) fn primary(&self) -> Option<&PrimaryState> {
-        self.replica.as_ref().and_then(LocalReplica::leading)
+        self.replica.as_ref().and_then(LocalReplica::as_primary)
     }
 
     /// Returns the replication state if the local replica is the primary in `epoch`.
-    #[deprecated = "primary_in_epoch"]
-    pub(crate) fn leading_in(&mut self, epoch: Epoch) -> Option<&mut PrimaryState> {
-        let primary = self.replica.as_mut().and_then(LocalReplica::leading_mut);
-        primary.filter(|primary| primary.lead.epoch() == epoch)
+    pub(crate) fn primary_in_epoch(&mut self, epoch: Epoch) -> Option<&mut PrimaryState> {
+        let primary = self.replica.as_mut().and_then(LocalReplica::as_primary_mut);
+        primary.filter(|primary| primary.stream.epoch() == epoch)
     }
 
     /// Has pending changes sent to the partition's replicas without delay. Call it before waiting for their
     /// acknowledgements.
-    #[deprecated = "request_flush"]
-    pub(crate) fn hurry(&self) {
-        self.primary().into_iter().flat_map(|primary| &primary.queues).for_each(|queue| queue.hurry());
+    pub(crate) fn request_flush(&self) {
+        self.primary()
+            .into_iter()
+            .flat_map(|primary| &primary.queues)
+            .for_each(|queue| queue.request_flush());
     }
 
     /// Returns true if the local replica is the primary and every in-sync replica has all of its changes.
     pub(crate) fn is_drained(&self) -> bool {
-        self.primary().is_some_and(|primary| primary.lead.lag() == 0)
+        self.primary().is_some_and(|primary| primary.stream.lag() == 0)
     }
 
     /// Returns true if a long-running script or command is in the middle of an operation without holding the lock.
     #[inline]
     pub(crate) fn is_occupied(&self) -> bool {
-        self.script.is_some() || self.busy.is_some()
+        self.script.is_some() || self.checkout.is_some()
     }
 
     /// Returns when the operation that occupies the partition started, in microseconds of the monotonic clock.
     pub(crate) fn occupied_since_us(&self) -> Option<u64> {
         let script_since_us = self.script.as_ref().map(|script| script.since_us);
-        script_since_us.or(self.busy.as_ref().map(|checkout| checkout.since_us))
+        script_since_us.or(self.checkout.as_ref().map(|checkout| checkout.since_us))
     }
 
     /// Returns true if the partition's data must not change, because the partition is occupied or in a switchover.
-    #[deprecated = "is_frozen"]
-    pub(crate) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         self.switchover.is_some() || self.is_occupied()
     }
 
     /// Returns the local replica if background work, such as expiry, may change it: it is the primary and is not frozen.
-    #[deprecated = "writable_primary"]
-    pub(crate) fn own(&mut self) -> Option<&mut LocalReplica> {
-        let is_frozen = self.is_stopped();
-        self.replica.as_mut().filter(|replica| !is_frozen && replica.leading().is_some())
+    pub(crate) fn writable_primary(&mut self) -> Option<&mut LocalReplica> {
+        let is_frozen = self.is_frozen();
+        self.replica.as_mut().filter(|replica| !is_frozen && replica.as_primary().is_some())
     }
 
     /// Returns the next number from the partition's pseudo-random generator.
@@ -166,8 +162,7 @@ pub(crate) struct Partition {
     pub(crate) committed: Notify,
     /// Whether a switchover is in progress. It is written under the lock, and read without the lock to find the few
     /// partitions that are in a switchover.
-    #[deprecated = "in_switchover"]
-    pub(crate) moving: AtomicBool,
+    pub(crate) in_switchover: AtomicBool,
 }
 
 impl Partition {
@@ -178,8 +173,8 @@ impl Partition {
             replica: None,
             switchover: None,
             script: None,
-            busy: None,
-            is_withdrawn: false,
+            checkout: None,
+            skipped_by_eviction: false,
             waiters: Waiters::default(),
             rng_state: seed,
         };
@@ -188,7 +183,7 @@ impl Partition {
             state: Mutex::new(state),
             released: Notify::new(),
             committed: Notify::new(),
-            moving: AtomicBool::new(false),
+            in_switchover: AtomicBool::new(false),
         }
     }
 

@@ -69,8 +69,7 @@ impl PartitionSet {
 }
 
 /// The partitions that have something to send to one replica.
-#[deprecated = "ReplicationQueue"]
-pub struct Queue {
+pub struct ReplicationQueue {
     /// The node and incarnation to which the messages are sent.
     pub to: Replica,
     /// The partitions that wake the sender.
@@ -90,9 +89,9 @@ pub struct Queue {
     timeout_suspended_until_us: AtomicU64,
 }
 
-impl Queue {
-    pub(crate) fn new(to: Replica, partition_count: usize) -> Queue {
-        Queue {
+impl ReplicationQueue {
+    pub(crate) fn new(to: Replica, partition_count: usize) -> ReplicationQueue {
+        ReplicationQueue {
             to,
             urgent: PartitionSet::new(partition_count),
             lazy: PartitionSet::new(partition_count),
@@ -116,8 +115,7 @@ impl Queue {
     }
 
     /// Makes the sender skip the batching delay. Call it before waiting for the replica's acknowledgement.
-    #[deprecated = "request_flush"]
-    pub(crate) fn hurry(&self) {
+    pub(crate) fn request_flush(&self) {
         if self.state.load(Ordering::Relaxed) != FLUSH_REQUESTED
             && self.state.swap(FLUSH_REQUESTED, Ordering::SeqCst) != FLUSH_REQUESTED
         {
@@ -140,8 +138,7 @@ impl Queue {
     ///
     /// One large message delays the acknowledgements of all partitions, which must not cost the replica its place in their
     /// in-sync sets.
-    #[deprecated = "suspend_timeout_until"]
-    pub fn excuse_until(&self, until_us: u64) {
+    pub fn suspend_timeout_until(&self, until_us: u64) {
         self.timeout_suspended_until_us.store(until_us, Ordering::Relaxed);
     }
 
@@ -230,12 +227,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn returns_each_partition_once_and_defers_low_priority_marks() {
-        let queue = Queue::new(REPLICA, 130);
+        let queue = ReplicationQueue::new(REPLICA, 130);
         for partition in [129, 3, 129, 64] {
             queue.mark(PartitionId(partition));
         }
         let ids = |ids: &[u16]| Some(ids.iter().copied().map(PartitionId).collect::<Vec<_>>());
-        let mut ticks = Queue::ticks();
+        let mut ticks = ReplicationQueue::ticks();
         assert_eq!(queue.next(&mut ticks).await, ids(&[3, 64, 129]));
         queue.mark_lazily(PartitionId(7));
         queue.mark_committed(PartitionId(9));
@@ -252,13 +249,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flush_request_skips_the_batch_delay() {
-        let queue = Queue::new(REPLICA, 1);
-        let mut ticks = Queue::ticks();
+        let queue = ReplicationQueue::new(REPLICA, 1);
+        let mut ticks = ReplicationQueue::ticks();
         for (flush, expected_delay) in [(false, BATCH_DELAY), (true, Duration::ZERO), (false, BATCH_DELAY)] {
             let start = tokio::time::Instant::now();
             queue.mark(PartitionId(0));
             if flush {
-                queue.hurry();
+                queue.request_flush();
             }
             assert_eq!(queue.next(&mut ticks).await, Some(vec![PartitionId(0)]));
             assert_eq!(start.elapsed(), expected_delay);
@@ -266,13 +263,13 @@ mod tests {
     }
 
     /// Spawns a writer that marks `partition` and requests a flush. Each writer spawns the next one, up to partition 2.
-    fn spawn_writers(queue: Arc<Queue>, partition: u16) {
+    fn spawn_writers(queue: Arc<ReplicationQueue>, partition: u16) {
         tokio::spawn(async move {
             if partition > 0 {
                 tokio::task::yield_now().await;
             }
             queue.mark(PartitionId(partition));
-            queue.hurry();
+            queue.request_flush();
             if partition < 2 {
                 spawn_writers(queue, partition + 1);
             }
@@ -281,9 +278,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn runnable_writers_that_request_a_flush_share_one_message() {
-        let queue = Arc::new(Queue::new(REPLICA, 3));
+        let queue = Arc::new(ReplicationQueue::new(REPLICA, 3));
         let sender_queue = queue.clone();
-        let sender = tokio::spawn(async move { sender_queue.next(&mut Queue::ticks()).await });
+        let sender = tokio::spawn(async move { sender_queue.next(&mut ReplicationQueue::ticks()).await });
         spawn_writers(queue, 0);
         assert_eq!(sender.await.unwrap(), Some([0, 1, 2].map(PartitionId).to_vec()));
     }

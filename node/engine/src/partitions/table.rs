@@ -5,7 +5,7 @@
 
 use super::{
     partition::{LockedPartition, Partition},
-    timestamp::Moment,
+    timestamp::Timestamp,
 };
 use crate::{lease::Lease, steady::SteadyTime};
 use predis_device::DeviceQueue;
@@ -16,8 +16,7 @@ use predis_types::{Clock, Epoch, PartitionCount, PartitionId, Replica, Rng, mix6
 use std::{pin::pin, sync::Arc};
 
 /// The node-wide state and services that all partitions share. [`Partitions`] describes the fields.
-#[deprecated = "NodeEnvironment"]
-pub(crate) struct Circumstances {
+pub(crate) struct NodeEnvironment {
     pub(crate) identity: Replica,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: Arc<SteadyTime>,
@@ -55,11 +54,11 @@ impl Partitions {
     pub(crate) fn new(
         count: PartitionCount,
         hasher: KeyHasher,
-        environment: Circumstances,
+        environment: NodeEnvironment,
         mut rng: Box<dyn Rng>,
         previous: Option<&Partitions>,
     ) -> Partitions {
-        let Circumstances { identity, clock, time, lease, probe, device } = environment;
+        let NodeEnvironment { identity, clock, time, lease, probe, device } = environment;
         let seed = rng.next_u64();
         let new_partition = |id: PartitionId| Partition::new(id, mix64(seed ^ u64::from(id.0)));
         let all: Box<[Partition]> = count.iter().map(new_partition).collect();
@@ -103,7 +102,7 @@ impl Partitions {
         let lease_valid = self.lease.is_valid();
         let if_served = |partition: &Partition| {
             let locked = partition.lock();
-            match decide(&self.look_with(&locked, lease_valid), &locked.owner) {
+            match decide(&self.local_state_with_lease(&locked, lease_valid), &locked.owner) {
                 Decision::Serve { epoch } => Some((partition.id, epoch)),
                 _ => None,
             }
@@ -141,8 +140,7 @@ impl Partitions {
 
     /// Returns a partition's prefetch directory, which may be read without the partition's lock.
     #[inline]
-    #[deprecated = "prefetch_directory"]
-    pub(crate) fn signposts(&self, id: PartitionId) -> Option<&Arc<Signposts>> {
+    pub(crate) fn prefetch_directory(&self, id: PartitionId) -> Option<&Arc<Signposts>> {
         self.prefetch_directories.get(usize::from(id.0))
     }
 
@@ -151,40 +149,37 @@ impl Partitions {
         let shard = Shard::new(id, self.hasher)
             .with_tuning(self.tuning.clone())
             .with_tier(self.device.clone().map(|device| device as _));
-        match self.signposts(id) {
+        match self.prefetch_directory(id) {
             Some(directory) => shard.with_signposts(directory.clone()),
             None => shard,
         }
     }
 
     /// Returns the current time.
-    pub(crate) fn now(&self) -> Moment {
-        self.moment(self.clock.mono_us())
+    pub(crate) fn now(&self) -> Timestamp {
+        self.timestamp_at(self.clock.mono_us())
     }
 
     /// Returns the timestamp that corresponds to `mono_us`, a reading of the monotonic clock in microseconds.
-    #[deprecated = "timestamp_at"]
-    pub(crate) fn moment(&self, mono_us: u64) -> Moment {
-        Moment { told: self.time.at(mono_us), mono_us }
+    pub(crate) fn timestamp_at(&self, mono_us: u64) -> Timestamp {
+        Timestamp { steady: self.time.at(mono_us), mono_us }
     }
 
     /// Decides whether a request for the partition would be served, redirected, held or rejected right now. This checks the
     /// lease again.
     pub(crate) fn decide(&self, locked: &LockedPartition) -> Decision {
-        decide(&self.look(locked), &locked.owner)
+        decide(&self.local_state(locked), &locked.owner)
     }
 
     /// Returns the local state from which `predis_replica` decides whether the partition may be served. This checks the
     /// lease again.
-    #[deprecated = "local_state"]
-    pub(crate) fn look(&self, locked: &LockedPartition) -> Local {
-        self.look_with(locked, self.lease.is_valid())
+    pub(crate) fn local_state(&self, locked: &LockedPartition) -> Local {
+        self.local_state_with_lease(locked, self.lease.is_valid())
     }
 
     /// Like [`Partitions::local_state`], but uses the result of an earlier lease check.
     #[inline(always)]
-    #[deprecated = "local_state_with_lease"]
-    pub(crate) fn look_with(&self, locked: &LockedPartition, lease_valid: bool) -> Local {
+    pub(crate) fn local_state_with_lease(&self, locked: &LockedPartition, lease_valid: bool) -> Local {
         // Only a switchover needs the time, so the common case avoids reading the clock.
         let now_us = if locked.switchover.is_some() { self.clock.mono_us() } else { 0 };
         locked.local_state(self.identity, lease_valid, now_us)
@@ -192,8 +187,7 @@ impl Partitions {
 
     /// Calls `check` under the partition's lock until it returns a value. `check` runs once immediately, and again whenever
     /// the partition's commit position advances or the lease may have expired.
-    #[deprecated = "poll_on_commit"]
-    pub(crate) async fn with_each_commit<T>(
+    pub(crate) async fn poll_on_commit<T>(
         &self,
         partition: &Partition,
         mut check: impl FnMut(&LockedPartition) -> Option<T>,
@@ -209,7 +203,7 @@ impl Partitions {
                 }
                 // The flush is requested here and not at each write, so that all writes of the caller's pipeline can
                 // share one message.
-                locked.hurry();
+                locked.request_flush();
             }
             // An expiring lease sends no notification, so the wait must end when the lease does.
             let _ = tokio::time::timeout(self.lease.remaining(), committed).await;

@@ -16,8 +16,7 @@ pub(crate) struct Waiter {
     /// The command's arguments, with keys in the form in which the shard stores them.
     pub(crate) args: Vec<Bytes>,
     /// Receives the command's reply when the command is served.
-    #[deprecated = "reply_sender"]
-    pub(crate) answer: oneshot::Sender<Reply>,
+    pub(crate) reply_sender: oneshot::Sender<Reply>,
 }
 
 /// Records that a waiter waits for a key. The field order sorts the waiters of each key by arrival.

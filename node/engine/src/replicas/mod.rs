@@ -21,11 +21,11 @@ mod switchover;
 mod update;
 
 pub use retained::Saved;
-pub use switchover::HandOverAction;
+pub use switchover::SwitchoverAction;
 
 use crate::{
     memory::Memory,
-    partitions::{Following, Partitions, PrimaryState, Stream},
+    partitions::{Partitions, PrimaryState, ReplicaRole, ReplicaState},
     replication::Replication,
 };
 use predis_replica::HandOverConfig;
@@ -56,15 +56,13 @@ pub struct Replicas {
 
 /// The position of a complete replica in its partition's replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[deprecated = "ReplicaPosition"]
-pub struct Extent {
+pub struct ReplicaPosition {
     /// The sequence number of the replica's last entry.
     pub last: Sequence,
     /// The epoch of the replica's last entry.
     pub last_epoch: Epoch,
     /// The sequence number of the last entry that the replica's primary is known to have had.
-    #[deprecated = "primary_last"]
-    pub known: Sequence,
+    pub primary_last: Sequence,
 }
 
 impl Replicas {
@@ -90,17 +88,22 @@ impl Replicas {
 
     /// Returns the position of this node's replica of a partition, or `None` if the node has no complete replica. Failover
     /// compares these positions to choose the new primary.
-    #[deprecated = "position"]
-    pub fn survey(&self, id: PartitionId) -> Option<Extent> {
+    pub fn position(&self, id: PartitionId) -> Option<ReplicaPosition> {
         let locked = self.partitions.get(id)?.lock();
-        Some(match &locked.replica.as_ref()?.stream {
-            Stream::Follow(Following { follow, .. }) if follow.is_whole() => {
-                Extent { last: follow.last(), last_epoch: follow.last_epoch(), known: follow.known() }
+        Some(match &locked.replica.as_ref()?.role {
+            ReplicaRole::Replica(ReplicaState { stream: follow, .. }) if follow.is_whole() => {
+                ReplicaPosition {
+                    last: follow.last(),
+                    last_epoch: follow.last_epoch(),
+                    primary_last: follow.known(),
+                }
             }
-            Stream::Follow(_) => return None,
-            Stream::Lead(PrimaryState { lead, .. }) => {
-                Extent { last: lead.last(), last_epoch: lead.last_epoch(), known: lead.last() }
-            }
+            ReplicaRole::Replica(_) => return None,
+            ReplicaRole::Primary(PrimaryState { stream: lead, .. }) => ReplicaPosition {
+                last: lead.last(),
+                last_epoch: lead.last_epoch(),
+                primary_last: lead.last(),
+            },
         })
     }
 }

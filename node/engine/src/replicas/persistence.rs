@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     memory::Memory,
-    partitions::{Following, LocalReplica, Stream},
+    partitions::{LocalReplica, ReplicaRole, ReplicaState},
 };
 use bytes::Bytes;
 use predis_changes::{ChangeError, later, of_page, page, read};
@@ -43,7 +43,7 @@ impl Replicas {
         let retained = lock(&self.retained);
         let Some(Retained { replica, .. }) = retained.get(&id) else { return Ok((Bytes::new(), None)) };
         let (tenant, effects, next) = page(&replica.shard, from, unread, self.replication.config.page_bytes)?;
-        Ok((later(of_page(tenant, 0, &effects), self.partitions.now().told.wall_ahead_ms), next))
+        Ok((later(of_page(tenant, 0, &effects), self.partitions.now().steady.wall_ahead_ms), next))
     }
 
     /// Retains an empty replica for [`Replicas::load`] to fill. Does nothing if a replica that is at least as advanced is
@@ -52,14 +52,14 @@ impl Replicas {
         let Some(partition) = self.partitions.get(id) else { return };
         let locked = partition.lock();
         let mut retained = lock(&self.retained);
-        let is_pending = |replica: &LocalReplica| replica.following().is_some_and(Following::is_pending);
+        let is_pending = |replica: &LocalReplica| replica.as_replica().is_some_and(ReplicaState::is_pending);
         let is_replicated = locked.owner.primary.is_some() && !locked.replica.as_ref().is_none_or(is_pending);
         if is_replicated || retained.get(&id).is_some_and(|existing| existing.saved.rank() >= saved.rank()) {
             return;
         }
         let follow = Follow::restored(saved.last, saved.epoch_of_last_change(), self.replication.config);
-        let state = Following::complete(follow, Freshness::committed_up_to(saved.committed), saved.lost);
-        let replica = LocalReplica::new(self.partitions.empty_shard(id), Stream::Follow(state));
+        let state = ReplicaState::complete(follow, Freshness::committed_up_to(saved.committed), saved.lost);
+        let replica = LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Replica(state));
         let loading = Retained { saved: saved.clone(), replica, is_loaded: false };
         if let Some(mut replaced) = retained.insert(id, loading) {
             self.memory.clear_replica(&mut replaced.replica);
@@ -82,10 +82,10 @@ impl Replicas {
         let table = self.memory.tenants.load();
         let Some(Retained { replica, is_loaded: false, .. }) = retained.get_mut(&id) else { return Ok(()) };
         // Saved expiry times are wall-clock times, but shards use the steady time.
-        let change = later(change, -now.told.wall_ahead_ms);
-        let change = read(&change, now.told.steady_ms)?;
+        let change = later(change, -now.steady.wall_ahead_ms);
+        let change = read(&change, now.steady.steady_ms)?;
         if let Some(pool) = Memory::pool_of(replica, &table, change.tenant) {
-            let (shard, cx) = replica.on(change.tenant, pool, now, 0);
+            let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, 0);
             change.effects.iter().for_each(|effect| shard.apply(&cx, effect, None));
         }
         Ok(())

@@ -6,9 +6,9 @@
 use super::Replicas;
 use crate::{
     memory::Memory,
-    partitions::{Admission, Following, LocalReplica, Moment, Stream},
-    replication::{Heard, Outgoing},
-    steady::Told,
+    partitions::{Admission, LocalReplica, ReplicaRole, ReplicaState, Timestamp},
+    replication::{PartitionUpdate, ReplicaReply},
+    steady::SteadyTimestamp,
 };
 use predis_changes::{ChangeError, Changes, Laid, read};
 use predis_replica::{Cursor, Part, Row, may_tell};
@@ -28,9 +28,9 @@ impl Replicas {
     pub fn receive(
         &self,
         from: Replica,
-        updates: impl IntoIterator<Item = Outgoing>,
+        updates: impl IntoIterator<Item = PartitionUpdate>,
         created_after_us: Option<u64>,
-    ) -> Vec<Heard> {
+    ) -> Vec<ReplicaReply> {
         let now = self.partitions.now();
         let replies = updates
             .into_iter()
@@ -45,28 +45,30 @@ impl Replicas {
     fn receive_update(
         &self,
         from: Replica,
-        update: Outgoing,
+        update: PartitionUpdate,
         created_after_us: Option<u64>,
-        now: Moment,
-    ) -> Heard {
-        let Outgoing { partition: id, part, page, vouched: primary_was_serving, sizes, .. } = update;
-        let Some(partition) = self.partitions.get(id) else { return Heard::OtherEpoch(Epoch(0)) };
+        now: Timestamp,
+    ) -> ReplicaReply {
+        let PartitionUpdate {
+            partition: id, part, page, primary_was_serving, bytes_by_tenant: sizes, ..
+        } = update;
+        let Some(partition) = self.partitions.get(id) else { return ReplicaReply::OtherEpoch(Epoch(0)) };
         let mut locked = partition.lock();
         let owner = locked.owner;
         let rng = locked.random();
         let is_from_current_primary = may_tell(&owner, from, part.epoch);
         let Some(replica) = locked.replica.as_mut().filter(|_| is_from_current_primary) else {
-            return Heard::OtherEpoch(owner.epoch);
+            return ReplicaReply::OtherEpoch(owner.epoch);
         };
         if !self.admit(id, replica, &part, &sizes) {
-            return Heard::NoRoom;
+            return ReplicaReply::OutOfMemory;
         }
-        let Some(state) = replica.following_mut() else { return Heard::OtherEpoch(owner.epoch) };
-        let received = state.follow.receive(&part);
+        let Some(state) = replica.as_replica_mut() else { return ReplicaReply::OtherEpoch(owner.epoch) };
+        let received = state.stream.receive(&part);
         let mut garbage = if received.begin_empty { self.begin_full_sync(replica) } else { Vec::new() };
 
         // During a full sync, the changes apply only to the keys of earlier pages, so the cursor is read before it advances.
-        let cursor = replica.following_mut().and_then(|state| state.cursor);
+        let cursor = replica.as_replica_mut().and_then(|state| state.cursor);
         self.replication.counts.applied.fetch_add(received.apply.len() as u64, Relaxed);
         let mut last_error = None;
         for change in received.apply.iter() {
@@ -81,18 +83,18 @@ impl Replicas {
                 let change = Laid::Among(&page.change);
                 last_error = self.apply(replica, &change, None, now, rng).err().or(last_error);
             }
-            if let Some(state) = replica.following_mut() {
-                state.follow.took(header, page.next.is_none());
+            if let Some(state) = replica.as_replica_mut() {
+                state.stream.took(header, page.next.is_none());
                 state.cursor = page.next;
             }
         }
 
-        let Some(Following { follow, fresh: freshness, .. }) = replica.following_mut() else {
-            return Heard::OtherEpoch(owner.epoch);
+        let Some(ReplicaState { stream: follow, freshness, .. }) = replica.as_replica_mut() else {
+            return ReplicaReply::OtherEpoch(owner.epoch);
         };
         if let Some(error) = last_error {
             tracing::error!(partition = id.0, %error, "a replica cannot apply a change from its primary and needs a full sync");
-            self.replication.counts.spoiled.fetch_add(1, Relaxed);
+            self.replication.counts.forced_resyncs.fetch_add(1, Relaxed);
             follow.spoil();
         }
         // A primary that was not serving may already have been replaced, so its message proves nothing about staleness.
@@ -102,7 +104,7 @@ impl Replicas {
         // Freeing the discarded keys can take a while, so it happens after the lock is released.
         drop(locked);
         drop(garbage);
-        Heard::Ack(ack)
+        ReplicaReply::Ack(ack)
     }
 
     /// Decides how a new replica gets its data: it adopts a retained replica, or reserves memory for a full sync of `sizes`
@@ -115,12 +117,12 @@ impl Replicas {
         probe: &Part<Changes>,
         sizes: &[(TenantId, u64)],
     ) -> bool {
-        let Some(state) = replica.following_mut().filter(|state| state.is_pending()) else {
+        let Some(state) = replica.as_replica_mut().filter(|state| state.is_pending()) else {
             return true;
         };
         if let Some(retained) = self.adopt_retained(id, state.lost, probe) {
             self.memory.clear_replica(&mut std::mem::replace(replica, retained));
-        } else if self.memory.reserve(id, sizes, |tenant| self.retained_bytes(id, tenant)) {
+        } else if self.memory.reserve_for_sync(id, sizes, |tenant| self.retained_bytes(id, tenant)) {
             state.admission = Admission::Reserved;
         } else {
             return false;
@@ -136,14 +138,14 @@ impl Replicas {
         replica: &mut LocalReplica,
         part: &Part<Changes>,
     ) -> Vec<Discarded> {
-        let Stream::Follow(state) = &mut replica.stream else { return Vec::new() };
+        let ReplicaRole::Replica(state) = &mut replica.role else { return Vec::new() };
         if state.admission != Admission::Reserved {
             return Vec::new();
         }
-        let is_done = state.follow.is_whole() && state.follow.last() >= part.last;
+        let is_done = state.stream.is_whole() && state.stream.last() >= part.last;
         if is_done {
             state.admission = Admission::Done;
-            self.memory.release(id);
+            self.memory.release_reservation(id);
         } else {
             self.memory.record_sync_progress(id, &replica.shard);
         }
@@ -152,7 +154,7 @@ impl Replicas {
 
     /// Clears a replica at the start of a full sync. Returns its keys, which the caller drops after unlocking the partition.
     fn begin_full_sync(&self, replica: &mut LocalReplica) -> Vec<Discarded> {
-        if let Some(state) = replica.following_mut() {
+        if let Some(state) = replica.as_replica_mut() {
             state.cursor = Some(Cursor::default());
         }
         self.memory.clear_replica(replica)
@@ -165,16 +167,16 @@ impl Replicas {
         replica: &mut LocalReplica,
         encoded: &Laid<'_>,
         sync_cursor: Option<Cursor>,
-        now: Moment,
+        now: Timestamp,
         rng: u64,
     ) -> Result<(), ChangeError> {
-        let change = read(encoded, now.told.steady_ms)?;
+        let change = read(encoded, now.steady.steady_ms)?;
         let table = self.memory.tenants.load();
         // This node's metadata is at least as new as the primary's, so an unknown tenant must have been removed.
         let Some(pool) = Memory::pool_of(replica, &table, change.tenant) else { return Ok(()) };
         // The change is applied as of its own timestamp, so that keys count as expired exactly as they did on the primary.
-        let now = Moment { told: Told { steady_ms: change.at_ms, ..now.told }, ..now };
-        let (shard, cx) = replica.on(change.tenant, pool, now, rng);
+        let now = Timestamp { steady: SteadyTimestamp { steady_ms: change.at_ms, ..now.steady }, ..now };
+        let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, rng);
         let max_effects = if planted::active(Bug::ChangeTorn) { 1 } else { usize::MAX };
         for (index, effect) in change.effects.iter().enumerate().take(max_effects) {
             let is_in_later_page = |cursor: Cursor| {

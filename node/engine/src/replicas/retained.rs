@@ -9,7 +9,7 @@
 //! Retained replicas are stored outside their partitions, so no client can read them. They count against the memory budget.
 
 use super::Replicas;
-use crate::partitions::{Admission, Following, LocalReplica, LockedPartition, PrimaryState, Stream};
+use crate::partitions::{Admission, LocalReplica, LockedPartition, PrimaryState, ReplicaRole, ReplicaState};
 use predis_changes::Changes;
 use predis_replica::{Freshness, Lead, Members, Ownership, Part};
 use predis_shard::Discarded;
@@ -102,29 +102,31 @@ impl Replicas {
     /// Describes a partition's current replica. Returns `None` if there is no replica, if it is incomplete, or if it is a
     /// new replica that has not received anything from a primary.
     fn describe(&self, locked: &LockedPartition) -> Option<Saved> {
-        let current = locked.held().filter(|current| current.whole)?;
+        let current = locked.replica_summary().filter(|current| current.whole)?;
         let common = Saved { epoch: current.epoch, lost: current.lost, ..Saved::default() };
-        let mut saved = match &locked.replica.as_ref()?.stream {
-            Stream::Lead(PrimaryState { lead, .. }) => Saved {
+        let mut saved = match &locked.replica.as_ref()?.role {
+            ReplicaRole::Primary(PrimaryState { stream: lead, .. }) => Saved {
                 last: lead.last(),
                 last_epoch: Some(lead.last_epoch()),
                 committed: lead.committed(),
                 was_alone: !lead.has_followers(),
                 ..common
             },
-            Stream::Follow(state) if state.is_blank() && state.admission != Admission::Done => return None,
-            Stream::Follow(state) => Saved {
-                last: state.follow.last(),
-                last_epoch: Some(state.follow.last_epoch()),
-                committed: state.fresh.committed(),
+            ReplicaRole::Replica(state) if state.is_blank() && state.admission != Admission::Done => {
+                return None;
+            }
+            ReplicaRole::Replica(state) => Saved {
+                last: state.stream.last(),
+                last_epoch: Some(state.stream.last_epoch()),
+                committed: state.freshness.committed(),
                 ..common
             },
         };
         saved.incarnations = vec![self.partitions.identity.incarnation];
         // Changes that are not applied yet may create keys for any tenant, so the shard's list of tenants may be incomplete.
         let may_have_unapplied = locked.primary().is_none() && saved.committed < saved.last;
-        saved.tenants =
-            (!may_have_unapplied).then(|| locked.sizes().into_iter().map(|(tenant, _)| tenant).collect());
+        saved.tenants = (!may_have_unapplied)
+            .then(|| locked.bytes_by_tenant().into_iter().map(|(tenant, _)| tenant).collect());
         Some(saved)
     }
 
@@ -165,10 +167,10 @@ impl Replicas {
             return self.memory.clear_replica(&mut replica);
         };
         // A primary is demoted, so that its keys move to the replica pools.
-        if let Stream::Lead(PrimaryState { lead, .. }) = replica.stream {
+        if let ReplicaRole::Primary(PrimaryState { stream: lead, .. }) = replica.role {
             let freshness = Freshness::committed_up_to(saved.committed);
-            replica.stream =
-                Stream::Follow(Following::complete(lead.retire(saved.epoch), freshness, saved.lost));
+            replica.role =
+                ReplicaRole::Replica(ReplicaState::complete(lead.retire(saved.epoch), freshness, saved.lost));
         }
         self.memory.migrate_pools(&mut replica, locked.random());
         let replaced = retained.insert(id, Retained { saved, replica, is_loaded: true });
@@ -257,8 +259,8 @@ impl Replicas {
             self.partitions.clock.mono_us(),
             self.replication.config,
         ));
-        self.replication.tell_all(id, &mut primary);
-        replica.stream = Stream::Lead(primary);
+        self.replication.attach_queues(id, &mut primary);
+        replica.role = ReplicaRole::Primary(primary);
         self.memory.migrate_pools(&mut replica, locked.random());
         locked.replica = Some(replica);
         true
@@ -266,14 +268,14 @@ impl Replicas {
 
     /// Applies the changes that a replica has received but held back because they are not known to be committed.
     pub(super) fn apply_uncommitted(&self, id: PartitionId, mut replica: LocalReplica) -> LocalReplica {
-        let Stream::Follow(Following { follow, fresh: freshness, lost, .. }) = replica.stream else {
+        let ReplicaRole::Replica(ReplicaState { stream: follow, freshness, lost, .. }) = replica.role else {
             return replica;
         };
         // Promoting the stream releases the changes that it held back. It is demoted again right away.
         let epoch = follow.epoch();
         let (promoted, uncommitted, _) =
             follow.promote(self.partitions.identity, epoch, Members::default(), 0);
-        replica.stream = Stream::Follow(Following::complete(promoted.retire(epoch), freshness, lost));
+        replica.role = ReplicaRole::Replica(ReplicaState::complete(promoted.retire(epoch), freshness, lost));
         self.apply_all(id, &mut replica, &uncommitted, 0);
         replica
     }
@@ -288,14 +290,15 @@ impl Replicas {
     ) -> Option<LocalReplica> {
         let mut retained = lock(&self.retained);
         let Retained { saved, replica, is_loaded } = retained.get(&id)?;
-        let state = replica.following()?;
-        if !(*is_loaded && saved.can_continue_log(lost) && state.fresh.may_follow(&state.follow, probe)) {
+        let state = replica.as_replica()?;
+        if !(*is_loaded && saved.can_continue_log(lost) && state.freshness.may_follow(&state.stream, probe)) {
             return None;
         }
         let mut replica = retained.remove(&id)?.replica;
-        if let Stream::Follow(Following { follow, fresh: freshness, .. }) = replica.stream {
+        if let ReplicaRole::Replica(ReplicaState { stream: follow, freshness, .. }) = replica.role {
             let freshness = Freshness::committed_up_to(freshness.committed().min(follow.applied()));
-            replica.stream = Stream::Follow(Following::complete(follow.again(probe.epoch), freshness, lost));
+            replica.role =
+                ReplicaRole::Replica(ReplicaState::complete(follow.again(probe.epoch), freshness, lost));
         }
         self.memory.reconcile_tenants(&mut replica, 0);
         Some(replica)
@@ -317,20 +320,18 @@ impl Replicas {
 
     /// Describes this incarnation's replica of a partition as possibly outdated. Use it for a replica that is not in the
     /// in-sync set. Returns `None` if there is no complete replica.
-    #[deprecated = "describe_lagging"]
-    pub fn lagging(&self, id: PartitionId) -> Option<Saved> {
+    pub fn describe_lagging(&self, id: PartitionId) -> Option<Saved> {
         let saved = self.describe(&self.partitions.get(id)?.lock())?;
         Some(Saved { may_be_outdated: true, was_alone: false, ..saved })
     }
 
     /// Returns true if this node is the primary of a non-empty partition that no other node could take over, because there
     /// is no other in-sync replica or all of them are shutting down.
-    #[deprecated = "has_last_replicas"]
-    pub fn has_last_copies(&self) -> bool {
+    pub fn has_last_replicas(&self) -> bool {
         self.partitions.all().iter().any(|partition| {
             let locked = partition.lock();
-            locked.primary().is_some_and(|primary| primary.heirs().next().is_none())
-                && !locked.sizes().is_empty()
+            locked.primary().is_some_and(|primary| primary.switchover_candidates().next().is_none())
+                && !locked.bytes_by_tenant().is_empty()
         })
     }
 }

@@ -16,13 +16,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A metadata change that a switchover needs. The caller proposes it and then calls [`Replicas::report_outcome`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[deprecated = "SwitchoverAction"]
-pub struct HandOverAction {
+pub struct SwitchoverAction {
     /// The number of this attempt, which the caller passes back with the outcome.
     pub attempt: u32,
     /// The change to propose, which also identifies the partition.
-    #[deprecated = "proposal"]
-    pub ask: Ask,
+    pub proposal: Ask,
 }
 
 impl Replicas {
@@ -31,16 +29,15 @@ impl Replicas {
     /// Does nothing if this node does not currently serve the partition, if a switchover is already in progress, or if
     /// `target` is not an in-sync replica or is shutting down. The result is also empty while the replicas are still
     /// catching up; [`Replicas::poll_switchovers`] then returns the action later.
-    #[deprecated = "begin_switchover"]
-    pub fn begin_hand_over(&self, partition: PartitionId, target: NodeId) -> Vec<HandOverAction> {
+    pub fn begin_switchover(&self, partition: PartitionId, target: NodeId) -> Vec<SwitchoverAction> {
         self.drive_switchover(partition, |locked, now_us| {
             let this_node = self.partitions.identity.node;
             let is_allowed = locked.switchover.is_none() && target != this_node;
             match self.partitions.decide(locked) {
                 Decision::Serve { epoch } if is_allowed => {
-                    let can_take_over = locked
-                        .primary()
-                        .is_some_and(|primary| primary.heirs().any(|candidate| candidate.node == target));
+                    let can_take_over = locked.primary().is_some_and(|primary| {
+                        primary.switchover_candidates().any(|candidate| candidate.node == target)
+                    });
                     if !can_take_over {
                         return Vec::new();
                     }
@@ -49,7 +46,7 @@ impl Replicas {
                         Some(HandOver::start(partition, epoch, this_node, target, now_us, config));
                     // Clients wait until the replicas have caught up, so the pending changes are sent without delay.
                     if let Some(primary) = locked.primary() {
-                        primary.tell_at_once(partition);
+                        primary.flush_queues(partition);
                     }
                     advance_if_drained(locked, now_us)
                 }
@@ -61,14 +58,13 @@ impl Replicas {
     /// Pauses a partition whose replicas do not respond to this node, in order to promote `target`, which is one of them,
     /// and to give up the local replica. Does nothing and returns no actions if the conditions for stepping down no longer
     /// hold.
-    #[deprecated = "step_down"]
-    pub fn step_aside(&self, partition: PartitionId, target: NodeId) -> Vec<HandOverAction> {
+    pub fn step_down(&self, partition: PartitionId, target: NodeId) -> Vec<SwitchoverAction> {
         let actions = self.drive_switchover(partition, |locked, now_us| {
             let min_in_sync = self.replication.min_in_sync();
             let should_step_down = |primary: &PrimaryState| {
-                let unresponsive = primary.lead.silent(now_us);
+                let unresponsive = primary.stream.silent(now_us);
                 unresponsive.iter().any(|replica| replica.node == target)
-                    && primary.lead.heir(now_us, min_in_sync, &unresponsive).is_some()
+                    && primary.stream.heir(now_us, min_in_sync, &unresponsive).is_some()
             };
             match self.partitions.decide(locked) {
                 Decision::Serve { epoch } if locked.primary().is_some_and(should_step_down) => {
@@ -92,8 +88,7 @@ impl Replicas {
     /// Fails a partition over to an in-sync replica while a long command or a script occupies it. The effects of that
     /// command are discarded with the local replica. Does nothing and returns no actions unless a replica has every earlier
     /// write.
-    #[deprecated = "fail_over_busy"]
-    pub fn abandon(&self, partition: PartitionId) -> Vec<HandOverAction> {
+    pub fn fail_over_busy(&self, partition: PartitionId) -> Vec<SwitchoverAction> {
         self.drive_switchover(partition, |locked, now_us| {
             let is_possible = locked.is_occupied() && locked.switchover.is_none() && locked.is_drained();
             let Some(primary) = locked.primary().filter(|_| is_possible && self.partitions.lease.is_valid())
@@ -101,11 +96,13 @@ impl Replicas {
                 return Vec::new();
             };
             // A replica that writes do not wait for is not meant to stay in the in-sync set, so it is not promoted.
-            let not_awaited = &primary.lead.members().apart;
-            let Some(target) = primary.heirs().find(|candidate| !not_awaited.contains(candidate)) else {
+            let not_awaited = &primary.stream.members().apart;
+            let Some(target) =
+                primary.switchover_candidates().find(|candidate| !not_awaited.contains(candidate))
+            else {
                 return Vec::new();
             };
-            let epoch = primary.lead.epoch();
+            let epoch = primary.stream.epoch();
             let this_node = self.partitions.identity.node;
             let (switchover, tasks) = HandOver::step_aside(
                 partition,
@@ -127,15 +124,14 @@ impl Replicas {
 
     /// Returns the partitions that this node serves and could switch over, in ascending order, each with the nodes that
     /// could become its primary. Partitions with a switchover in progress are not included.
-    #[deprecated = "switchover_candidates"]
-    pub fn inheritable(&self) -> Vec<(PartitionId, Vec<NodeId>)> {
+    pub fn switchover_candidates(&self) -> Vec<(PartitionId, Vec<NodeId>)> {
         let candidates_for = |partition: &Partition| {
             let locked = partition.lock();
             let is_serving = matches!(self.partitions.decide(&locked), Decision::Serve { .. });
             let primary = locked.primary().filter(|_| is_serving)?;
-            let not_awaited = &primary.lead.members().apart;
+            let not_awaited = &primary.stream.members().apart;
             let candidates: Vec<NodeId> = primary
-                .heirs()
+                .switchover_candidates()
                 .filter(|candidate| !not_awaited.contains(candidate))
                 .map(|candidate| candidate.node)
                 .collect();
@@ -145,14 +141,17 @@ impl Replicas {
     }
 
     /// Returns true if any partition has a switchover in progress.
-    #[deprecated = "has_switchovers"]
-    pub fn is_handing_over(&self) -> bool {
-        self.partitions.all().iter().any(|partition| partition.moving.load(Relaxed))
+    pub fn has_switchovers(&self) -> bool {
+        self.partitions.all().iter().any(|partition| partition.in_switchover.load(Relaxed))
     }
 
     /// Reports the outcome of a [`SwitchoverAction`], and returns the actions that follow from it.
-    #[deprecated = "report_outcome"]
-    pub fn answered(&self, partition: PartitionId, attempt: u32, outcome: AskOutcome) -> Vec<HandOverAction> {
+    pub fn report_outcome(
+        &self,
+        partition: PartitionId,
+        attempt: u32,
+        outcome: AskOutcome,
+    ) -> Vec<SwitchoverAction> {
         self.drive_switchover(partition, |locked, now_us| {
             let switchover = locked.switchover.as_mut();
             switchover.map_or_else(Vec::new, |switchover| switchover.answered(attempt, outcome, now_us))
@@ -162,9 +161,9 @@ impl Replicas {
     /// Advances all switchovers: continues those whose replicas have caught up, releases requests that have been held for
     /// too long, and retries proposals whose outcome is unknown. Call it every few milliseconds. It is very cheap while no
     /// switchover is in progress.
-    #[deprecated = "poll_switchovers"]
-    pub fn poll_hand_overs(&self) -> Vec<HandOverAction> {
-        let in_progress = self.partitions.all().iter().filter(|partition| partition.moving.load(Relaxed));
+    pub fn poll_switchovers(&self) -> Vec<SwitchoverAction> {
+        let in_progress =
+            self.partitions.all().iter().filter(|partition| partition.in_switchover.load(Relaxed));
         let poll = |partition: &Partition| {
             self.drive_switchover(partition.id, |locked, now_us| {
                 let mut tasks = advance_if_drained(locked, now_us);
@@ -179,14 +178,12 @@ impl Replicas {
 
     /// Waits until the replicas of a partition in a switchover have caught up. Call [`Replicas::poll_switchovers`]
     /// afterwards.
-    #[deprecated = "switchover_drained"]
-    pub async fn hand_over_drained(&self) {
+    pub async fn switchover_drained(&self) {
         self.replication.drained.notified().await;
     }
 
     /// Returns the phase of a partition's switchover, or `None` if no switchover is in progress.
-    #[deprecated = "switchover_phase"]
-    pub fn hand_over_phase(&self, partition: PartitionId) -> Option<Phase> {
+    pub fn switchover_phase(&self, partition: PartitionId) -> Option<Phase> {
         self.partitions.get(partition)?.lock().switchover.as_ref().map(HandOver::phase)
     }
 
@@ -196,7 +193,7 @@ impl Replicas {
         &self,
         partition: PartitionId,
         transition: impl FnOnce(&mut LockedPartition, u64) -> Vec<Todo>,
-    ) -> Vec<HandOverAction> {
+    ) -> Vec<SwitchoverAction> {
         let Some(partition) = self.partitions.get(partition) else { return Vec::new() };
         let mut locked = partition.lock();
         let tasks = transition(&mut locked, self.partitions.clock.mono_us());
@@ -220,16 +217,18 @@ impl Partition {
     /// after every change to the switchover.
     pub(super) fn refresh_switchover(&self, locked: &mut LockedPartition) {
         locked.switchover = locked.switchover.take().filter(|switchover| !switchover.is_finished());
-        self.moving.store(locked.switchover.is_some(), Relaxed);
+        self.in_switchover.store(locked.switchover.is_some(), Relaxed);
     }
 
     /// Runs a switchover's tasks: wakes the requests that it held, and returns its proposals as actions for the caller. Call
     /// it after unlocking the partition.
-    pub(super) fn run_switchover_tasks(&self, tasks: Vec<Todo>) -> Vec<HandOverAction> {
+    pub(super) fn run_switchover_tasks(&self, tasks: Vec<Todo>) -> Vec<SwitchoverAction> {
         let mut actions = Vec::new();
         for task in tasks {
             match task {
-                Todo::Ask { attempt, ask: change } => actions.push(HandOverAction { attempt, ask: change }),
+                Todo::Ask { attempt, ask: change } => {
+                    actions.push(SwitchoverAction { attempt, proposal: change })
+                }
                 Todo::ReleaseHeld => self.released.notify_waiters(),
             }
         }

@@ -6,7 +6,8 @@ use super::Replicas;
 use crate::{
     memory::PartitionCounts,
     partitions::{
-        Admission, Following, LocalReplica, LockedPartition, Partition, Partitions, PrimaryState, Stream,
+        Admission, LocalReplica, LockedPartition, Partition, Partitions, PrimaryState, ReplicaRole,
+        ReplicaState,
     },
 };
 use predis_changes::Changes;
@@ -33,8 +34,7 @@ impl Replicas {
     ///
     /// A node that receives replication messages from this one must have applied at least this index. According to older
     /// metadata, the receiver might not be an assigned replica, or might lack a tenant.
-    #[deprecated = "applying_index"]
-    pub fn begun_index(&self) -> u64 {
+    pub fn applying_index(&self) -> u64 {
         self.applying_index.load(Acquire)
     }
 
@@ -70,7 +70,7 @@ impl Replicas {
                 targets.extend(primary.queues.iter().map(|queue| queue.to));
             }
         }
-        self.replication.settle(&targets);
+        self.replication.retain_queues(&targets);
         self.memory.update_placement(counts, &targets);
     }
 
@@ -79,8 +79,9 @@ impl Replicas {
         let mut locked = partition.lock();
         // If a retained replica is better than the current one, decide as if there were no current one. The partition then
         // starts from the retained replica.
-        let current =
-            locked.held().filter(|_| !self.prefers_retained(partition.id, &locked, &owner, &members));
+        let current = locked
+            .replica_summary()
+            .filter(|_| !self.prefers_retained(partition.id, &locked, &owner, &members));
         let transition = copy_step(self.partitions.identity, current.as_ref(), &owner, &members);
         let switchover_tasks =
             locked.switchover.as_mut().map_or_else(Vec::new, |switchover| switchover.observed(owner.epoch));
@@ -104,7 +105,7 @@ impl Replicas {
         if ends_primary && locked.is_occupied() {
             // The running script or long command loses the partition, so the requests behind it need not wait any longer.
             locked.script = None;
-            locked.busy = None;
+            locked.checkout = None;
             partition.released.notify_waiters();
         }
 
@@ -119,7 +120,7 @@ impl Replicas {
             locked = partition.lock();
         }
         if transition != CopyStep::Keep {
-            self.memory.release(partition.id);
+            self.memory.release_reservation(partition.id);
         }
 
         match transition {
@@ -129,15 +130,15 @@ impl Replicas {
                 self.start_primary(partition.id, &mut locked, owner.epoch, members)
             }
             CopyStep::Follow { empty: true } => {
-                let state = Following {
-                    follow: Follow::new(owner.epoch, self.replication.config),
-                    fresh: Freshness::default(),
+                let state = ReplicaState {
+                    stream: Follow::new(owner.epoch, self.replication.config),
+                    freshness: Freshness::default(),
                     cursor: None,
                     lost: members.lost,
                     admission: Admission::Pending,
                 };
                 let shard = self.partitions.empty_shard(partition.id);
-                locked.replica = Some(LocalReplica::new(shard, Stream::Follow(state)));
+                locked.replica = Some(LocalReplica::new(shard, ReplicaRole::Replica(state)));
             }
             CopyStep::Lead { empty: false } => {
                 self.continue_as_primary(partition.id, &mut locked, owner.epoch, members)
@@ -154,16 +155,16 @@ impl Replicas {
 
     /// Gives a primary its new members within the current epoch. Does nothing if this node is not the primary.
     fn update_members(&self, id: PartitionId, locked: &mut LockedPartition, members: Members) {
-        if let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::leading_mut)
-            && *primary.lead.members() != members
+        if let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut)
+            && *primary.stream.members() != members
         {
-            let has_lost_replica = !primary.lead.members().in_sync.is_subset(&members.in_sync);
-            primary.lead.observed(members, self.partitions.clock.mono_us());
+            let has_lost_replica = !primary.stream.members().in_sync.is_subset(&members.in_sync);
+            primary.stream.observed(members, self.partitions.clock.mono_us());
             if has_lost_replica {
                 // A backlog lets the replica that left the in-sync set return without a full sync.
                 self.replication.start_backlog(primary);
             }
-            self.replication.tell_all(id, primary);
+            self.replication.attach_queues(id, primary);
         }
     }
 
@@ -176,8 +177,9 @@ impl Replicas {
         }
         let stream = Lead::new(*identity, epoch, members, clock.mono_us(), self.replication.config);
         let mut primary = PrimaryState::new(stream);
-        self.replication.tell_all(id, &mut primary);
-        locked.replica = Some(LocalReplica::new(self.partitions.empty_shard(id), Stream::Lead(primary)));
+        self.replication.attach_queues(id, &mut primary);
+        locked.replica =
+            Some(LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Primary(primary)));
         probe.event(Event::Started { partition: id, epoch });
     }
 
@@ -189,13 +191,15 @@ impl Replicas {
         epoch: Epoch,
         members: Members,
     ) {
-        let Some(LocalReplica { shard, pools, stream }) = locked.replica.take() else { return };
+        let Some(LocalReplica { shard, pools, role: stream }) = locked.replica.take() else { return };
         let identity = self.partitions.identity;
         let now_us = self.partitions.clock.mono_us();
         let (stream, unapplied) = match stream {
-            Stream::Lead(primary) => (primary.lead.again(epoch, members, now_us), Changes::default()),
-            Stream::Follow(state) => {
-                let (stream, unapplied, lost) = state.follow.promote(identity, epoch, members, now_us);
+            ReplicaRole::Primary(primary) => {
+                (primary.stream.again(epoch, members, now_us), Changes::default())
+            }
+            ReplicaRole::Replica(state) => {
+                let (stream, unapplied, lost) = state.stream.promote(identity, epoch, members, now_us);
                 if lost > 0 {
                     tracing::warn!(
                         partition = id.0,
@@ -210,8 +214,8 @@ impl Replicas {
         };
         let mut primary = PrimaryState::new(stream);
         self.replication.start_backlog(&mut primary);
-        self.replication.tell_all(id, &mut primary);
-        let mut replica = LocalReplica { shard, pools, stream: Stream::Lead(primary) };
+        self.replication.attach_queues(id, &mut primary);
+        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Primary(primary) };
         self.memory.migrate_pools(&mut replica, locked.random());
         // The changes that the replica received but held back are part of its log, so the shard must show them from now on.
         self.apply_all(id, &mut replica, &unapplied, locked.random());
@@ -236,18 +240,20 @@ impl Replicas {
 
     /// Makes the local replica follow the primary of `epoch`, keeping its data. A primary is demoted.
     fn continue_as_replica(&self, locked: &mut LockedPartition, epoch: Epoch, members: &Members) {
-        let Some(LocalReplica { shard, pools, stream }) = locked.replica.take() else { return };
+        let Some(LocalReplica { shard, pools, role: stream }) = locked.replica.take() else { return };
         let (follow, freshness, admission) = match stream {
-            Stream::Lead(primary) => (primary.lead.retire(epoch), Freshness::default(), Admission::Done),
-            // A replica that has received nothing has to pass admission control again with the new primary.
-            Stream::Follow(state) if state.is_blank() => {
-                (state.follow.again(epoch), state.fresh, Admission::Pending)
+            ReplicaRole::Primary(primary) => {
+                (primary.stream.retire(epoch), Freshness::default(), Admission::Done)
             }
-            Stream::Follow(state) => (state.follow.again(epoch), state.fresh, Admission::Done),
+            // A replica that has received nothing has to pass admission control again with the new primary.
+            ReplicaRole::Replica(state) if state.is_blank() => {
+                (state.stream.again(epoch), state.freshness, Admission::Pending)
+            }
+            ReplicaRole::Replica(state) => (state.stream.again(epoch), state.freshness, Admission::Done),
         };
         let freshness = freshness.again(follow.applied());
-        let state = Following { follow, fresh: freshness, cursor: None, lost: members.lost, admission };
-        let mut replica = LocalReplica { shard, pools, stream: Stream::Follow(state) };
+        let state = ReplicaState { stream: follow, freshness, cursor: None, lost: members.lost, admission };
+        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state) };
         self.memory.migrate_pools(&mut replica, locked.random());
         locked.replica = Some(replica);
     }

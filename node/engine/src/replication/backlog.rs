@@ -43,7 +43,7 @@ impl Backlog<'_> {
     fn measure(partition: &Partition) -> Option<Backlog<'_>> {
         let locked = partition.lock_unless_busy()?;
         let primary = locked.primary()?;
-        Some(Backlog { partition, bytes: primary.lead.log_bytes(), until_us: primary.backlog_until_us? })
+        Some(Backlog { partition, bytes: primary.stream.log_bytes(), until_us: primary.backlog_until_us? })
     }
 }
 
@@ -56,12 +56,12 @@ impl Replication {
     /// Starts or extends a backlog if the partition is missing a replica. Call it after a replica may have dropped out.
     pub(crate) fn start_backlog(&self, primary: &mut PrimaryState) {
         let now_us = self.partitions.clock.mono_us();
-        if primary.lead.members().in_sync.len() < self.backlog.replication_factor.load(Relaxed) {
+        if primary.stream.members().in_sync.len() < self.backlog.replication_factor.load(Relaxed) {
             primary.backlog_until_us = Some(now_us + RETENTION_US);
         }
         // A single partition may use the whole limit. `trim_backlogs` enforces the limit across partitions.
         let limit_bytes = primary.backlog_until_us.map_or(0, |_| self.backlog.total_bytes.load(Relaxed));
-        primary.lead.keep_backlog(limit_bytes, now_us);
+        primary.stream.keep_backlog(limit_bytes, now_us);
     }
 
     /// Releases expired backlogs, and releases the largest backlogs until the rest fit into their share of `memory_bytes`,
@@ -76,10 +76,11 @@ impl Replication {
         let mut total_bytes: usize = backlogs.iter().map(|backlog| backlog.bytes).sum();
         for Backlog { partition, bytes, until_us } in backlogs {
             if (total_bytes > limit_bytes || now_us >= until_us)
-                && let Some(primary) = partition.lock().replica.as_mut().and_then(LocalReplica::leading_mut)
+                && let Some(primary) =
+                    partition.lock().replica.as_mut().and_then(LocalReplica::as_primary_mut)
             {
                 primary.backlog_until_us = None;
-                primary.lead.keep_backlog(0, now_us);
+                primary.stream.keep_backlog(0, now_us);
                 total_bytes -= bytes;
             }
         }

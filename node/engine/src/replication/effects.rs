@@ -107,8 +107,7 @@ pub(crate) struct EffectBuffer {
     is_empty: bool,
     /// The number of collection elements that all operations with this buffer have visited. It is not reset between
     /// operations.
-    #[deprecated = "elements_visited"]
-    pub(crate) work: usize,
+    pub(crate) elements_visited: usize,
     /// The effects encoded as one change, if a replica, the backlog or a backup needs them.
     pub(crate) draft: Option<Draft>,
     /// The effects as a list, if the sink is listening or blocked commands are waiting.
@@ -126,7 +125,7 @@ impl EffectBuffer {
         EffectBuffer {
             counts: [0; KIND_NAMES.len()],
             is_empty: true,
-            work: 0,
+            elements_visited: 0,
             notified: 0,
             writer: None,
             draft: encode.then(Draft::default),
@@ -183,7 +182,7 @@ impl EffectBuffer {
 
 impl Journal for EffectBuffer {
     fn worked(&mut self, fields: usize) {
-        self.work += fields;
+        self.elements_visited += fields;
     }
 
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {

@@ -21,15 +21,12 @@ const RECHECK_DELAY_US: u64 = 50_000;
 
 /// The action that a check of a partition's in-sync set calls for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[deprecated = "InSyncAction"]
-pub enum Due {
+pub enum InSyncAction {
     /// Propose this change of the in-sync set.
-    #[deprecated = "Propose"]
-    Change(SetChange),
+    Propose(SetChange),
     /// So many replicas are unresponsive that removing them would leave fewer than `min-in-sync`. If they are alive, one of
     /// them would be a better primary. Find out which replicas are alive, and check again with that information.
-    #[deprecated = "CheckLiveness"]
-    Silence,
+    CheckLiveness,
     /// Give the partition to this node, whose replica is alive but does not reply to this primary.
     StepAside(NodeId),
 }
@@ -38,7 +35,7 @@ impl Replication {
     /// Schedules a check for the earliest time at which the partition's in-sync set may have to change. Call it after any
     /// event that affects that time.
     pub(super) fn schedule_in_sync_check(&self, id: PartitionId, primary: &mut PrimaryState, now_us: u64) {
-        if let Some(at_us) = primary.lead.next_change(now_us) {
+        if let Some(at_us) = primary.stream.next_change(now_us) {
             self.schedule_check_at(id, primary, at_us);
         }
     }
@@ -53,16 +50,18 @@ impl Replication {
 
     /// Waits until the in-sync set of at least one partition is due for a check. Returns those partitions in ascending
     /// order.
-    #[deprecated = "wait_for_in_sync_checks"]
-    pub async fn changes_due(&self) -> Vec<PartitionId> {
+    pub async fn wait_for_in_sync_checks(&self) -> Vec<PartitionId> {
         self.in_sync_checks.wait_until_due(self.partitions.clock.as_ref()).await
     }
 
     /// Checks the in-sync sets of the partitions in `ids` whose primary is this node, and returns the actions to take.
     ///
     /// `alive` holds the replicas from which other nodes have heard recently, or is `None` if that is not known yet.
-    #[deprecated = "check_in_sync_sets"]
-    pub fn changes(&self, ids: &[PartitionId], alive: Option<&BTreeSet<Replica>>) -> Vec<(PartitionId, Due)> {
+    pub fn check_in_sync_sets(
+        &self,
+        ids: &[PartitionId],
+        alive: Option<&BTreeSet<Replica>>,
+    ) -> Vec<(PartitionId, InSyncAction)> {
         let lease_valid = self.partitions.lease.is_valid();
         let now_us = self.partitions.clock.mono_us();
         let min_in_sync = self.min_in_sync();
@@ -71,12 +70,12 @@ impl Replication {
             let epoch = locked.owner.epoch;
             let in_switchover = locked.switchover.is_some();
             let is_stepping_aside = locked.switchover.as_ref().is_some_and(HandOver::leaves);
-            let primary = locked.leading_in(epoch)?;
+            let primary = locked.primary_in_epoch(epoch)?;
             primary.next_check_us = None;
 
             // Restart the timeout of each replica whose replies are held up by a large message.
             for queue in primary.queues.iter().filter(|queue| queue.is_timeout_suspended(now_us)) {
-                primary.lead.excuse(queue.to, now_us);
+                primary.stream.excuse(queue.to, now_us);
             }
             // A node without a lease may not act for its partitions, and a primary that is stepping aside must not remove
             // the replica that is about to take over.
@@ -88,17 +87,17 @@ impl Replication {
             // Until liveness is known, assume that all replicas are alive. The caller then has to find out only if the
             // answer could make this primary step aside.
             let may_be_alive = |replica: &Replica| alive.is_none_or(|alive| alive.contains(replica));
-            let candidates = primary.heirs().filter(may_be_alive).collect();
-            let action = match primary.lead.heir(now_us, min_in_sync, &candidates).filter(|_| !in_switchover)
-            {
-                Some(_) if alive.is_none() => Some(Due::Silence),
-                Some(successor) => Some(Due::StepAside(successor.node)),
-                None => primary.lead.change(now_us).map(Due::Change),
-            };
+            let candidates = primary.switchover_candidates().filter(may_be_alive).collect();
+            let action =
+                match primary.stream.heir(now_us, min_in_sync, &candidates).filter(|_| !in_switchover) {
+                    Some(_) if alive.is_none() => Some(InSyncAction::CheckLiveness),
+                    Some(successor) => Some(InSyncAction::StepAside(successor.node)),
+                    None => primary.stream.change(now_us).map(InSyncAction::Propose),
+                };
             match action {
                 // These actions leave the unresponsive replicas in the set, so a regular check would be due at once and
                 // would spin.
-                Some(Due::Silence | Due::StepAside(_)) => {
+                Some(InSyncAction::CheckLiveness | InSyncAction::StepAside(_)) => {
                     self.schedule_check_at(partition.id, primary, now_us + RECHECK_DELAY_US);
                 }
                 _ => self.schedule_in_sync_check(partition.id, primary, now_us),
@@ -110,12 +109,11 @@ impl Replication {
 
     /// Records that a proposed change of an in-sync set was not confirmed, and schedules a retry. `is_certain` is true if
     /// the change is known not to have been applied, and false if its outcome is unknown.
-    #[deprecated = "in_sync_change_failed"]
-    pub fn not_changed(&self, id: PartitionId, change: &SetChange, is_certain: bool) {
+    pub fn in_sync_change_failed(&self, id: PartitionId, change: &SetChange, is_certain: bool) {
         let Some(partition) = self.partitions.get(id) else { return };
-        if let Some(primary) = partition.lock().leading_in(change.epoch) {
+        if let Some(primary) = partition.lock().primary_in_epoch(change.epoch) {
             let now_us = self.partitions.clock.mono_us();
-            primary.lead.not_changed(change.epoch, change.version, is_certain, now_us);
+            primary.stream.not_changed(change.epoch, change.version, is_certain, now_us);
             self.schedule_in_sync_check(id, primary, now_us);
         }
     }

@@ -4,7 +4,7 @@
 //! full sync, a page of keys. The node's sender tasks transmit the messages.
 
 use super::primary::Replication;
-use crate::partitions::{PageId, Partition, Queue};
+use crate::partitions::{PageId, Partition, ReplicationQueue};
 use bytes::Bytes;
 use predis_changes::{Changes, of_page, page};
 use predis_replica::{Ack, Cursor, Decision, Part, Row, decide};
@@ -25,8 +25,7 @@ const MAX_COUNTED_EXCESS: Duration = Duration::from_millis(250);
 const PART_OVERHEAD_BYTES: usize = 64;
 
 /// One partition's part of a replication message.
-#[deprecated = "PartitionUpdate"]
-pub struct Outgoing {
+pub struct PartitionUpdate {
     /// The partition that the part belongs to.
     pub partition: PartitionId,
     /// The log entries and stream positions.
@@ -35,18 +34,15 @@ pub struct Outgoing {
     pub page: Option<Page>,
     /// Whether the primary was allowed to serve the partition when it built this part. Only then can the replica use the
     /// part to bound its staleness.
-    #[deprecated = "primary_was_serving"]
-    pub vouched: bool,
+    pub primary_was_serving: bool,
     /// Whether the part is only a heartbeat and carries nothing new.
-    #[deprecated = "is_heartbeat"]
-    pub beat: bool,
+    pub is_heartbeat: bool,
     /// The memory usage of each tenant's keys, in bytes. It is sent only to a replica that may need a full sync, so that the
     /// replica can reserve memory.
-    #[deprecated = "bytes_by_tenant"]
-    pub sizes: Vec<(TenantId, u64)>,
+    pub bytes_by_tenant: Vec<(TenantId, u64)>,
 }
 
-impl Outgoing {
+impl PartitionUpdate {
     /// Returns the approximate encoded size, in bytes.
     pub fn size_bytes(&self) -> usize {
         PART_OVERHEAD_BYTES
@@ -65,15 +61,13 @@ pub struct Page {
 
 /// A replica's reply to one partition's part of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[deprecated = "ReplicaReply"]
-pub enum Heard {
+pub enum ReplicaReply {
     /// The replica processed the part, and reports its position.
     Ack(Ack),
     /// The replica ignored the part, because the partition is in another epoch according to its cluster metadata.
     OtherEpoch(Epoch),
     /// The replica ignored the part, because it does not have enough free memory for a full sync.
-    #[deprecated = "OutOfMemory"]
-    NoRoom,
+    OutOfMemory,
 }
 
 impl Replication {
@@ -82,13 +76,12 @@ impl Replication {
     /// `due` lists the partitions in the order in which to add them, each with whether to send a heartbeat if it has nothing
     /// new. Returns the message's parts and the number of entries of `due` that were processed. The partitions that did not
     /// fit are marked in the queue again.
-    #[deprecated = "build_message"]
-    pub fn parts(
+    pub fn build_message(
         &self,
-        queue: &Queue,
+        queue: &ReplicationQueue,
         due: &[(PartitionId, bool)],
         max_bytes: usize,
-    ) -> (Vec<Outgoing>, usize) {
+    ) -> (Vec<PartitionUpdate>, usize) {
         let mut remaining_bytes = max_bytes;
         let mut change_bytes = 0;
         let mut processed = 0;
@@ -103,7 +96,7 @@ impl Replication {
                 continue;
             };
             remaining_bytes = remaining_bytes.saturating_sub(update.size_bytes());
-            if !update.beat {
+            if !update.is_heartbeat {
                 change_bytes += PART_OVERHEAD_BYTES + update.part.entries.row().size_bytes();
             }
             updates.push(update);
@@ -112,7 +105,7 @@ impl Replication {
         // When changes fill most of a message, batching has nothing more to gain, so the next message is not delayed. Pages
         // are not counted, because a full sync can afford the delay.
         if change_bytes > max_bytes / 2 {
-            queue.hurry();
+            queue.request_flush();
         }
         (updates, processed)
     }
@@ -122,20 +115,20 @@ impl Replication {
     fn build_update(
         &self,
         id: PartitionId,
-        queue: &Queue,
+        queue: &ReplicationQueue,
         max_bytes: usize,
         heartbeat_due: bool,
         lease_valid: bool,
-    ) -> Option<Outgoing> {
+    ) -> Option<PartitionUpdate> {
         let target = queue.to;
         let within_rate = self.full_sync_limiter.allows(|| self.partitions.clock.mono_us());
         let mut locked = self.partitions.get(id)?.lock();
         // No page can be read from an occupied partition: its shard is checked out, or holds a script's unreplicated writes.
         let may_send_page = within_rate && !locked.is_occupied();
-        let local_state = self.partitions.look_with(&locked, lease_valid);
+        let local_state = self.partitions.local_state_with_lease(&locked, lease_valid);
         let is_serving = matches!(decide(&local_state, &locked.owner), Decision::Serve { .. });
         let replica = locked.replica.as_mut()?;
-        let stream = &mut replica.leading_mut()?.lead;
+        let stream = &mut replica.as_primary_mut()?.stream;
         // A full sync that has to wait is retried no later than the queue's next tick.
         if !may_send_page && stream.copies().any(|(syncing, _)| syncing == target) {
             queue.mark_lazily(id);
@@ -144,19 +137,19 @@ impl Replication {
             Some(part) => (part, true),
             None => (stream.beat(target).filter(|_| heartbeat_due)?, false),
         };
-        let mut update = Outgoing {
+        let mut update = PartitionUpdate {
             partition: id,
             part,
             page: None,
-            vouched: is_serving,
-            beat: !has_news,
-            sizes: Vec::new(),
+            primary_was_serving: is_serving,
+            is_heartbeat: !has_news,
+            bytes_by_tenant: Vec::new(),
         };
         let Some(head) = update.part.page else {
             // The epoch history is sent only while the replica's position is unknown. Unless the replica is in sync, it may
             // turn out to need a full sync, for which it must first reserve memory.
             if !update.part.history.is_empty() && !stream.members().in_sync.contains(&target) {
-                update.sizes = locked.sizes();
+                update.bytes_by_tenant = locked.bytes_by_tenant();
             }
             return Some(update);
         };
@@ -166,7 +159,7 @@ impl Replication {
         // A large collection spans several pages. The remainders with which this page starts are kept, because the page has
         // to be read again if it is lost. The remainders of the replica's other pages are obsolete.
         let page_id = PageId { replica: target, sync: head.copy, index: head.index };
-        let saved_remainders = &mut replica.leading_mut()?.page_remainders;
+        let saved_remainders = &mut replica.as_primary_mut()?.page_remainders;
         saved_remainders.retain(|saved_id, _| saved_id.replica != target || *saved_id == page_id);
         let mut remainders = saved_remainders.get(&page_id).cloned().unwrap_or_default();
         // Reading fails only if the device has failed, and then the node is about to exit.
@@ -174,10 +167,10 @@ impl Replication {
             page(&replica.shard, head.from, &mut remainders, self.config.bytes_of_page(head.index)).ok()?;
         if !remainders.is_empty() {
             let next_page_id = PageId { index: head.index + 1, ..page_id };
-            replica.leading_mut()?.page_remainders.insert(next_page_id, remainders);
+            replica.as_primary_mut()?.page_remainders.insert(next_page_id, remainders);
         }
         let at_ms = replica.shard.time_ms();
-        replica.leading_mut()?.lead.page_ends(target, head, next);
+        replica.as_primary_mut()?.stream.page_ends(target, head, next);
         drop(locked);
 
         let locked_us = self.partitions.clock.mono_us().saturating_sub(started_us);
@@ -193,8 +186,7 @@ impl Replication {
 
     /// Records how long a message with pages of a full sync took, excluding the network round trip. A long time means that
     /// the nodes are busy, so full syncs pause for a while to give clients priority.
-    #[deprecated = "record_full_sync_latency"]
-    pub fn copying_took(&self, latency: Duration) {
+    pub fn record_full_sync_latency(&self, latency: Duration) {
         let excess = latency.saturating_sub(BACKOFF_THRESHOLD).min(MAX_COUNTED_EXCESS);
         let pause_us = BACKOFF_FACTOR * excess.as_micros() as u64;
         self.full_sync_limiter.pause_until(self.partitions.clock.mono_us() + pause_us);
@@ -202,11 +194,10 @@ impl Replication {
 
     /// Processes the reply of the replica of `queue` to a message. Each item holds a partition, the epoch in which its part
     /// was sent, and the reply to that part.
-    #[deprecated = "handle_replies"]
-    pub fn acknowledged(
+    pub fn handle_replies(
         &self,
-        queue: &Queue,
-        replies: impl IntoIterator<Item = (PartitionId, Epoch, Heard)>,
+        queue: &ReplicationQueue,
+        replies: impl IntoIterator<Item = (PartitionId, Epoch, ReplicaReply)>,
     ) {
         let now_us = self.partitions.clock.mono_us();
         let record = |(id, epoch, reply)| self.record_reply(queue, id, epoch, Some(reply), now_us);
@@ -217,8 +208,7 @@ impl Replication {
     }
 
     /// Records that a part sent in `epoch` got no reply, so it is unknown whether the replica of `queue` received it.
-    #[deprecated = "handle_send_failure"]
-    pub fn unheard(&self, queue: &Queue, id: PartitionId, epoch: Epoch) {
+    pub fn handle_send_failure(&self, queue: &ReplicationQueue, id: PartitionId, epoch: Epoch) {
         if let Some(partition) = self.record_reply(queue, id, epoch, None, self.partitions.clock.mono_us()) {
             partition.committed.notify_waiters();
         }
@@ -228,24 +218,24 @@ impl Replication {
     /// commit position has advanced.
     fn record_reply(
         &self,
-        queue: &Queue,
+        queue: &ReplicationQueue,
         id: PartitionId,
         epoch: Epoch,
-        reply: Option<Heard>,
+        reply: Option<ReplicaReply>,
         now_us: u64,
     ) -> Option<&Partition> {
         let partition = self.partitions.get(id)?;
         let mut locked = partition.lock();
         let in_switchover = locked.switchover.is_some();
-        let primary = locked.leading_in(epoch)?;
-        let stream = &mut primary.lead;
+        let primary = locked.primary_in_epoch(epoch)?;
+        let stream = &mut primary.stream;
         let commit_advanced = match reply {
             // The partition is not marked again: the next heartbeat retries.
-            Some(Heard::NoRoom) => {
+            Some(ReplicaReply::OutOfMemory) => {
                 primary.out_of_memory.insert(queue.to);
                 false
             }
-            Some(Heard::Ack(ack)) => {
+            Some(ReplicaReply::Ack(ack)) => {
                 primary.out_of_memory.remove(&queue.to);
                 let commit_advanced = stream.answered(queue.to, ack, now_us);
                 if stream.has_more_for(queue.to) {
@@ -255,14 +245,14 @@ impl Replication {
             }
             // Even a failure can advance the commit position, because commits stop waiting for a replica that was only about
             // to join the in-sync set.
-            Some(Heard::OtherEpoch(_)) | None => {
+            Some(ReplicaReply::OtherEpoch(_)) | None => {
                 queue.mark_lazily(id);
                 stream.failed(queue.to, now_us)
             }
         };
         // The new commit position is urgent only in a switchover, where the next primary needs it.
         if commit_advanced && in_switchover {
-            primary.tell_at_once(id);
+            primary.flush_queues(id);
         } else if commit_advanced {
             primary.queues.iter().for_each(|queue| queue.mark_committed(id));
         }
@@ -274,8 +264,7 @@ impl Replication {
     }
 
     /// Returns a future that resolves when any replica next replies, or when the replica assignment is updated.
-    #[deprecated = "next_reply"]
-    pub fn heard(&self) -> tokio::sync::futures::Notified<'_> {
+    pub fn next_reply(&self) -> tokio::sync::futures::Notified<'_> {
         self.reply_received.notified()
     }
 }

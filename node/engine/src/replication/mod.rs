@@ -18,8 +18,8 @@ mod primary;
 mod rate_limit;
 
 pub use effects::{EffectCounts, EffectSink};
-pub use in_sync::Due;
-pub use messages::{Heard, Outgoing, Page};
-pub use primary::{Copying, Holders, Progress, Replication, ReplicationCounts};
+pub use in_sync::InSyncAction;
+pub use messages::{Page, PartitionUpdate, ReplicaReply};
+pub use primary::{AckCount, FullSyncProgress, Replication, ReplicationCounts, ReplicationProgress};
 
 pub(super) use effects::{ChangeOrigin, EffectBuffer};

@@ -9,7 +9,7 @@ use super::{
     in_sync::CheckSchedule,
     rate_limit::RateLimiter,
 };
-use crate::partitions::{LocalReplica, Partitions, PrimaryState, Queue};
+use crate::partitions::{LocalReplica, Partitions, PrimaryState, ReplicationQueue};
 use predis_changes::{Changes, Draft};
 use predis_replica::{Cursor, Lead, StreamConfig};
 use predis_shard::{POSITION_BITS, Shard};
@@ -38,52 +38,44 @@ pub struct ReplicationCounts {
     /// The number of local replicas that were promoted to primary.
     pub promotions: AtomicU64,
     /// The number of times that a local replica could not apply a change and needed a resync.
-    #[deprecated = "forced_resyncs"]
-    pub spoiled: AtomicU64,
+    pub forced_resyncs: AtomicU64,
     /// The number of log entries that a previous primary was known to have, but that this node lacked when it was promoted.
     pub lost: AtomicU64,
 }
 
 /// The replicas, not counting the primary, that have acknowledged a given change and all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[deprecated = "AckCount"]
-pub struct Holders {
+pub struct AckCount {
     /// The number of replicas that have acknowledged the change.
     pub count: usize,
     /// Whether the partition has at least one replica and all of its replicas have acknowledged the change.
-    #[deprecated = "all_acknowledged"]
-    pub are_all: bool,
+    pub all_acknowledged: bool,
 }
 
 /// A summary of replication across the partitions whose primary is this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[deprecated = "ReplicationProgress"]
-pub struct Progress {
+pub struct ReplicationProgress {
     /// The largest number of log entries by which an in-sync replica of any partition is behind.
     pub lag: u64,
     /// The total number of entries that have been appended to the partitions' logs.
     pub offset: u64,
     /// The number of full syncs in progress.
-    #[deprecated = "full_syncs"]
-    pub copying: usize,
+    pub full_syncs: usize,
     /// The memory that the logs use, in bytes.
     pub log_bytes: usize,
 }
 
 /// A full sync from this node that is in progress or cannot start.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[deprecated = "FullSyncProgress"]
-pub struct Copying {
+pub struct FullSyncProgress {
     /// The partition that is being synced.
     pub partition: PartitionId,
     /// The replica that receives the data.
     pub to: Replica,
     /// The estimated fraction of the keys that the replica has received, from 0 to 1.
-    #[deprecated = "fraction_done"]
-    pub share: f64,
+    pub fraction_done: f64,
     /// Whether the full sync cannot start because the partition does not fit into the memory of the replica's node.
-    #[deprecated = "out_of_memory"]
-    pub no_room: bool,
+    pub out_of_memory: bool,
 }
 
 /// Replicates the partitions whose primary is this node.
@@ -95,7 +87,7 @@ pub struct Replication {
     sink: Option<Box<dyn EffectSink>>,
     pub(crate) counts: ReplicationCounts,
     /// The queue of each replica to which this node sends changes.
-    queues: Mutex<BTreeMap<Replica, Arc<Queue>>>,
+    queues: Mutex<BTreeMap<Replica, Arc<ReplicationQueue>>>,
     /// Publishes the keys of `queues`, so that the node can run one sender task per replica.
     replicas: watch::Sender<Vec<Replica>>,
     /// Wakes the tasks that wait for acknowledgements, such as `WAIT`, when a replica has replied.
@@ -145,28 +137,27 @@ impl Replication {
     }
 
     /// Returns true if the partition of `stream` has enough in-sync replicas to accept a write under quorum.
-    #[deprecated = "has_min_in_sync"]
-    pub(crate) fn has_enough(&self, stream: &Lead<Changes>) -> bool {
+    pub(crate) fn has_min_in_sync(&self, stream: &Lead<Changes>) -> bool {
         stream.members().in_sync.len() >= self.min_in_sync()
     }
 
     /// Limits the combined rate of all full syncs from this node. With `None`, pages are sent as fast as the replicas accept
     /// them.
-    #[deprecated = "set_full_sync_rate"]
-    pub fn set_copy_rate(&self, bytes_per_second: Option<u64>) {
+    pub fn set_full_sync_rate(&self, bytes_per_second: Option<u64>) {
         self.full_sync_limiter.set_rate(bytes_per_second);
     }
 
     /// Creates a buffer for the effects of an operation on `replica`, set up for the consumers that currently exist.
-    #[deprecated = "new_effect_buffer"]
-    pub(crate) fn ledger(&self, replica: &LocalReplica) -> EffectBuffer {
-        EffectBuffer::new(replica.leading().is_some_and(PrimaryState::is_told), self.is_heard())
+    pub(crate) fn new_effect_buffer(&self, replica: &LocalReplica) -> EffectBuffer {
+        EffectBuffer::new(
+            replica.as_primary().is_some_and(PrimaryState::records_changes),
+            self.is_sink_listening(),
+        )
     }
 
     /// Returns true if there is a sink and it currently needs effects.
     #[inline]
-    #[deprecated = "is_sink_listening"]
-    pub(crate) fn is_heard(&self) -> bool {
+    pub(crate) fn is_sink_listening(&self) -> bool {
         self.sink.as_ref().is_some_and(|sink| sink.listens())
     }
 
@@ -191,55 +182,57 @@ impl Replication {
         effects.add_counts_to(&self.effect_counts);
         let ChangeOrigin { tenant, is_quorum, at_us } = origin;
         let at_ms = replica.shard.time_ms();
-        let Some(primary) = replica.leading_mut() else { return };
+        let Some(primary) = replica.as_primary_mut() else { return };
 
         // There is no draft if no consumer needs the content. The log still advances its sequence number.
         static EMPTY_DRAFT: Draft = Draft::new();
         let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).of(tenant, at_ms);
-        primary.lead.append(at_us, |changes| changes.push(&change()));
-        if let Some(capture) = &mut primary.tap {
+        primary.stream.append(at_us, |changes| changes.push(&change()));
+        if let Some(capture) = &mut primary.capture {
             capture.add(&change());
         }
         // Without quorum, clients see the change before it is committed. The primary must not step aside until it is, or an
         // acknowledged write would be lost.
         if !is_quorum {
-            primary.lead.told();
+            primary.stream.told();
         }
         primary.queues.iter().for_each(|queue| queue.mark(id));
 
         if let (Some(sink), Some(recorded)) = (&self.sink, &effects.recorded) {
-            sink.effects(id, primary.lead.epoch(), tenant, recorded, effects.writer);
+            sink.effects(id, primary.stream.epoch(), tenant, recorded, effects.writer);
             if sink.is_notified(tenant) {
                 sink.events(tenant, &predis_shard::events(None, effects.recorded_from(effects.notified)));
             }
         }
         // The replicas now owe an acknowledgement, so their timeout must be checked. One scheduled check is enough, because
         // each check schedules the next.
-        if primary.next_check_us.is_none() && primary.lead.has_followers() {
+        if primary.next_check_us.is_none() && primary.stream.has_followers() {
             self.schedule_in_sync_check(id, primary, at_us);
         }
     }
 
     /// Attaches a partition to the queues of its current replicas, marks it in each queue, and schedules a check of its
     /// in-sync set. Call it when this node becomes the primary, and when the partition's replicas change.
-    #[deprecated = "attach_queues"]
-    pub(crate) fn tell_all(&self, id: PartitionId, primary: &mut PrimaryState) {
-        primary.queues = primary.lead.followers().map(|replica| self.get_or_create_queue(replica)).collect();
+    pub(crate) fn attach_queues(&self, id: PartitionId, primary: &mut PrimaryState) {
+        primary.queues =
+            primary.stream.followers().map(|replica| self.get_or_create_queue(replica)).collect();
         primary.queues.iter().for_each(|queue| queue.mark(id));
-        primary.out_of_memory.retain(|replica| primary.lead.members().seated.contains(replica));
+        primary.out_of_memory.retain(|replica| primary.stream.members().seated.contains(replica));
         self.schedule_in_sync_check(id, primary, self.partitions.clock.mono_us());
     }
 
-    fn get_or_create_queue(&self, replica: Replica) -> Arc<Queue> {
+    fn get_or_create_queue(&self, replica: Replica) -> Arc<ReplicationQueue> {
         let mut queues = lock(&self.queues);
         let partition_count = self.partitions.all().len();
-        queues.entry(replica).or_insert_with(|| Arc::new(Queue::new(replica, partition_count))).clone()
+        queues
+            .entry(replica)
+            .or_insert_with(|| Arc::new(ReplicationQueue::new(replica, partition_count)))
+            .clone()
     }
 
     /// Closes the queues of all replicas that are not in `active`, and publishes the resulting list of replicas to
     /// [`Replication::watch_replicas`].
-    #[deprecated = "retain_queues"]
-    pub(crate) fn settle(&self, active: &BTreeSet<Replica>) {
+    pub(crate) fn retain_queues(&self, active: &BTreeSet<Replica>) {
         let mut queues = lock(&self.queues);
         queues.retain(|replica, queue| {
             let keep = active.contains(replica);
@@ -271,19 +264,17 @@ impl Replication {
     }
 
     /// Returns the queue of `replica`, or `None` if this node sends no changes to it.
-    pub fn queue_to(&self, replica: Replica) -> Option<Arc<Queue>> {
+    pub fn queue_to(&self, replica: Replica) -> Option<Arc<ReplicationQueue>> {
         lock(&self.queues).get(&replica).cloned()
     }
 
     /// Has pending changes sent to all replicas without delay. Call it before waiting for their acknowledgements.
-    #[deprecated = "request_flush"]
-    pub fn hurry(&self) {
-        lock(&self.queues).values().for_each(|queue| queue.hurry());
+    pub fn request_flush(&self) {
+        lock(&self.queues).values().for_each(|queue| queue.request_flush());
     }
 
     /// Returns the partitions that this node replicates to `replica`.
-    #[deprecated = "partitions_replicated_to"]
-    pub fn told(&self, replica: Replica) -> Vec<PartitionId> {
+    pub fn partitions_replicated_to(&self, replica: Replica) -> Vec<PartitionId> {
         let replicated = self.partitions.all().iter().filter(|partition| {
             let locked = partition.lock();
             locked.primary().is_some_and(|primary| primary.queues.iter().any(|queue| queue.to == replica))
@@ -304,53 +295,51 @@ impl Replication {
     /// Returns a partition's epoch and the sequence number of its last change, if this node is its primary.
     pub fn last_change(&self, id: PartitionId) -> Option<(Epoch, Sequence)> {
         let locked = self.partitions.get(id)?.lock();
-        let stream = &locked.primary()?.lead;
+        let stream = &locked.primary()?.stream;
         Some((stream.epoch(), stream.last()))
     }
 
     /// Counts the replicas that have acknowledged all changes of a partition up to `sequence`. Returns `None` if this node
     /// is no longer the primary in `epoch`, the epoch in which that change was made.
-    #[deprecated = "ack_count"]
-    pub fn holders(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<Holders> {
+    pub fn ack_count(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<AckCount> {
         let mut locked = self.partitions.get(id)?.lock();
-        let stream = &locked.leading_in(epoch)?.lead;
+        let stream = &locked.primary_in_epoch(epoch)?.stream;
         let count = stream.holders(sequence);
-        Some(Holders { count, are_all: count > 0 && count == stream.followers().count() })
+        Some(AckCount { count, all_acknowledged: count > 0 && count == stream.followers().count() })
     }
 
     /// Returns the full syncs from this node that are in progress, or that cannot start because the replica lacks memory.
-    #[deprecated = "full_syncs"]
-    pub fn copies(&self) -> Vec<Copying> {
+    pub fn full_syncs(&self) -> Vec<FullSyncProgress> {
         let mut syncs = Vec::new();
         for partition in self.partitions.all() {
             let locked = partition.lock();
             let Some(replica) = &locked.replica else { continue };
-            let Some(primary) = replica.leading() else { continue };
-            syncs.extend(primary.lead.copies().map(|(to, cursor)| Copying {
+            let Some(primary) = replica.as_primary() else { continue };
+            syncs.extend(primary.stream.copies().map(|(to, cursor)| FullSyncProgress {
                 partition: partition.id,
                 to,
-                share: fraction_before(&replica.shard, cursor),
-                no_room: false,
+                fraction_done: fraction_before(&replica.shard, cursor),
+                out_of_memory: false,
             }));
-            syncs.extend(primary.out_of_memory.iter().map(|&to| Copying {
+            syncs.extend(primary.out_of_memory.iter().map(|&to| FullSyncProgress {
                 partition: partition.id,
                 to,
-                share: 0.0,
-                no_room: true,
+                fraction_done: 0.0,
+                out_of_memory: true,
             }));
         }
         syncs
     }
 
     /// Returns a summary of replication across the partitions whose primary is this node.
-    pub fn progress(&self) -> Progress {
-        let mut progress = Progress::default();
+    pub fn progress(&self) -> ReplicationProgress {
+        let mut progress = ReplicationProgress::default();
         for partition in self.partitions.all() {
             if let Some(primary) = partition.lock().primary() {
-                let stream = &primary.lead;
+                let stream = &primary.stream;
                 progress.lag = progress.lag.max(stream.lag());
                 progress.offset += stream.last().0;
-                progress.copying += stream.copies().count();
+                progress.full_syncs += stream.copies().count();
                 progress.log_bytes += stream.log_bytes();
             }
         }

@@ -1,7 +1,7 @@
 //! Reading a partition for a backup: what comes out is the partition at the cut, whatever happened meanwhile.
 
 use super::*;
-use crate::{Cut, KeyCount, Piece, ReadError, Reading};
+use crate::{BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 use predis_policy::Pool;
 use predis_shard::{Context, HashPosition, KeyHasher, PageEntry, Shard, Value};
 use predis_types::{Rng, Sequence};
@@ -26,7 +26,7 @@ impl Rig {
         content(&self.engine.partitions.get(PARTITION).unwrap().lock().replica.as_ref().unwrap().shard)
     }
 
-    fn read(&self) -> Reading {
+    fn read(&self) -> PartitionReader {
         self.engine.backup.read_partition(PARTITION).unwrap()
     }
 
@@ -63,17 +63,17 @@ impl Rebuilt {
     }
 
     /// Takes in a piece; the cut when it is that.
-    fn take(&mut self, piece: Piece) -> Option<Cut> {
+    fn take(&mut self, piece: BackupChunk) -> Option<Cut> {
         match piece {
-            Piece::Page(page) => {
+            BackupChunk::Page(page) => {
                 self.pages += 1;
                 self.apply(page);
             }
-            Piece::Changes(changes) => {
+            BackupChunk::Changes(changes) => {
                 self.changes += changes.len();
                 changes.into_iter().for_each(|change| self.apply(change));
             }
-            Piece::Cut(cut) => return Some(cut),
+            BackupChunk::Cut(cut) => return Some(cut),
         }
         None
     }
@@ -118,7 +118,7 @@ async fn what_is_read_while_it_changes_is_the_partition_at_the_cut() {
             // The last page is the moment of the cut; what comes after it is not in.
             let now = (rig.content(), rig.engine.replication.last_change(PARTITION).unwrap());
             let piece = reading.next().await.unwrap().unwrap();
-            if matches!(piece, Piece::Page(_)) {
+            if matches!(piece, BackupChunk::Page(_)) {
                 at_the_cut = Some(now);
             }
             if let Some(cut) = rebuilt.take(piece) {
@@ -148,7 +148,7 @@ async fn a_page_is_small_though_a_few_values_are_large() {
     let mut most = 0;
     while let Some(piece) = reading.next().await {
         let piece = piece.unwrap();
-        if let Piece::Page(page) = &piece {
+        if let BackupChunk::Page(page) = &piece {
             most = most.max(page.len());
         }
         rebuilt.take(piece);
@@ -162,7 +162,7 @@ async fn one_reads_at_a_time_and_whoever_stops_leaves_no_tap() {
     let rig = Rig::new(2);
     rig.write(TENANT, "SET k v");
     let reading = rig.read();
-    assert_eq!(rig.engine.backup.read_partition(PARTITION).err(), Some(ReadError::Taken));
+    assert_eq!(rig.engine.backup.read_partition(PARTITION).err(), Some(ReadError::AlreadyReading));
     drop(reading);
     let mut reading = rig.read();
     let mut rebuilt = Rebuilt::new();
@@ -180,10 +180,10 @@ async fn one_reads_at_a_time_and_whoever_stops_leaves_no_tap() {
 async fn more_changes_than_are_kept_end_it() {
     let rig = Rig::new(1);
     (0..500).for_each(|key| rig.write(TENANT, &format!("SET k{key} v")));
-    let mut reading = rig.engine.backup.read_within(PARTITION, 1000).unwrap();
-    assert!(matches!(reading.next().await, Some(Ok(Piece::Page(_)))));
+    let mut reading = rig.engine.backup.read_with_buffer_limit(PARTITION, 1000).unwrap();
+    assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
     (0..100).for_each(|key| rig.write(TENANT, &format!("SET k{key} w")));
-    assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::Overrun);
+    assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::BufferOverflow);
     assert!(reading.next().await.is_none());
     assert!(rig.engine.backup.read_partition(PARTITION).is_ok(), "it may be tried again");
 }
@@ -193,20 +193,20 @@ async fn it_ends_with_the_epoch_and_with_the_lease() {
     let rig = Rig::new(1);
     (0..500).for_each(|key| rig.write(TENANT, &format!("SET k{key} v")));
     let mut reading = rig.read();
-    assert!(matches!(reading.next().await, Some(Ok(Piece::Page(_)))));
+    assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
     rig.hold(0, Some(ME), 2, Members { lost: 1, ..members(2, &[ME]) });
-    assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::Changed);
+    assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::PrimaryChanged);
     // Without a lease nobody knows whether another one is the primary.
     let mut reading = rig.read();
     rig.lease.set(0);
     let ended = loop {
         match reading.next().await.unwrap() {
-            Ok(Piece::Page(_)) => {}
+            Ok(BackupChunk::Page(_)) => {}
             other => break other,
         }
     };
-    assert_eq!(ended.unwrap_err(), ReadError::Changed);
-    assert_eq!(rig.engine.backup.read_partition(PARTITION).err(), Some(ReadError::Unserved));
+    assert_eq!(ended.unwrap_err(), ReadError::PrimaryChanged);
+    assert_eq!(rig.engine.backup.read_partition(PARTITION).err(), Some(ReadError::Unavailable));
     rig.lease.set(FOREVER);
     rig.own(0, Some(OTHER), 3);
     assert_eq!(rig.engine.backup.read_partition(PARTITION).err(), Some(ReadError::Moved(OTHER.node)));
@@ -218,22 +218,24 @@ async fn a_cut_is_given_out_once_every_copy_in_sync_has_it() {
     rig.hold(0, Some(ME), 1, Members { lost: 1, ..members(2, &[ME, OTHER]) });
     rig.write(TENANT, "SET k v");
     let mut reading = rig.read();
-    assert!(matches!(reading.next().await, Some(Ok(Piece::Page(_)))));
+    assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
     let waiting = tokio::time::timeout(Duration::from_secs(1), reading.next()).await;
     assert!(waiting.is_err(), "the other copy has not answered");
     // A reading that was not waited for is over: another one begins.
     let mut reading = rig.read();
-    assert!(matches!(reading.next().await, Some(Ok(Piece::Page(_)))));
+    assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
     let reading = tokio::spawn(async move { reading.next().await.unwrap() });
     tokio::task::yield_now().await;
     rig.hold(0, Some(ME), 1, Members { lost: 1, ..members(3, &[ME]) });
-    let Piece::Cut(cut) = reading.await.unwrap().unwrap() else { panic!("nothing was changed meanwhile") };
+    let BackupChunk::Cut(cut) = reading.await.unwrap().unwrap() else {
+        panic!("nothing was changed meanwhile")
+    };
     assert_eq!(cut, Cut { epoch: Epoch(1), sequence: Sequence(1) });
     // One that is never confirmed ends with words.
     rig.hold(0, Some(ME), 1, Members { lost: 1, ..members(4, &[ME, OTHER]) });
     rig.write(TENANT, "SET k w");
     let mut reading = rig.read();
-    assert!(matches!(reading.next().await, Some(Ok(Piece::Page(_)))));
+    assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
     assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::Uncommitted);
 }
 

@@ -142,17 +142,17 @@ fn a_smaller_budget_is_kept_at_once_and_a_larger_one_leaves_room() {
         rig.call(&format!("SET k{i} v"));
     }
     let used = rig.used();
-    rig.engine.memory.set_bytes(Some(used / 2));
+    rig.engine.memory.set_limit_bytes(Some(used / 2));
     assert!(rig.used() <= used / 2 && rig.used() > used / 3);
     assert_accounted(&rig);
     rig.engine.memory.configure_tenant(TENANT, PolicyKind::Lru, Some(used / 4), false);
     assert!(rig.used() <= used / 4);
     assert_eq!(rig.engine.memory.budget(TENANT).unwrap().limit_bytes, Some(used / 4));
-    rig.engine.memory.set_bytes(None);
+    rig.engine.memory.set_limit_bytes(None);
     assert_eq!(rig.engine.memory.budget(TENANT).unwrap().limit_bytes, Some(used / 4), "it has its own");
     rig.engine.memory.configure_tenant(TENANT, PolicyKind::Lru, None, false);
     assert_eq!(rig.engine.memory.budget(TENANT).unwrap().limit_bytes, None);
-    assert_eq!(rig.engine.memory.bytes(), None);
+    assert_eq!(rig.engine.memory.limit_bytes(), None);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn another_policy_keeps_the_keys() {
         assert_eq!((rig.used(), rig.engine.memory.stats(TENANT).keys), (used, 100));
     }
     assert_eq!(rig.call("GET k42"), text("42"));
-    rig.engine.memory.set_bytes(Some(used / 2));
+    rig.engine.memory.set_limit_bytes(Some(used / 2));
     assert!(rig.used() <= used / 2, "the new policy evicts what the old one kept");
     assert_accounted(&rig);
 }
@@ -184,12 +184,12 @@ fn policies_shards_and_budgets_may_change_under_load() {
                 let kind = PolicyKind::ALL[round as usize % PolicyKind::ALL.len()];
                 rig.engine.memory.configure_tenant(TENANT, kind, None, false);
                 rig.own(round as u16, Some(ME), 2 + round);
-                rig.engine.memory.set_bytes(Some(BUDGET / (1 + round % 3)));
+                rig.engine.memory.set_limit_bytes(Some(BUDGET / (1 + round % 3)));
                 rig.engine.memory.expire(10);
             }
         });
     });
-    rig.engine.memory.set_bytes(Some(BUDGET));
+    rig.engine.memory.set_limit_bytes(Some(BUDGET));
     rig.call("SET last v");
     assert!(rig.used() <= BUDGET);
     assert_accounted(&rig);
@@ -203,7 +203,7 @@ fn a_budget_that_shrank_by_much_is_reached_step_by_step() {
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         rig.ask(partition, commands(&lines));
     }
-    rig.engine.memory.set_bytes(Some(BUDGET));
+    rig.engine.memory.set_limit_bytes(Some(BUDGET));
     assert!(rig.used() > BUDGET, "one call does not stop the node for as long as that takes");
     let steps = (0..100).take_while(|_| rig.engine.memory.expire(10).next_due_ms == Some(0)).count();
     assert!((2..100).contains(&steps), "{steps} short steps, each of which asks for the next at once");
@@ -226,6 +226,6 @@ fn a_tail_without_a_shard_behind_it_does_not_stop_eviction() {
         pool.publish(1, &mut evictor);
         assert_eq!(pool.victim(), Some((1, 0)), "the oldest of all");
     }
-    rig.engine.memory.set_bytes(Some(rig.used() - 1));
+    rig.engine.memory.set_limit_bytes(Some(rig.used() - 1));
     assert_eq!(rig.engine.memory.stats(TENANT).keys, 1);
 }

@@ -45,7 +45,7 @@ fn a_turn_that_went_over_a_large_collection_is_over() {
         };
         let asked =
             KeyCommand { partition: PartitionId(0), request, tracked_reader: None, may_use_replica: false };
-        turn.execute(&asked, (&mut Default::default(), &mut Vec::new(), &mut Default::default())).unwrap();
+        turn.execute(&asked, &mut Default::default()).unwrap();
         assert_eq!(turn.must_end(), is_over, "{line}");
     }
 }

@@ -53,7 +53,7 @@ fn an_eviction_is_told_by_the_partition_that_loses_the_key() {
     let log = Arc::new(Mutex::new(Vec::new()));
     let rig = Rig::with_sink(2, |_| Box::new(Log(log.clone())));
     rig.ask(0, commands(&["SET a v"]));
-    rig.engine.memory.set_bytes(Some(rig.used()));
+    rig.engine.memory.set_limit_bytes(Some(rig.used()));
     rig.clock.advance_ms(1);
     rig.ask(1, commands(&["SET b v"]));
     let evicted = Effect::Delete { key: Bytes::from_static(b"a"), reason: DeleteReason::Evicted };

@@ -1,7 +1,7 @@
 //! A primary whose two replicas do not answer it: whom the partition is given to, and what becomes of what it had.
 
 use super::*;
-use crate::Due;
+use crate::InSyncAction;
 use predis_replica::SetChange;
 use std::collections::BTreeSet;
 
@@ -38,29 +38,30 @@ impl Three {
         let [first, others @ ..] = &self.0;
         for (to, rig) in ALL[1..].iter().zip(others) {
             let queue = first.engine.replication.queue_to(*to).unwrap();
-            while let Some(told) = first.engine.replication.parts(&queue, &[(PARTITION, false)], 1000).0.pop()
+            while let Some(told) =
+                first.engine.replication.build_message(&queue, &[(PARTITION, false)], 1000).0.pop()
             {
                 let epoch = told.part.epoch;
                 if !answered {
-                    first.engine.replication.unheard(&queue, PARTITION, epoch);
+                    first.engine.replication.handle_send_failure(&queue, PARTITION, epoch);
                     break;
                 }
                 let heard = rig.engine.replicas.receive(ME, [told], None)[0];
-                first.engine.replication.acknowledged(&queue, [(PARTITION, epoch, heard)]);
+                first.engine.replication.handle_replies(&queue, [(PARTITION, epoch, heard)]);
             }
         }
     }
 
-    fn due(&self, alive: Option<&[Replica]>) -> Vec<Due> {
+    fn due(&self, alive: Option<&[Replica]>) -> Vec<InSyncAction> {
         let alive = alive.map(|alive| alive.iter().copied().collect());
-        let due = self.0[0].engine.replication.changes(&[PARTITION], alive.as_ref());
+        let due = self.0[0].engine.replication.check_in_sync_sets(&[PARTITION], alive.as_ref());
         due.into_iter().map(|(_, due)| due).collect()
     }
 }
 
 /// The primary takes everybody else out.
-fn alone() -> Due {
-    Due::Change(SetChange { epoch: Epoch(2), version: 2, in_sync: BTreeSet::from([ME]) })
+fn alone() -> InSyncAction {
+    InSyncAction::Propose(SetChange { epoch: Epoch(2), version: 2, in_sync: BTreeSet::from([ME]) })
 }
 
 #[tokio::test]
@@ -77,18 +78,18 @@ async fn a_primary_that_is_cut_off_gives_the_partition_to_one_that_lives() {
     three.tell(false);
     assert_eq!(three.due(None), []);
     first.clock.advance_ms(1000);
-    assert_eq!(three.due(None), [Due::Silence]);
-    assert_eq!(three.due(Some(&[OTHER, THIRD])), [Due::StepAside(OTHER.node)]);
-    let actions = first.engine.replicas.step_aside(PARTITION, OTHER.node);
+    assert_eq!(three.due(None), [InSyncAction::CheckLiveness]);
+    assert_eq!(three.due(Some(&[OTHER, THIRD])), [InSyncAction::StepAside(OTHER.node)]);
+    let actions = first.engine.replicas.step_down(PARTITION, OTHER.node);
     let [action] = actions.as_slice() else { panic!("{actions:?}") };
-    assert!(action.ask.leaves && action.ask.primary == OTHER.node);
+    assert!(action.proposal.leaves && action.proposal.primary == OTHER.node);
     assert_eq!(three.due(None), [], "one thing at a time");
     let held = tokio::spawn(first.submit(0, TENANT, commands(&["GET k"])).answers());
-    first.engine.replicas.answered(PARTITION, action.attempt, predis_replica::AskOutcome::Committed);
+    first.engine.replicas.report_outcome(PARTITION, action.attempt, predis_replica::AskOutcome::Committed);
     assert_eq!(held.await.unwrap(), [Came::Refused(Rejection::Moved(OTHER.node))]);
     three.agree(OTHER, 3, &members(3, &[OTHER, THIRD]));
     assert_eq!(unknown.await.unwrap(), [Came::Refused(Rejection::Suppressed)]);
-    assert_eq!(first.engine.replicas.survey(PARTITION), None, "what only it had is gone with its copy");
+    assert_eq!(first.engine.replicas.position(PARTITION), None, "what only it had is gone with its copy");
     second.engine.memory.configure_tenant(TENANT, PolicyKind::Lru, None, false);
     assert_eq!(second.ask(0, commands(&["GET k"])), [text("v")]);
 }
@@ -102,7 +103,7 @@ async fn a_primary_goes_on_alone_where_the_others_may_be_dead_or_lack_what_was_t
         three.0[0].clock.advance_ms(1000);
         let asks = three.due(None);
         if quorum {
-            assert_eq!(asks, [Due::Silence]);
+            assert_eq!(asks, [InSyncAction::CheckLiveness]);
             assert_eq!(three.due(Some(alive)), [alone()]);
         } else {
             assert_eq!(asks, [alone()]);

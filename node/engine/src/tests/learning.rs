@@ -18,8 +18,8 @@ fn shadows_say_what_others_would_have_scored() {
             rig.call(&format!("SET {key} value"));
         }
     }
-    let judged = memory.judged(TENANT).unwrap();
-    assert_eq!((judged.stand_in, judged.dropped), (None, 0));
+    let judged = memory.shadow_report(TENANT).unwrap();
+    assert_eq!((judged.fallback, judged.dropped), (None, 0));
     let names: Vec<&str> = judged.scores.iter().map(|(score, _)| score.who.name()).collect();
     assert_eq!(names, ["lru", "lfu", "s3fifo", "learned"]);
     // All keys are alike: nobody does much better than another.
@@ -27,10 +27,10 @@ fn shadows_say_what_others_would_have_scored() {
         assert!((ratio - judged.hit_ratio).abs() < 0.01 && score.requests > 39_000, "{score:?}");
     }
     memory.reset_counters(TENANT);
-    assert!(memory.judged(TENANT).unwrap().scores.iter().all(|(_, ratio)| *ratio == 0.0));
+    assert!(memory.shadow_report(TENANT).unwrap().scores.iter().all(|(_, ratio)| *ratio == 0.0));
     memory.configure_tenant(TENANT, PolicyKind::Noeviction, None, false);
     memory.learn(Default::default());
-    assert!(memory.judged(TENANT).is_none());
+    assert!(memory.shadow_report(TENANT).is_none());
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn hints_decide_who_goes_for_as_long_as_they_hold() {
     assert_eq!(there(), [false, true, false, false, false]);
     (20_000..20_999).for_each(|key| drop(rig.call(&format!("PREDIS.HINT k{key} keep"))));
     says("PREDIS.HINT k20999 keep", "full");
-    rig.engine.memory.set_bytes(Some(1_200));
+    rig.engine.memory.set_limit_bytes(Some(1_200));
     assert!(rig.used() <= 1_200, "the budget holds whatever is to be kept");
     for wrong in ["forever", "keep 0", "keep 86401", "keep x", "keep 1 2"] {
         assert!(

@@ -219,7 +219,7 @@ enum Came {
 
 impl From<Result<ReplyBuffer, Rejection>> for Came {
     fn from(replied: Result<ReplyBuffer, Rejection>) -> Came {
-        let ReplyBuffer { bytes, long } = match replied {
+        let ReplyBuffer { bytes, long, .. } = match replied {
             Ok(replied) => replied,
             Err(refused) => return Came::Refused(refused),
         };

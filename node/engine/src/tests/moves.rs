@@ -4,7 +4,7 @@ use super::*;
 use crate::MoveEviction;
 
 fn fits(rig: &Rig, partition: u16, bytes: u64) -> bool {
-    rig.engine.memory.reserve(PartitionId(partition), &[(TENANT, bytes)], |_| 0)
+    rig.engine.memory.reserve_for_sync(PartitionId(partition), &[(TENANT, bytes)], |_| 0)
 }
 
 fn write(rig: &Rig, keys: u64) {
@@ -17,7 +17,7 @@ fn syncs_under_way_count_against_the_budget() {
     write(&rig, 30);
     assert!(fits(&rig, 0, 40_000));
     assert!(!fits(&rig, 1, 40_000));
-    rig.engine.memory.release(PartitionId(0));
+    rig.engine.memory.release_reservation(PartitionId(0));
     assert!(fits(&rig, 1, 40_000));
     assert_eq!(rig.engine.memory.stats(TENANT).keys, 30);
 }

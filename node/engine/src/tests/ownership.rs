@@ -71,7 +71,7 @@ fn a_lease_that_ends_during_execution_leaves_the_write_unacknowledged() {
 fn a_lease_that_ends_while_room_is_made_leaves_the_write_unacknowledged() {
     let rig = Rig::with_sink(2, |clock| Box::new(Pause(clock)));
     rig.ask(0, commands(&["SET old v"]));
-    rig.engine.memory.set_bytes(Some(rig.used()));
+    rig.engine.memory.set_limit_bytes(Some(rig.used()));
     // The write takes until 20 ms, the eviction of the other key until 30 ms.
     rig.lease.set(25_000);
     assert_eq!(rig.ask(1, commands(&["SET new v"])), [Came::Refused(Rejection::Suppressed)]);

@@ -1,7 +1,7 @@
 //! Two nodes' shards, told by hand what one has for the other.
 
 use super::*;
-use crate::{Due, Heard, Queue};
+use crate::{InSyncAction, ReplicaReply, ReplicationQueue};
 use predis_changes::{Changes, Laid};
 use predis_replica::{Entries, Run};
 use predis_resp::LONG_BYTES;
@@ -31,7 +31,7 @@ impl Pair {
         self.second.hold(0, Some(primary), epoch, members);
     }
 
-    fn queue(&self) -> Arc<Queue> {
+    fn queue(&self) -> Arc<ReplicationQueue> {
         self.first.engine.replication.queue_to(OTHER).unwrap()
     }
 
@@ -39,21 +39,22 @@ impl Pair {
     fn tell(&self, mut lost: impl FnMut() -> bool) -> usize {
         let mut calls = 0;
         loop {
-            let (told, _) = self.first.engine.replication.parts(&self.queue(), &[(PARTITION, false)], 1000);
+            let (told, _) =
+                self.first.engine.replication.build_message(&self.queue(), &[(PARTITION, false)], 1000);
             let Some(told) = told.into_iter().next() else { return calls };
             calls += 1;
             assert!(calls < 10_000, "it never ends");
             let epoch = told.part.epoch;
             if lost() {
-                self.first.engine.replication.unheard(&self.queue(), PARTITION, epoch);
+                self.first.engine.replication.handle_send_failure(&self.queue(), PARTITION, epoch);
                 continue;
             }
             let heard = self.second.engine.replicas.receive(ME, [told], None)[0];
             if lost() {
-                self.first.engine.replication.unheard(&self.queue(), PARTITION, epoch);
+                self.first.engine.replication.handle_send_failure(&self.queue(), PARTITION, epoch);
                 continue;
             }
-            self.first.engine.replication.acknowledged(&self.queue(), [(PARTITION, epoch, heard)]);
+            self.first.engine.replication.handle_replies(&self.queue(), [(PARTITION, epoch, heard)]);
         }
     }
 
@@ -124,12 +125,12 @@ fn a_value_larger_than_all_that_is_kept_reaches_a_replica_in_sync() {
     pair.agree(ME, 2, members(2, &[ME, OTHER]));
     let value = "v".repeat(65 << 20);
     pair.first.ask(0, commands(&["SET a 1", &format!("SET b {value}"), "SET c 3"]));
-    pair.queue().excuse_until(2_000_000 + pair.first.clock.mono_us());
+    pair.queue().suspend_timeout_until(2_000_000 + pair.first.clock.mono_us());
     pair.first.clock.advance_ms(1999);
-    assert_eq!(pair.first.engine.replication.changes(&[PARTITION], None), [], "it is on its way");
+    assert_eq!(pair.first.engine.replication.check_in_sync_sets(&[PARTITION], None), [], "it is on its way");
     pair.tell(|| false);
     pair.first.clock.advance_ms(1);
-    assert_eq!(pair.first.engine.replication.changes(&[PARTITION], None), []);
+    assert_eq!(pair.first.engine.replication.check_in_sync_sets(&[PARTITION], None), []);
     pair.fail_over();
     let answers = pair.second.ask(0, commands(&["GET a", "STRLEN b", "GET c"]));
     assert_eq!(answers, [text("1"), number(65 << 20), text("3")]);
@@ -148,10 +149,7 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
         pair.first.engine.executor.batch(Caller::new(TENANT, Protocol::Resp2), pair.first.clock.mono_us());
     let asked = asked(&turn, PARTITION, &args);
     let asked = KeyCommand { request: Request { owned: &owned, ..asked.request }, ..asked };
-    assert!(matches!(
-        turn.execute(&asked, (&mut BytesMut::new(), &mut Vec::new(), &mut Default::default())),
-        Ok(())
-    ));
+    assert!(matches!(turn.execute(&asked, &mut Default::default()), Ok(())));
     drop(turn);
     let stored = |rig: &Rig| {
         let calls = commands(&["GET k"]);
@@ -163,14 +161,14 @@ fn no_long_value_is_copied_while_its_partition_is_locked() {
     assert_eq!(stored(&pair.first).as_ptr(), value.as_ptr());
     // As a message brings it.
     let mut told =
-        pair.first.engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
     let (runs, mut message) = (told.part.entries.runs().to_vec(), Vec::new());
     told.part.entries.row().put_into(&mut message);
     let (changes, _) = Changes::take_out(&message.into()).unwrap();
     let Some(Laid::Apart(change)) = changes.iter().last() else { panic!("it is among others") };
     told.part.entries = Entries::new(runs, changes).unwrap();
     let heard = pair.second.engine.replicas.receive(ME, [told], None)[0];
-    pair.first.engine.replication.acknowledged(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
+    pair.first.engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
     pair.tell(|| false);
     pair.fail_over();
     assert!(change.as_ptr_range().contains(&stored(&pair.second).as_ptr()));
@@ -186,16 +184,16 @@ fn pages_wait_for_the_copy_rate_and_entries_do_not() {
     for n in 0..2000 {
         pair.first.ask(0, commands(&[&format!("SET key-{n} {value}")]));
     }
-    engine.replication.set_copy_rate(Some(64 << 10));
+    engine.replication.set_full_sync_rate(Some(64 << 10));
     pair.agree(ME, 2, members(2, &[ME]));
     pair.tell(|| false);
     let mut waited = 0;
-    while engine.replication.progress().copying > 0 {
+    while engine.replication.progress().full_syncs > 0 {
         pair.first.ask(0, commands(&[&format!("SET key-{waited} new")]));
-        let told = engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+        let told = engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
         assert!(told.part.entries.len() == 1 && told.part.page.is_none());
         let heard = pair.second.engine.replicas.receive(ME, [told], None).remove(0);
-        engine.replication.acknowledged(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
+        engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
         clock.advance_ms(100);
         waited += 1;
         pair.tell(|| false);
@@ -244,9 +242,10 @@ async fn under_quorum_replies_wait_for_everybody_in_sync_and_writes_for_enough_o
 fn who_is_not_the_primary_of_the_epoch_is_not_listened_to() {
     let pair = Pair::new();
     pair.first.ask(0, commands(&["SET k v"]));
-    let told = pair.first.engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
+    let told =
+        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000).0.remove(0);
     pair.second.hold(0, None, 3, Members { lost: 7, ..members(3, &[OTHER]) });
-    assert_eq!(pair.second.engine.replicas.receive(ME, [told], None)[0], Heard::OtherEpoch(Epoch(3)));
+    assert_eq!(pair.second.engine.replicas.receive(ME, [told], None)[0], ReplicaReply::OtherEpoch(Epoch(3)));
 }
 
 #[test]
@@ -255,17 +254,22 @@ fn a_copy_that_cannot_read_a_change_leaves_the_set_and_is_made_anew() {
     pair.tell(|| false);
     pair.agree(ME, 2, members(2, &[ME, OTHER]));
     pair.first.ask(0, commands(&["SET a 1"]));
-    let (mut told, _) = pair.first.engine.replication.parts(&pair.queue(), &[(PARTITION, false)], 1000);
+    let (mut told, _) =
+        pair.first.engine.replication.build_message(&pair.queue(), &[(PARTITION, false)], 1000);
     let (damaged, _) = Changes::take_out(&Bytes::from_static(&[5 << 3 | 2, 1, 0xff])).unwrap();
     told[0].part.entries = Entries::new([Run { epoch: Epoch(2), count: 1 }], damaged).unwrap();
     let heard = pair.second.engine.replicas.receive(ME, told, None)[0];
-    pair.first.engine.replication.acknowledged(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
-    assert_eq!(pair.second.engine.replication.counts().spoiled.load(Relaxed), 0, "it is not committed yet");
+    pair.first.engine.replication.handle_replies(&pair.queue(), [(PARTITION, Epoch(2), heard)]);
+    assert_eq!(
+        pair.second.engine.replication.counts().forced_resyncs.load(Relaxed),
+        0,
+        "it is not committed yet"
+    );
     pair.first.ask(0, commands(&["SET b 2"]));
     pair.tell(|| false);
-    assert_eq!(pair.second.engine.replication.counts().spoiled.load(Relaxed), 1);
-    let due = pair.first.engine.replication.changes(&[PARTITION], None);
-    assert!(matches!(&due[0].1, Due::Change(change) if change.in_sync == [ME].into()), "{due:?}");
+    assert_eq!(pair.second.engine.replication.counts().forced_resyncs.load(Relaxed), 1);
+    let due = pair.first.engine.replication.check_in_sync_sets(&[PARTITION], None);
+    assert!(matches!(&due[0].1, InSyncAction::Propose(change) if change.in_sync == [ME].into()), "{due:?}");
     pair.agree(ME, 2, members(3, &[ME]));
     pair.tell(|| false);
     pair.fail_over();

@@ -21,13 +21,16 @@ fn node(identity: Replica, memory_bytes: u64) -> Rig {
 fn tell(partition: u16, from: (&Rig, Replica), to: (&Rig, Replica)) {
     let queue = from.0.engine.replication.queue_to(to.1).unwrap();
     while let Some(told) =
-        from.0.engine.replication.parts(&queue, &[(PartitionId(partition), false)], 100_000).0.pop()
+        from.0.engine.replication.build_message(&queue, &[(PartitionId(partition), false)], 100_000).0.pop()
     {
         let epoch = told.part.epoch;
         let heard = to.0.engine.replicas.receive(from.1, [told], None).remove(0);
-        from.0.engine.replication.acknowledged(&queue, [(PartitionId(partition), epoch, heard)]);
+        from.0.engine.replication.handle_replies(&queue, [(PartitionId(partition), epoch, heard)]);
     }
-    from.0.engine.memory.told_full(&queue, to.0.engine.memory.copies_full().into_iter().collect());
+    from.0
+        .engine
+        .memory
+        .record_replica_utilization(&queue, to.0.engine.memory.replica_utilization().into_iter().collect());
 }
 
 fn all_used(rig: &Rig) -> u64 {
@@ -56,8 +59,8 @@ fn both_keep_to_their_memory_while_both_are_written_to() {
             );
             least_used = least_used.min(all_used(&small));
         }
-        big.engine.memory.leave_room();
-        small.engine.memory.leave_room();
+        big.engine.memory.adjust_primary_caps();
+        small.engine.memory.adjust_primary_caps();
     }
     assert!(least_used > LITTLE * 8 / 10, "what there is is used: {least_used}");
 }

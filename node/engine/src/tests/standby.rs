@@ -1,8 +1,7 @@
 //! Reads from copies: who gets them, what they show, and how old that may be.
 
 use super::*;
-use crate::{Heard, Queue, Standby};
-use bytes::BytesMut;
+use crate::{ReplicaReply, ReplicationQueue, Standby};
 use predis_resp::{Protocol, ReplyDecoder, ReplyLimits};
 use predis_types::Clock;
 
@@ -33,22 +32,28 @@ impl Pair {
         self.replica.hold(0, primary, epoch, members);
     }
 
-    fn queue(&self) -> Arc<Queue> {
+    fn queue(&self) -> Arc<ReplicationQueue> {
         self.primary.engine.replication.queue_to(OTHER).unwrap()
     }
 
     /// One call, with a beat; false when there is nothing to tell.
     fn call(&self) -> bool {
-        let due: Vec<_> =
-            self.primary.engine.replication.told(OTHER).into_iter().map(|id| (id, true)).collect();
-        let (told, _) = self.primary.engine.replication.parts(&self.queue(), &due, 1000);
+        let due: Vec<_> = self
+            .primary
+            .engine
+            .replication
+            .partitions_replicated_to(OTHER)
+            .into_iter()
+            .map(|id| (id, true))
+            .collect();
+        let (told, _) = self.primary.engine.replication.build_message(&self.queue(), &due, 1000);
         let Some(told) = told.into_iter().next() else { return false };
         let epoch = told.part.epoch;
         let made_after = Some(self.answered_us.get()).filter(|at| *at > 0);
         let heard = self.replica.engine.replicas.receive(ME, [told], made_after)[0];
         self.answered_us.set(self.replica.clock.mono_us());
-        assert!(matches!(heard, Heard::Ack(_)));
-        self.primary.engine.replication.acknowledged(&self.queue(), [(PARTITION, epoch, heard)]);
+        assert!(matches!(heard, ReplicaReply::Ack(_)));
+        self.primary.engine.replication.handle_replies(&self.queue(), [(PARTITION, epoch, heard)]);
         true
     }
 
@@ -66,12 +71,14 @@ impl Pair {
 fn read(rig: &Rig, line: &str) -> Came {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let mut turn = rig.engine.executor.batch(Caller::new(TENANT, Protocol::Resp2), rig.clock.mono_us());
-    let (asked, mut out) =
-        (KeyCommand { may_use_replica: true, ..asked(&turn, PARTITION, &args) }, BytesMut::new());
-    match turn.execute(&asked, (&mut out, &mut Vec::new(), &mut Default::default())) {
+    let (asked, mut out) = (
+        KeyCommand { may_use_replica: true, ..asked(&turn, PARTITION, &args) },
+        crate::ReplyBuffer::default(),
+    );
+    match turn.execute(&asked, &mut out) {
         Err(refused) => Came::Refused(refused),
         Ok(()) => {
-            let reply = ReplyDecoder::new(ReplyLimits::default()).decode(&mut out);
+            let reply = ReplyDecoder::new(ReplyLimits::default()).decode(&mut out.bytes);
             Came::Reply(reply.unwrap().expect("a whole reply"))
         }
     }
@@ -208,7 +215,7 @@ fn what_a_copy_received_is_there_when_a_partition_goes_on_from_it() {
         pair.replica.hold(0, None, 5, state(5, &[], 7));
         assert_eq!(pair.read("GET k"), text("v"), "the other is not committed still");
         assert_eq!(
-            pair.replica.engine.replicas.survey(PARTITION).map(|has| (has.last.0, has.last_epoch.0)),
+            pair.replica.engine.replicas.position(PARTITION).map(|has| (has.last.0, has.last_epoch.0)),
             Some((2, 2))
         );
         pair.replica.hold(0, Some(OTHER), 6, Members { recovered: true, ..state(6, &[OTHER], 8) });

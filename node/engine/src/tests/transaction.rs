@@ -17,12 +17,16 @@ fn transact(rig: &Rig, watched: &[(&str, WatchVersion)], lines: &[&str]) -> Came
         Transaction { observer: &|_| {}, partition: PARTITION, watched: &watched, commands: &tasks };
     let done =
         finished(rig.engine.executor.execute_transaction(Caller::new(TENANT, Protocol::Resp3), &transaction));
-    let whole = |(replied, _): (ReplyBuffer, _)| {
-        [format!("*{}\r\n", lines.len()).as_bytes(), &replied.bytes].concat()
-    };
-    Came::from(done.map(|done| ReplyBuffer {
-        bytes: done.map_or(b"_\r\n".to_vec(), whole)[..].into(),
-        long: Vec::new(),
+    Came::from(done.map(|replies| {
+        let mut reply = ReplyBuffer::default();
+        match replies {
+            Some(replies) => {
+                predis_resp::encode_array_len(lines.len(), &mut reply.bytes);
+                reply.append(replies.buffer);
+            }
+            None => reply.push(&Reply::Null, Protocol::Resp3),
+        }
+        reply
     }))
 }
 
@@ -86,8 +90,8 @@ fn what_goes_by_itself_has_changed_and_what_was_gone_has_not() {
     assert_ne!(transact(&rig, &[("absent", absent)], &["GET a"]), nil());
     rig.call("SET evicted v");
     let evicted = watch(&rig, "evicted");
-    rig.engine.memory.set_bytes(Some(1));
-    rig.engine.memory.set_bytes(None);
+    rig.engine.memory.set_limit_bytes(Some(1));
+    rig.engine.memory.set_limit_bytes(None);
     assert_eq!(transact(&rig, &[("evicted", evicted)], &["GET a"]), nil());
 }
 

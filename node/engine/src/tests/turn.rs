@@ -8,7 +8,7 @@ const PARTITION: PartitionId = PartitionId(0);
 
 fn set(turn: &mut Batch<'_>) -> Result<(), Rejection> {
     let asked = asked(turn, PARTITION, &[b"SET", b"k", b"v"]);
-    turn.execute(&asked, (&mut BytesMut::new(), &mut Vec::new(), &mut Default::default()))
+    turn.execute(&asked, &mut Default::default())
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use bytes::Bytes;
-use predis_access::{Credentials, Entry, Identity};
+use predis_access::{Credentials, DenialEntry, Identity};
 use predis_resp::{Category, CommandId, CommandSpec, Reply, Role, commands, lookup, parse_integer};
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::AclDryrun => dry_run(request),
         CommandId::AclGenpass => generate_password(&request.args[2..]),
         CommandId::AclLog => log(request),
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
@@ -106,7 +106,7 @@ fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
         (Reply::text("channels"), Reply::text("&*")),
         (Reply::text("selectors"), Reply::Array(Vec::new())),
         (Reply::text("role"), Reply::text(user.role.name())),
-        (Reply::text("tenant"), Reply::bulk(user.gate.name.clone())),
+        (Reply::text("tenant"), Reply::bulk(user.tenant_state.name.clone())),
     ])
 }
 
@@ -114,7 +114,7 @@ fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
 fn dry_run(request: &Request<'_>) -> Result<Reply, Error> {
     let name = &request.args[2];
     let args = &request.args[3..];
-    let not_found = |kind, name: &[u8]| Error::Line(format!("ERR {kind} '{}' not found", quoted(name)));
+    let not_found = |kind, name: &[u8]| Error::Raw(format!("ERR {kind} '{}' not found", quoted(name)));
     let user = visible_users(request)
         .into_iter()
         .find(|user| user.user.as_bytes() == name)
@@ -134,7 +134,7 @@ fn generate_password(args: &[Bytes]) -> Result<Reply, Error> {
         _ => return Err(Error::Syntax),
     };
     if !(1..=4096).contains(&bits) {
-        return Err(Error::Plain(
+        return Err(Error::Message(
             "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
         ));
     }
@@ -142,7 +142,7 @@ fn generate_password(args: &[Bytes]) -> Result<Reply, Error> {
     rustls::crypto::ring::default_provider()
         .secure_random
         .fill(&mut digits)
-        .map_err(|_| Error::Plain("ACL GENPASS could not get random bytes from the operating system"))?;
+        .map_err(|_| Error::Message("ACL GENPASS could not get random bytes from the operating system"))?;
     Ok(Reply::Bulk(digits.into_iter().map(|byte| b"0123456789abcdef"[usize::from(byte % 16)]).collect()))
 }
 
@@ -169,7 +169,7 @@ fn log(request: &Request<'_>) -> Result<Reply, Error> {
     let count = match &request.args[2..] {
         [] => DEFAULT_LOG_COUNT,
         [word] if is_keyword(word, "RESET") => {
-            access.reset_refusals();
+            access.clear_denials();
             return Ok(Reply::ok());
         }
         [count] => {
@@ -179,14 +179,14 @@ fn log(request: &Request<'_>) -> Result<Reply, Error> {
         _ => return Err(predis_resp::WrongArity { name: "acl|log" }.into()),
     };
     let now_ms = request.server.context.clock.wall_ms();
-    let newest = access.refusals().into_iter().rev().take(count);
+    let newest = access.denials().into_iter().rev().take(count);
     Ok(Reply::Array(newest.map(|entry| describe_log_entry(&entry, now_ms)).collect()))
 }
 
 /// Formats one entry of ACL LOG.
-fn describe_log_entry(entry: &Entry, now_ms: u64) -> Reply {
+fn describe_log_entry(entry: &DenialEntry, now_ms: u64) -> Reply {
     let age_s = now_ms.saturating_sub(entry.last_at_ms) as f64 / 1000.0;
-    let denial = &entry.refusal;
+    let denial = &entry.denial;
     Reply::Map(vec![
         (Reply::text("count"), Reply::Integer(entry.count as i64)),
         (Reply::text("reason"), Reply::text(denial.reason.name())),

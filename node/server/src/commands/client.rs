@@ -36,7 +36,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Ok(Reply::ok())
         }
         CommandId::ClientUnblock => unblock(request),
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
@@ -86,7 +86,7 @@ fn parse_switch(
         [] => Ok(false),
         [word] if is_keyword(word, default) => Ok(false),
         [word] if is_keyword(word, alternative) => Ok(true),
-        _ => Err(Error::Plain(message)),
+        _ => Err(Error::Message(message)),
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn parse_label(value: &Bytes, name: &'static str) -> Result<Bytes, Er
     if value.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         Ok(Bytes::copy_from_slice(value))
     } else {
-        Err(Error::BadLabel(name))
+        Err(Error::InvalidLabel(name))
     }
 }
 
@@ -125,7 +125,7 @@ fn list(request: &Request<'_>) -> Result<Reply, Error> {
         [] => all,
         [option, kind] if is_keyword(option, "TYPE") => {
             let kind = parse_client_type(kind)?;
-            all.into_iter().filter(|session| session.kind() == kind).collect()
+            all.into_iter().filter(|session| session.client_type() == kind).collect()
         }
         [option, ids @ ..] if is_keyword(option, "ID") && !ids.is_empty() => {
             let ids = ids.iter().map(parse_client_id).collect::<Result<Vec<u64>, Error>>()?;
@@ -153,7 +153,7 @@ fn parse_client_id(arg: &Bytes) -> Result<u64, Error> {
     id.filter(|id| *id > 0).ok_or(Error::InvalidClientId)
 }
 
-/// Parses a client type into the name that [`Session::kind`] uses for it.
+/// Parses a client type into the name that [`Session::client_type`] uses for it.
 pub(super) fn parse_client_type(kind: &Bytes) -> Result<&'static str, Error> {
     ["normal", "master", "replica", "slave", "pubsub"]
         .into_iter()
@@ -166,7 +166,7 @@ fn describe_sessions(request: &Request<'_>, sessions: &[Arc<Session>]) -> Vec<u8
     let now_us = request.server.context.clock.mono_us();
     let mut out = Vec::new();
     for session in sessions {
-        session.describe(now_us, &mut out);
+        session.write_client_info(now_us, &mut out);
         out.push(b'\n');
     }
     out

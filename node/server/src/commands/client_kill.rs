@@ -44,9 +44,10 @@ impl Filters {
                 filters.user = Some(value.clone());
             } else if is_keyword(name, "MAXAGE") {
                 let age =
-                    parse_integer(value).ok_or(Error::Plain("maxage is not an integer or out of range"))?;
-                filters.min_age_s =
-                    (age > 0).then_some(age as u64).ok_or(Error::Plain("maxage should be greater than 0"))?;
+                    parse_integer(value).ok_or(Error::Message("maxage is not an integer or out of range"))?;
+                filters.min_age_s = (age > 0)
+                    .then_some(age as u64)
+                    .ok_or(Error::Message("maxage should be greater than 0"))?;
             } else if is_keyword(name, "SKIPME") {
                 filters.skip_me = is_keyword(value, "YES");
                 if !filters.skip_me && !is_keyword(value, "NO") {
@@ -64,7 +65,7 @@ impl Filters {
         let is_address = |wanted: &Option<Bytes>, addr: std::net::SocketAddr| {
             wanted.as_ref().is_none_or(|wanted| wanted.as_ref() == addr.to_string().as_bytes())
         };
-        self.kind.is_none_or(|kind| kind == session.kind())
+        self.kind.is_none_or(|kind| kind == session.client_type())
             && self.id.is_none_or(|id| id == session.id)
             && is_address(&self.addr, session.addr)
             && is_address(&self.local_addr, session.local_addr)

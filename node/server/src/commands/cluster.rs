@@ -34,19 +34,19 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         // Slots are never migrated key by key, so ASKING has nothing to allow.
         CommandId::Asking => Ok(Reply::ok()),
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
 /// Rejects cluster commands on the proxy listener, which presents itself as a standalone Redis.
 fn require_cluster_listener(request: &Request<'_>) -> Result<(), Error> {
-    if request.session.listener == ListenerKind::Proxy { Err(Error::NoClusterHere) } else { Ok(()) }
+    if request.session.listener == ListenerKind::Proxy { Err(Error::ClusterDisabled) } else { Ok(()) }
 }
 
 /// Returns the topology as the client's tenant sees it. For a colocated tenant, one node serves every slot.
 fn tenant_topology(request: &Request<'_>) -> Arc<Topology> {
     let topology = request.server.context.topology.load_full();
-    let colocated = request.session.home();
+    let colocated = request.session.colocated_partition();
     colocated.map_or(topology.clone(), |colocated| Arc::new(topology.seen_from(colocated)))
 }
 
@@ -164,7 +164,7 @@ pub(super) async fn run_in_slot(request: &Request<'_>) -> Result<Reply, Error> {
     let is_count = request.spec.id == CommandId::ClusterCountkeysinslot;
     let number = parse_integer(&request.args[2]).ok_or(Error::NotAnInteger)?;
     let slot = u16::try_from(number).ok().and_then(Slot::new);
-    let colocated = request.session.home();
+    let colocated = request.session.colocated_partition();
     let partitions = request.server.context.engine.partitions.count();
     let partition = |slot| colocated.unwrap_or_else(|| partitions.partition_of(slot));
     if is_count {

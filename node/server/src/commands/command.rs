@@ -24,7 +24,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::CommandGetkeys => Ok(command_getkeys_reply(&args[2..], false)),
         CommandId::CommandGetkeysandflags => Ok(command_getkeys_reply(&args[2..], true)),
         CommandId::CommandList => list(&args[2..]),
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 

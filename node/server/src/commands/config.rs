@@ -26,7 +26,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
             request.server.context.engine.memory.reset_counters(request.session.tenant());
             Ok(Reply::ok())
         }
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
@@ -39,7 +39,7 @@ fn get(request: &Request<'_>) -> Reply {
         .filter(|parameter| is_requested(parameter.name))
         .map(|parameter| (Reply::text(parameter.name), Reply::bulk((parameter.get)(request))));
     let ignored = IGNORED_PARAMETERS.iter().filter(|(name, _)| is_requested(name)).map(|(name, default)| {
-        let value = lock(&request.server.inert).get(name).unwrap_or(default).to_string();
+        let value = lock(&request.server.ignored_parameters).get(name).unwrap_or(default).to_string();
         (Reply::text(name), Reply::bulk(value))
     });
     Reply::Map(effective.chain(ignored).collect())
@@ -57,7 +57,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     for change in changes {
         match change {
             Change::MaxClients(count) => request.server.context.tunables.set_max_clients(count),
-            Change::TrackedKeys(max_keys) => request.server.context.tracking.set_most_keys(max_keys),
+            Change::TrackedKeys(max_keys) => request.server.context.tracking.set_max_keys(max_keys),
             Change::Number(field, value) => {
                 field(&request.server.context).store(value, std::sync::atomic::Ordering::Relaxed)
             }
@@ -65,7 +65,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
             Change::QueryBuffer(bytes) => request.server.context.tunables.set_query_buffer_bytes(bytes),
             Change::BusyThreshold(ms) => request.server.context.engine.executor.set_busy_ms(ms),
             Change::Notify(classes) => {
-                update_cluster_setting(request, notifications::setting(request.session.tenant()), |_| {
+                update_cluster_setting(request, notifications::setting_name(request.session.tenant()), |_| {
                     Some(classes.text()).filter(|text| !text.is_empty())
                 })
                 .await?
@@ -79,7 +79,9 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
                 })
                 .await?
             }
-            Change::Ignored(name, value) => drop(lock(&request.server.inert).insert(name, value)),
+            Change::Ignored(name, value) => {
+                drop(lock(&request.server.ignored_parameters).insert(name, value))
+            }
             // `update_tenant` has applied these.
             Change::MaxMemory(_) | Change::Policy(_) => {}
         }
@@ -94,7 +96,7 @@ fn parse_changes(request: &Request<'_>) -> Result<Vec<Change>, Error> {
     for pair in request.args[2..].chunks(2) {
         let [name, value] = pair else { return Err(Error::Syntax) };
         if let Some((name, _)) = IGNORED_PARAMETERS.iter().find(|(ignored, _)| is_keyword(name, ignored)) {
-            let number = predis_resp::parse_integer(value).ok_or(Error::BadParameter {
+            let number = predis_resp::parse_integer(value).ok_or(Error::InvalidParameter {
                 name,
                 reason: "argument couldn't be parsed into an integer".into(),
             })?;
@@ -102,7 +104,7 @@ fn parse_changes(request: &Request<'_>) -> Result<Vec<Change>, Error> {
             continue;
         }
         let parameter = find_parameter(name).ok_or_else(|| Error::UnknownParameter(quoted(name)))?;
-        let invalid = |reason: String| Error::BadParameter { name: parameter.name, reason };
+        let invalid = |reason: String| Error::InvalidParameter { name: parameter.name, reason };
         if seen.contains(&parameter.name) {
             return Err(invalid("duplicate parameter".to_owned()));
         }

@@ -8,7 +8,7 @@ use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
 use bytes::Bytes;
-use predis_access::{DEFAULT_USER, Identity, OverQuota, Reason, WrongPass};
+use predis_access::{DEFAULT_USER, DenialReason, Identity, OverQuota, WrongPass};
 use predis_resp::{CommandId, Protocol, Reply, parse_integer};
 use predis_types::Secret;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::Hello => hello(request),
         CommandId::Auth => auth(request, &args[1..]).map(|()| Reply::ok()),
         CommandId::Select => {
-            session.select(request.server.context.engine.executor.database(&args[1]).map_err(Error::Plain)?);
+            session
+                .select(request.server.context.engine.executor.database(&args[1]).map_err(Error::Message)?);
             Ok(Reply::ok())
         }
         CommandId::Quit => {
@@ -36,13 +37,13 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         CommandId::Reset => {
             let context = &request.server.context;
-            context.tracking.leave(session);
-            context.channels.leave(session);
+            context.tracking.disable(session);
+            context.channels.unsubscribe_all(session);
             let reset = session.reset(context.access.anonymous(), context.clock.mono_us());
             reset.map_err(|error| connection_quota_error(request, DEFAULT_USER, error))?;
             Ok(Reply::simple("RESET"))
         }
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
@@ -67,13 +68,13 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
     let user_name = user.map(|user| String::from_utf8_lossy(user));
     match access.authenticate(user_name.as_deref(), token) {
         Ok(identity) => log_in(request, identity, token),
-        Err(_) if user_name.is_none() && !access.required() => Err(Error::NoPassword),
+        Err(_) if user_name.is_none() && !access.is_auth_required() => Err(Error::NoPassword),
         Err(error) => {
             // If the client sent a valid token in place of the user name, keep the token out of the log.
             let user = user_name
                 .filter(|user| access.authenticate(None, user.as_bytes()).is_err())
                 .unwrap_or_default();
-            request.server.refused(request.session, Reason::Auth, request.spec.name, &user);
+            request.server.record_denial(request.session, DenialReason::Auth, request.spec.name, &user);
             Err(error.into())
         }
     }
@@ -82,7 +83,7 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
 /// Records in the ACL log that `user` was denied a connection by the tenant's quota, and returns the error. The name is
 /// passed in because the session has not taken on that user's identity.
 fn connection_quota_error(request: &Request<'_>, user: &str, error: OverQuota) -> Error {
-    request.server.refused(request.session, Reason::Quota, "connections", user);
+    request.server.record_denial(request.session, DenialReason::Quota, "connections", user);
     error.into()
 }
 
@@ -93,16 +94,16 @@ fn log_in(request: &Request<'_>, identity: Arc<Identity>, token: &Bytes) -> Resu
     let secret = (!identity.is_anonymous()).then(|| Secret::new(String::from_utf8_lossy(token)));
     if session.tenant() != identity.tenant {
         // Tracked keys and subscriptions belong to the previous tenant.
-        context.tracking.leave(session);
-        context.channels.leave(session);
+        context.tracking.disable(session);
+        context.channels.unsubscribe_all(session);
     }
     session
-        .assume(identity.clone())
+        .authenticate_as(identity.clone())
         .map_err(|error| connection_quota_error(request, &identity.user, error))?;
     session.set_token(secret);
     // The token may have been revoked after it was verified but before the session took on the identity. The sweep that
     // closes revoked connections would have missed this one, so check again.
-    context.access.still(&identity).map(|_| ()).ok_or_else(|| {
+    context.access.revalidate(&identity).map(|_| ()).ok_or_else(|| {
         session.kill();
         WrongPass.into()
     })

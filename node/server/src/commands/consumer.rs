@@ -26,7 +26,7 @@ const REMOTE_BATCH_KEYS: usize = 4096;
 
 /// Wraps a message in the error type of PREDIS.RING and PREDIS.LOOKUP.
 fn consumer_error(message: impl ToString) -> Error {
-    Error::Consumer(message.to_string())
+    Error::Ring(message.to_string())
 }
 
 /// Parses an integer argument that must be within `range`. The error message calls the argument `name`.
@@ -67,7 +67,7 @@ pub(super) async fn ring(&Request { server, session, args, .. }: &Request<'_>) -
 pub(super) async fn lookup(request: &Request<'_>) -> Result<Reply, Error> {
     let &Request { server, session, args, .. } = request;
     if session.database() != predis_types::Database::FIRST {
-        return Err(Error::Plain("PREDIS.LOOKUP reads database 0 only"));
+        return Err(Error::Message("PREDIS.LOOKUP reads database 0 only"));
     }
     let ring = session
         .ring
@@ -98,7 +98,7 @@ pub(super) async fn lookup(request: &Request<'_>) -> Result<Reply, Error> {
         .context
         .engine
         .executor
-        .look_up((session.tenant(), session.home()), &keys, (by_device, rows))
+        .look_up((session.tenant(), session.colocated_partition()), &keys, (by_device, rows))
         .await;
     let from_host = found.rows.len();
     let remote = found.elsewhere.len();
@@ -123,7 +123,8 @@ async fn fetch_remote_keys(
     keys: &Keys,
     found: &mut Found,
 ) -> Result<Option<Reply>, Error> {
-    let slot = |index: &usize| request.session.home().is_none().then(|| key_slot(keys.get(*index)));
+    let slot =
+        |index: &usize| request.session.colocated_partition().is_none().then(|| key_slot(keys.get(*index)));
     let mut indexes = std::mem::take(&mut found.elsewhere);
     indexes.sort_by_cached_key(slot);
     let mut remaining = &indexes[..];

@@ -19,7 +19,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match (request.spec.id, &request.args[2..]) {
         (CommandId::FunctionLoad, [options @ .., source]) => {
             if let Some(option) = options.iter().find(|option| !is_keyword(option, "REPLACE")) {
-                return Err(Error::Line(format!("ERR Unknown option given: {}", quoted(option))));
+                return Err(Error::Raw(format!("ERR Unknown option given: {}", quoted(option))));
             }
             let new = parse_libraries(request, &[source])?;
             update_libraries(request, &new, |name| !options.is_empty() && name == new[0].name)
@@ -34,13 +34,13 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
                     if request.session.listener == ListenerKind::Proxy
                         || request.server.context.topology.load().nodes.len() == 1 =>
                 {
-                    Err(Error::Plain("Library not found"))
+                    Err(Error::Message("Library not found"))
                 }
                 _ => Ok(Reply::ok()),
             }
         }
         (CommandId::FunctionFlush, [mode]) if !is_keyword(mode, "SYNC") && !is_keyword(mode, "ASYNC") => {
-            Err(Error::Plain("FUNCTION FLUSH only supports SYNC|ASYNC option"))
+            Err(Error::Message("FUNCTION FLUSH only supports SYNC|ASYNC option"))
         }
         (CommandId::FunctionFlush, [] | [_]) => {
             update_libraries(request, &[], |_| true).await.map(|_| Reply::ok())
@@ -53,7 +53,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         ))),
         (CommandId::FunctionList, options) => list(&libraries, options),
         (CommandId::FunctionStats, _) => Ok(stats(request, &libraries)),
-        _ => Err(Error::Line(format!(
+        _ => Err(Error::Raw(format!(
             "ERR unknown subcommand or wrong number of arguments for '{}'. Try FUNCTION HELP.",
             quoted(&request.args[1])
         ))),
@@ -67,7 +67,7 @@ fn parse_libraries<T: AsRef<[u8]>>(request: &Request<'_>, sources: &[T]) -> Resu
     if server.context.engine.memory.is_full(tenant) {
         return Err(Error::OutOfMemory);
     }
-    server.read_libraries(tenant, sources).map_err(Error::Line)
+    server.parse_libraries(tenant, sources).map_err(Error::Raw)
 }
 
 /// Removes the tenant's libraries whose names `should_remove` accepts and adds `new`, in one change to the cluster
@@ -86,10 +86,10 @@ async fn update_libraries(
             |old: &Library| may_repeat && new.iter().any(|new| new.script.sha == old.script.sha);
         let action = request
             .server
-            .change_libraries((tenant, state), new, |old| should_remove(&old.name) || is_repeated(old));
+            .plan_library_change((tenant, state), new, |old| should_remove(&old.name) || is_repeated(old));
         // In Redis, the errors of FUNCTION RESTORE do not put the library's name in quotes.
         action.map_err(|message| {
-            Error::Line(if request.spec.id == CommandId::FunctionLoad {
+            Error::Raw(if request.spec.id == CommandId::FunctionLoad {
                 message
             } else {
                 message.replace('\'', "")
@@ -103,12 +103,12 @@ async fn update_libraries(
 async fn restore(request: &Request<'_>, payload: &[u8], policy: Option<&Bytes>) -> Result<Reply, Error> {
     let policy_is = |word| policy.is_some_and(|policy| is_keyword(policy, word));
     if policy.is_some() && !["FLUSH", "APPEND", "REPLACE"].into_iter().any(policy_is) {
-        return Err(Error::Plain(
+        return Err(Error::Message(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
         ));
     }
     let sources = predis_rdb::undump_functions(payload)
-        .map_err(|_| Error::Plain("DUMP payload version or checksum are wrong"))?;
+        .map_err(|_| Error::Message("DUMP payload version or checksum are wrong"))?;
     let new = parse_libraries(request, &sources)?;
     update_libraries(request, &new, |name| {
         policy_is("FLUSH") || policy_is("REPLACE") && new.iter().any(|new| new.name == name)
@@ -126,9 +126,9 @@ fn list(libraries: &[Arc<Library>], options: &[Bytes]) -> Result<Reply, Error> {
         if is_keyword(option, "WITHCODE") && !with_code {
             with_code = true;
         } else if is_keyword(option, "LIBRARYNAME") && pattern.is_none() {
-            pattern = Some(options.next().ok_or(Error::Plain("library name argument was not given"))?);
+            pattern = Some(options.next().ok_or(Error::Message("library name argument was not given"))?);
         } else {
-            return Err(Error::Line(format!("ERR Unknown argument {}", quoted(option))));
+            return Err(Error::Raw(format!("ERR Unknown argument {}", quoted(option))));
         }
     }
     let describe_function = |Function { name, description, flags }| {

@@ -24,7 +24,7 @@ pub(super) fn slowlog(&Request { server, session, spec, args }: &Request<'_>) ->
         (_, []) => 10,
         (_, [count]) => parse_integer(count)
             .filter(|count| *count >= -1)
-            .ok_or(Error::Plain("count should be greater than or equal to -1"))?,
+            .ok_or(Error::Message("count should be greater than or equal to -1"))?,
         _ => return Err(Error::Syntax),
     };
     // A count of -1 does not convert to `usize`, and means all entries.
@@ -65,7 +65,7 @@ pub(super) fn latency(request: &Request<'_>) -> Result<Reply, Error> {
         }
         CommandId::LatencyReset => Reply::Integer(0),
         CommandId::LatencyDoctor => {
-            let is_disabled = request.server.context.tunables.slow.spike_ms.load(Relaxed) == 0;
+            let is_disabled = request.server.context.tunables.slow.latency_threshold_ms.load(Relaxed) == 0;
             let count = slow.spikes.len();
             verbatim(if is_disabled && count == 0 {
                 "Latency monitoring is disabled. Enable it with CONFIG SET latency-monitor-threshold \
@@ -142,5 +142,5 @@ pub(super) fn memory_stats(request: &Request<'_>) -> Reply {
 
 /// Parses the W3C `traceparent` argument of PREDIS.TRACE. The connection stores the result for its next command.
 pub(crate) fn trace_parent(args: &[Bytes]) -> Result<TraceParent, Error> {
-    std::str::from_utf8(&args[1]).unwrap_or_default().parse().map_err(Error::Plain)
+    std::str::from_utf8(&args[1]).unwrap_or_default().parse().map_err(Error::Message)
 }

@@ -19,7 +19,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::Flushall | CommandId::Flushdb => flush(request).await,
         CommandId::Keys => keys(request).await,
         CommandId::Randomkey => random_key(request).await,
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
@@ -53,7 +53,7 @@ async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
         let flushed = request.execute_on_partition(partition, command).await;
         // A flush with an unknown outcome may have taken effect, so a later WAIT must cover it too.
         if matches!(flushed, Ok(Some(_)) | Err(Error::Unacknowledged)) {
-            request.session.note_writes(std::iter::once(partition));
+            request.session.record_writes(std::iter::once(partition));
         }
         flushed?;
         tokio::task::yield_now().await;

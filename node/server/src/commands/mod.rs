@@ -27,11 +27,7 @@ mod tracking;
 mod users;
 mod wait;
 
-use super::{
-    Server,
-    error::{Error, refusal},
-    session::Session,
-};
+use super::{Server, error::Error, session::Session};
 use bytes::Bytes;
 use predis_engine::{KeyspaceCommand, KeyspaceReply, Rejection};
 use predis_resp::{CommandId, CommandSpec, Reply, find, help_reply};
@@ -56,7 +52,7 @@ impl Request<'_> {
     fn primary_partitions(&self) -> Vec<PartitionId> {
         let this_node = Some(self.server.context.node());
         let topology = self.server.context.topology.load();
-        let colocated = self.session.home();
+        let colocated = self.session.colocated_partition();
         let is_primary =
             |id: &PartitionId| topology.owner(*id).is_some_and(|owner| owner.primary == this_node);
         let may_have_keys = |id: &PartitionId| colocated.is_none_or(|colocated| colocated == *id);
@@ -69,12 +65,12 @@ impl Request<'_> {
         if self.has_cluster_scope() {
             return Ok(());
         }
-        Err(Error::OtherTenants { user: self.session.user(), command: self.spec.name })
+        Err(Error::NeedsClusterScope { user: self.session.user(), command: self.spec.name })
     }
 
     /// Returns true if the user belongs to the default tenant, whose users administer the whole cluster.
     fn has_cluster_scope(&self) -> bool {
-        self.session.identity().as_ref().is_some_and(|identity| identity.is_of_cluster())
+        self.session.identity().as_ref().is_some_and(|identity| identity.has_cluster_scope())
     }
 
     /// Converts the rejection of a command on a whole partition into the client's error. The command has no key, so a
@@ -82,7 +78,7 @@ impl Request<'_> {
     fn partition_error(&self, rejection: Rejection, partition: PartitionId) -> Error {
         let topology = self.server.context.topology.load();
         let slot = Slot::new(topology.partitions.slots_of(partition).start);
-        slot.map_or(Error::NotServed, |slot| refusal(rejection, slot, partition, &topology))
+        slot.map_or(Error::NotServed, |slot| Error::from_rejection(rejection, slot, partition, &topology))
     }
 
     /// Executes a keyspace command on one partition. Returns `None` if the partition has moved to another node.
@@ -156,14 +152,14 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | PubsubShardnumsub => pubsub::run(request).await,
         Wait => wait::run(request).await,
         _ if request.spec.short_name() == "help" => help(request.spec),
-        _ => Err(Error::NotHere(request.spec.name)),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
 /// Executes the HELP subcommand `spec` by listing the subcommands of its container command.
 fn help(spec: &CommandSpec) -> Result<Reply, Error> {
     let container = spec.name.split('|').next().and_then(|name| find(name.as_bytes()));
-    container.map(help_reply).ok_or(Error::NotHere(spec.name))
+    container.map(help_reply).ok_or(Error::Unsupported(spec.name))
 }
 
 /// Builds a reply of human-readable text: a verbatim string in RESP3, a bulk string in RESP2.

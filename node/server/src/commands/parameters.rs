@@ -6,9 +6,9 @@
 
 use super::Request;
 use crate::context::NodeContext;
-use crate::notifications::Classes;
+use crate::notifications::EventClasses;
 use crate::session::ListenerKind;
-use crate::tunables::LEAST_QUERY_BUFFER_BYTES;
+use crate::tunables::MIN_QUERY_BUFFER_BYTES;
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;
 use predis_router::Endpoint;
@@ -36,7 +36,7 @@ pub(super) enum Change {
     /// How long a script may run, in milliseconds, before this node replies BUSY to the commands that wait for it.
     BusyThreshold(u64),
     /// The classes of keyspace notifications that the client's tenant receives. Cluster-wide.
-    Notify(Classes),
+    Notify(EventClasses),
     /// The interval between automatic snapshots in seconds, or `None` for no periodic snapshots. Cluster-wide.
     Save(Option<u64>),
     /// The name and new value of one of [`IGNORED_PARAMETERS`].
@@ -128,8 +128,10 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "latency-monitor-threshold",
-        get: |request| request.server.context.tunables.slow.spike_ms.load(Relaxed).to_string(),
-        parse: Some(|value| parse_number(value, 0..=1 << 40, |context| &context.tunables.slow.spike_ms)),
+        get: |request| request.server.context.tunables.slow.latency_threshold_ms.load(Relaxed).to_string(),
+        parse: Some(|value| {
+            parse_number(value, 0..=1 << 40, |context| &context.tunables.slow.latency_threshold_ms)
+        }),
     },
     busy_threshold("lua-time-limit"),
     Parameter {
@@ -151,14 +153,14 @@ pub(super) static PARAMETERS: &[Parameter] = &[
                 .server
                 .context
                 .channels
-                .notified
+                .notification_classes
                 .load()
                 .get(&request.session.tenant())
-                .map(Classes::text)
+                .map(EventClasses::text)
                 .unwrap_or_default()
         },
         parse: Some(|value| {
-            Classes::parse(value)
+            EventClasses::parse(value)
                 .map(Change::Notify)
                 .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into())
         }),
@@ -178,13 +180,17 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     Parameter::read_only("slaveof", |_| String::new()),
     Parameter {
         name: "slowlog-log-slower-than",
-        get: |request| request.server.context.tunables.slow.log_us.load(Relaxed).to_string(),
-        parse: Some(|value| parse_number(value, -1..=i64::MAX, |context| &context.tunables.slow.log_us)),
+        get: |request| request.server.context.tunables.slow.slowlog_threshold_us.load(Relaxed).to_string(),
+        parse: Some(|value| {
+            parse_number(value, -1..=i64::MAX, |context| &context.tunables.slow.slowlog_threshold_us)
+        }),
     },
     Parameter {
         name: "slowlog-max-len",
-        get: |request| request.server.context.tunables.slow.log_len.load(Relaxed).to_string(),
-        parse: Some(|value| parse_number(value, 0..=10_000, |context| &context.tunables.slow.log_len)),
+        get: |request| request.server.context.tunables.slow.slowlog_max_len.load(Relaxed).to_string(),
+        parse: Some(|value| {
+            parse_number(value, 0..=10_000, |context| &context.tunables.slow.slowlog_max_len)
+        }),
     },
     Parameter {
         name: "stream-node-max-entries",
@@ -204,7 +210,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "tracking-table-max-keys",
-        get: |request| request.server.context.tracking.most_keys().to_string(),
+        get: |request| request.server.context.tracking.max_keys().to_string(),
         parse: Some(|value| {
             value.parse().map(Change::TrackedKeys).map_err(|_| "argument must be a number of keys".into())
         }),
@@ -233,7 +239,7 @@ pub(super) fn tenant_settings(request: &Request<'_>) -> Option<TenantSettings> {
 /// Returns the memory limit of the client's tenant on this node, in bytes: its own limit, or else the node's.
 pub(super) fn max_memory(request: &Request<'_>) -> Option<u64> {
     let tenant_limit = tenant_settings(request).and_then(|settings| settings.memory_bytes);
-    tenant_limit.or_else(|| request.server.context.engine.memory.bytes())
+    tenant_limit.or_else(|| request.server.context.engine.memory.limit_bytes())
 }
 
 /// Returns the name of the tenant's eviction policy, using Redis's name if Redis has the same policy.
@@ -286,9 +292,9 @@ fn parse_timeout(value: &str) -> Result<Change, String> {
 
 fn parse_query_buffer(value: &str) -> Result<Change, String> {
     let bytes = parse_memory_size(value).ok_or("argument must be a memory value")?;
-    let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes >= LEAST_QUERY_BUFFER_BYTES);
+    let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes >= MIN_QUERY_BUFFER_BYTES);
     let message =
-        || format!("argument must be between {LEAST_QUERY_BUFFER_BYTES} and {} inclusive", usize::MAX);
+        || format!("argument must be between {MIN_QUERY_BUFFER_BYTES} and {} inclusive", usize::MAX);
     bytes.map(Change::QueryBuffer).ok_or_else(message)
 }
 

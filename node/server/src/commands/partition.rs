@@ -26,7 +26,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
             }
             Err(error) => return Ok(error),
         },
-        _ => return Err(Error::NotHere(request.spec.name)),
+        _ => return Err(Error::Unsupported(request.spec.name)),
     };
     let executor = &request.server.context.engine.executor;
     let result = executor.execute_on_keyspace(request.session.caller(), partition, command).await;

@@ -28,7 +28,7 @@ impl Request<'_> {
             // that this node has not applied yet.
             context.access.update(&current);
             let identity =
-                self.session.identity().as_ref().and_then(|identity| context.access.still(identity));
+                self.session.identity().as_ref().and_then(|identity| context.access.revalidate(identity));
             let identity =
                 identity.filter(|identity| identity.role >= self.spec.role).ok_or(Error::NotAuthenticated)?;
             let command = MetaCommand { at_ms: context.clock.wall_ms(), actor: identity.actor(), action };
@@ -36,11 +36,11 @@ impl Request<'_> {
             // reaches the Raft log.
             let mut next_state = ClusterState::clone(&current.state);
             next_state.apply(current.index + 1, &command).map_err(|rejected| self.failure(&rejected))?;
-            lockout::check(&current.state, &next_state, command.at_ms, context.access.insists())
+            lockout::check(&current.state, &next_state, command.at_ms, context.access.forces_auth())
                 .map_err(|reason| self.failure(&reason))?;
             match context.meta.propose(&command, context.propose_limit).await {
                 Ok(committed) => {
-                    self.server.until_obeyed(committed.index).await;
+                    self.server.wait_until_applied_by_all(committed.index).await;
                     return Ok(true);
                 }
                 // A concurrent change was committed first. Rebuild the action on top of that change instead of
@@ -54,6 +54,6 @@ impl Request<'_> {
 
     /// Builds the error `ERR <COMMAND> failed - <reason>` for this request.
     pub(super) fn failure(&self, reason: &dyn std::fmt::Display) -> Error {
-        Error::Line(format!("ERR {} failed - {reason}", self.spec.name.replace('|', " ").to_uppercase()))
+        Error::Raw(format!("ERR {} failed - {reason}", self.spec.name.replace('|', " ").to_uppercase()))
     }
 }

@@ -4,8 +4,8 @@
 //! proxy listener they cover all nodes.
 
 use super::Request;
-use crate::cluster_bus::note;
-use crate::{bus_handler::sum, channels::Source, error::Error, session::ListenerKind};
+use crate::cluster_bus::bus_message;
+use crate::{bus_handler::sum_counts, channels::SubscriptionKind, error::Error, session::ListenerKind};
 use bytes::Bytes;
 use predis_proto::replica::{Note, Topic};
 use predis_resp::{CommandId, Reply};
@@ -23,16 +23,16 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
     };
     let message = Note {
         is_sharded: matches!(spec.id, Spublish | PubsubShardchannels | PubsubShardnumsub),
-        ..note(session.tenant(), topic, args)
+        ..bus_message(session.tenant(), topic, args)
     };
-    let mut replies = vec![server.hear(&message).await];
-    let bus = &server.context.channels.relay;
+    let mut replies = vec![server.handle_bus_message(&message).await];
+    let bus = &server.context.channels.bus;
     match (session.listener, topic) {
-        (ListenerKind::Proxy, _) => replies.extend(bus.ask(&message).await),
+        (ListenerKind::Proxy, _) => replies.extend(bus.query(&message).await),
         // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
         // be dropped.
-        (_, Topic::Publish) if bus.is_behind() => drop(bus.ask(&message).await),
-        (_, Topic::Publish) => bus.tell(&message),
+        (_, Topic::Publish) if bus.is_congested() => drop(bus.query(&message).await),
+        (_, Topic::Publish) => bus.broadcast(&message),
         _ => {}
     }
     let names: BTreeSet<Bytes> = replies.iter().flat_map(|reply| &reply.texts).cloned().collect();
@@ -42,21 +42,21 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
         Topic::Subscribers => Reply::Array(
             args.iter()
                 .enumerate()
-                .flat_map(|(index, name)| [Reply::Bulk(name.clone()), sum(&replies, index).into()])
+                .flat_map(|(index, name)| [Reply::Bulk(name.clone()), sum_counts(&replies, index).into()])
                 .collect(),
         ),
-        _ => sum(&replies, 0).into(),
+        _ => sum_counts(&replies, 0).into(),
     })
 }
 
 /// If `id` is a subscribe or unsubscribe command, returns the kind of subscription and whether the command subscribes
 /// (true) or unsubscribes (false).
-pub(crate) fn subscription(id: CommandId) -> Option<(Source, bool)> {
+pub(crate) fn subscription(id: CommandId) -> Option<(SubscriptionKind, bool)> {
     use CommandId::*;
     let source = match id {
-        Subscribe | Unsubscribe => Source::Channel,
-        Psubscribe | Punsubscribe => Source::Pattern,
-        Ssubscribe | Sunsubscribe => Source::Sharded,
+        Subscribe | Unsubscribe => SubscriptionKind::Channel,
+        Psubscribe | Punsubscribe => SubscriptionKind::Pattern,
+        Ssubscribe | Sunsubscribe => SubscriptionKind::Sharded,
         _ => return None,
     };
     Some((source, matches!(id, Subscribe | Psubscribe | Ssubscribe)))

@@ -1,8 +1,8 @@
 //! SCRIPT LOAD, EXISTS, FLUSH and KILL, and FUNCTION KILL. Each applies to all nodes, by way of the cluster bus.
 
 use super::{Request, is_keyword};
-use crate::cluster_bus::note;
-use crate::{bus_handler::sum, error::Error};
+use crate::cluster_bus::bus_message;
+use crate::{bus_handler::sum_counts, error::Error};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
 
@@ -12,8 +12,8 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
     let args = &args[2..];
     match spec.id {
         CommandId::ScriptLoad => {
-            let script = server.load_script(tenant, &args[0]).map_err(Error::Line)?;
-            server.context.channels.relay.tell(&note(tenant, Topic::LoadScript, args));
+            let script = server.load_script(tenant, &args[0]).map_err(Error::Raw)?;
+            server.context.channels.bus.broadcast(&bus_message(tenant, Topic::LoadScript, args));
             Ok(Reply::bulk(script.sha.clone()))
         }
         CommandId::ScriptExists => {
@@ -27,10 +27,10 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
             if args.len() > 1
                 || args.iter().any(|mode| !is_keyword(mode, "SYNC") && !is_keyword(mode, "ASYNC")) =>
         {
-            Err(Error::Plain("SCRIPT FLUSH only support SYNC|ASYNC option"))
+            Err(Error::Message("SCRIPT FLUSH only support SYNC|ASYNC option"))
         }
         CommandId::ScriptFlush => {
-            server.ask_all(&note(tenant, Topic::FlushScripts, &[])).await;
+            server.query_all_nodes(&bus_message(tenant, Topic::FlushScripts, &[])).await;
             Ok(Reply::ok())
         }
         // SCRIPT KILL stops only scripts, and FUNCTION KILL only functions. Neither stops one that has written.
@@ -40,10 +40,11 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
             } else {
                 ("script", "FUNCTION")
             };
-            let replies = server.ask_all(&note(tenant, Topic::KillScripts, &[kind.into()])).await;
-            let killed = sum(&replies, 0);
-            let unkillable = sum(&replies, 1);
-            let of_other_kind = sum(&replies, 2);
+            let replies =
+                server.query_all_nodes(&bus_message(tenant, Topic::KillScripts, &[kind.into()])).await;
+            let killed = sum_counts(&replies, 0);
+            let unkillable = sum_counts(&replies, 1);
+            let of_other_kind = sum_counts(&replies, 2);
             Ok(match (killed, unkillable) {
                 (0, 0) if of_other_kind > 0 => Reply::error(format!(
                     "BUSY Redis is busy running a script. You can only call {other_command} KILL."

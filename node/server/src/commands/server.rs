@@ -2,9 +2,9 @@
 //! Predis does not support.
 
 use super::{Request, is_keyword, verbatim};
-use crate::cluster_bus::note;
+use crate::cluster_bus::bus_message;
 use crate::snapshots;
-use crate::{ListenerKind, bus_handler::sum, error::Error};
+use crate::{ListenerKind, bus_handler::sum_counts, error::Error};
 use predis_engine::time_reply;
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply, parse_double};
@@ -39,24 +39,24 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         (CommandId::ModuleList, _) => Ok(Reply::Array(Vec::new())),
         (CommandId::Shutdown, _) => {
-            Err(Error::Plain("SHUTDOWN is not allowed: send SIGTERM to the process to stop a node"))
+            Err(Error::Message("SHUTDOWN is not allowed: send SIGTERM to the process to stop a node"))
         }
         (CommandId::ConfigRewrite, _) => {
-            Err(Error::Plain("CONFIG REWRITE is not allowed: edit the node's configuration file instead"))
+            Err(Error::Message("CONFIG REWRITE is not allowed: edit the node's configuration file instead"))
         }
         (CommandId::Debug, [subcommand, seconds]) if is_keyword(subcommand, "SLEEP") => {
             let duration =
                 parse_double(seconds).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-            tokio::time::sleep(duration.ok_or(Error::Plain("value is not a valid float"))?).await;
+            tokio::time::sleep(duration.ok_or(Error::Message("value is not a valid float"))?).await;
             Ok(Reply::ok())
         }
-        (CommandId::Debug, _) => Err(Error::Plain(
+        (CommandId::Debug, _) => Err(Error::Message(
             "DEBUG command not allowed. Only DEBUG SLEEP is supported, and it blocks only the calling connection.",
         )),
         // SWAPDB of a colocated tenant is executed by its partition and does not get here.
-        (CommandId::Swapdb, _) => Err(Error::Plain("SWAPDB is not allowed in cluster mode")),
+        (CommandId::Swapdb, _) => Err(Error::Message("SWAPDB is not allowed in cluster mode")),
         (CommandId::Waitaof, _) => {
-            Err(Error::Plain("WAITAOF cannot be used when numlocal is set but appendonly is disabled."))
+            Err(Error::Message("WAITAOF cannot be used when numlocal is set but appendonly is disabled."))
         }
         _ => Err(Error::Syntax),
     }
@@ -69,10 +69,10 @@ async fn save(request: &Request<'_>) -> Result<Reply, Error> {
     request.require_cluster_scope()?;
     snapshots::ensure_allowed(&context.meta.published().state).map_err(|reason| request.failure(&reason))?;
     let ask_others = async |topic| {
-        let replies = context.channels.relay.ask(&note(request.session.tenant(), topic, &[])).await;
+        let replies = context.channels.bus.query(&bus_message(request.session.tenant(), topic, &[])).await;
         request
             .server
-            .are_of_all_others(&replies)
+            .all_peers_replied(&replies)
             .then_some(replies)
             .ok_or_else(|| request.failure(&"another node did not reply, or runs an older version"))
     };
@@ -85,11 +85,11 @@ async fn save(request: &Request<'_>) -> Result<Reply, Error> {
     }
     request.server.snapshots.take().await.map_err(|error| request.failure(&error))?;
     let mut others = others?;
-    while sum(&others, SAVE_IN_PROGRESS) > 0 {
+    while sum_counts(&others, SAVE_IN_PROGRESS) > 0 {
         tokio::time::sleep(SAVE_POLL_INTERVAL).await;
         others = ask_others(Topic::Saving).await?;
     }
-    if sum(&others, SAVE_FAILED) == 0 {
+    if sum_counts(&others, SAVE_FAILED) == 0 {
         Ok(Reply::ok())
     } else {
         Err(request.failure(&"another node could not save its keys: see that node's log"))

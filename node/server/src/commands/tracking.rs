@@ -6,7 +6,7 @@
 use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
-use crate::tracking::Mode;
+use crate::tracking::TrackingMode;
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 
@@ -19,8 +19,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::ClientTracking => set_tracking(request).await,
         CommandId::ClientCaching => set_caching(request, &request.args[2]),
         CommandId::ClientTrackinginfo => Ok(tracking_info(request)),
-        CommandId::ClientGetredir => Ok(request.session.redirect().into()),
-        _ => Err(Error::NotHere(request.spec.name)),
+        CommandId::ClientGetredir => Ok(request.session.tracking_redirect().into()),
+        _ => Err(Error::Unsupported(request.spec.name)),
     }
 }
 
@@ -31,7 +31,7 @@ async fn set_tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let on = super::client::parse_on_off(&request.args[2])?;
     let mode = parse_mode(&request.args[3..])?;
     if !on {
-        tracking.leave(session);
+        tracking.disable(session);
         return Ok(Reply::ok());
     }
     let current = session.tracking().as_deref().cloned();
@@ -43,22 +43,22 @@ async fn set_tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let target =
         mode.redirect.and_then(|_| request.server.clients.all().into_iter().find(is_redirect_target));
     if target.is_some() != mode.redirect.is_some() {
-        return Err(Error::Plain("The client ID you want redirect to does not exist"));
+        return Err(Error::Message("The client ID you want redirect to does not exist"));
     }
     // A client of the proxy expects broadcasts for the keys of every node.
     let needs_remote_invalidations = session.listener == ListenerKind::Proxy && mode.broadcast.is_some();
-    tracking.enter(session, mode, target);
+    tracking.enable(session, mode, target);
     if needs_remote_invalidations {
-        request.server.ask_for_broadcasts(session.tenant()).await;
+        request.server.register_broadcast_prefixes(session.tenant()).await;
     }
     Ok(Reply::ok())
 }
 
 /// Parses the options of CLIENT TRACKING that follow ON or OFF.
-fn parse_mode(args: &[Bytes]) -> Result<Mode, Error> {
+fn parse_mode(args: &[Bytes]) -> Result<TrackingMode, Error> {
     let mut prefixes = Vec::new();
     let mut broadcast = false;
-    let mut mode = Mode::default();
+    let mut mode = TrackingMode::default();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         if is_keyword(arg, "PREFIX") {
@@ -84,13 +84,13 @@ fn parse_mode(args: &[Bytes]) -> Result<Mode, Error> {
         }
     }
     if !prefixes.is_empty() && !broadcast {
-        return Err(Error::Plain("PREFIX option requires BCAST mode to be enabled"));
+        return Err(Error::Message("PREFIX option requires BCAST mode to be enabled"));
     }
     if broadcast && (mode.opt_in || mode.opt_out) {
-        return Err(Error::Plain("OPTIN and OPTOUT are not compatible with BCAST"));
+        return Err(Error::Message("OPTIN and OPTOUT are not compatible with BCAST"));
     }
     if mode.opt_in && mode.opt_out {
-        return Err(Error::Plain("You can't specify both OPTIN mode and OPTOUT mode"));
+        return Err(Error::Message("You can't specify both OPTIN mode and OPTOUT mode"));
     }
     if broadcast {
         // Without a PREFIX option, use the empty prefix, which matches every key.
@@ -103,7 +103,7 @@ fn parse_mode(args: &[Bytes]) -> Result<Mode, Error> {
 fn overlap_error(prefix: &[u8], other_kind: &str, other: &[u8]) -> Error {
     let prefix = quoted(prefix);
     let other = quoted(other);
-    Error::Line(format!(
+    Error::Raw(format!(
         "ERR Prefix '{prefix}' overlaps with {other_kind} prefix '{other}'. Prefixes for a single client must not overlap."
     ))
 }
@@ -128,26 +128,26 @@ fn add_prefix(
 
 /// Combines the `current` mode of a client that is already tracking with a newly `requested` one. Prefixes accumulate,
 /// and the other options are replaced.
-fn merge_modes(current: Mode, requested: Mode) -> Result<Mode, Error> {
+fn merge_modes(current: TrackingMode, requested: TrackingMode) -> Result<TrackingMode, Error> {
     if current.broadcast.is_some() != requested.broadcast.is_some() {
-        return Err(Error::Plain(
+        return Err(Error::Message(
             "You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it \
              with a different mode.",
         ));
     }
     if (current.opt_in && requested.opt_out) || (current.opt_out && requested.opt_in) {
-        return Err(Error::Plain(
+        return Err(Error::Message(
             "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it \
              with a different mode.",
         ));
     }
     let (Some(mut prefixes), Some(added)) = (current.broadcast, requested.broadcast) else {
-        return Ok(Mode { broadcast: None, ..requested });
+        return Ok(TrackingMode { broadcast: None, ..requested });
     };
     for prefix in added.iter().filter(|prefix| !prefixes.contains(prefix)).cloned().collect::<Vec<_>>() {
         add_prefix(&mut prefixes, &prefix, |existing| overlap_error(&prefix, "an existing", existing))?;
     }
-    Ok(Mode { broadcast: Some(prefixes), ..requested })
+    Ok(TrackingMode { broadcast: Some(prefixes), ..requested })
 }
 
 /// Executes `CLIENT CACHING YES|NO`, which applies only to the next command.
@@ -157,17 +157,17 @@ fn set_caching(request: &Request<'_>, word: &Bytes) -> Result<Reply, Error> {
         return Err(Error::Syntax);
     }
     match request.session.tracking().as_deref() {
-        Some(Mode { opt_in: true, .. }) if !yes => {
-            Err(Error::Plain("CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."))
+        Some(TrackingMode { opt_in: true, .. }) if !yes => {
+            Err(Error::Message("CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."))
         }
-        Some(Mode { opt_out: true, .. }) if yes => {
-            Err(Error::Plain("CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."))
+        Some(TrackingMode { opt_out: true, .. }) if yes => {
+            Err(Error::Message("CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."))
         }
-        Some(Mode { opt_in: true, .. } | Mode { opt_out: true, .. }) => {
-            request.session.set_caching_next();
+        Some(TrackingMode { opt_in: true, .. } | TrackingMode { opt_out: true, .. }) => {
+            request.session.set_caching_override();
             Ok(Reply::ok())
         }
-        _ => Err(Error::Plain(
+        _ => Err(Error::Message(
             "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
         )),
     }
@@ -187,10 +187,10 @@ fn tracking_info(request: &Request<'_>) -> Reply {
                     ("bcast", mode.broadcast.is_some()),
                     ("optin", mode.opt_in),
                     ("optout", mode.opt_out),
-                    ("caching-yes", mode.opt_in && request.session.is_caching_next()),
-                    ("caching-no", mode.opt_out && request.session.is_caching_next()),
+                    ("caching-yes", mode.opt_in && request.session.has_caching_override()),
+                    ("caching-no", mode.opt_out && request.session.has_caching_override()),
                     ("noloop", mode.no_loop),
-                    ("broken_redirect", request.server.context.tracking.is_broken(request.session)),
+                    ("broken_redirect", request.server.context.tracking.has_broken_redirect(request.session)),
                 ]
                 .iter()
                 .filter(|(_, set)| *set)
@@ -201,7 +201,7 @@ fn tracking_info(request: &Request<'_>) -> Reply {
     }
     Reply::Map(vec![
         (Reply::text("flags"), Reply::Set(flags.into_iter().map(Reply::text).collect())),
-        (Reply::text("redirect"), request.session.redirect().into()),
+        (Reply::text("redirect"), request.session.tracking_redirect().into()),
         (Reply::text("prefixes"), Reply::Array(prefixes.into_iter().map(Reply::Bulk).collect())),
     ])
 }

@@ -47,14 +47,14 @@ impl DesiredUser {
             b"-@admin" => self.role = self.role.min(Some(UserRole::ReadWrite)),
             b"-@write" => self.role = self.role.min(Some(UserRole::ReadOnly)),
             [b'>', token @ ..] if token.len() < MIN_TOKEN_BYTES => {
-                return Err(Error::Plain(
+                return Err(Error::Message(
                     "Error in ACL SETUSER modifier '>': a password must be at least 16 bytes long",
                 ));
             }
             [b'>' | b'#', ..] => drop(self.hashes.insert(hash())),
             [b'<' | b'!', ..] => drop(self.hashes.remove(&hash())),
             _ => {
-                return Err(Error::Line(format!(
+                return Err(Error::Raw(format!(
                     "ERR Error in ACL SETUSER modifier '{}': unsupported rule. A user can access all \
                      keys and channels of their tenant; grant commands with +@read, +@read +@write or +@all",
                     quoted(rule)
@@ -73,7 +73,7 @@ fn find_user<'a>(
     name: &Bytes,
 ) -> Result<Option<&'a User>, Error> {
     if name == DEFAULT_USER {
-        return Err(Error::Plain(
+        return Err(Error::Message(
             "The 'default' user cannot be removed or changed. To disable it, set the cluster setting \
              require-auth to yes",
         ));
@@ -133,7 +133,7 @@ pub(super) async fn set(request: &Request<'_>) -> Result<Reply, Error> {
         }
     });
     request.args[3..].iter().try_for_each(|rule| desired.apply_rule(rule))?;
-    let role = desired.role.ok_or(Error::Plain("ACL SETUSER: a user needs at least +@read"))?;
+    let role = desired.role.ok_or(Error::Message("ACL SETUSER: a user needs at least +@read"))?;
     let create_user = || {
         Some(Action::CreateUser {
             user: NewUser { name: quoted(name), tenant: request.session.tenant(), role, tokens: Vec::new() },

@@ -3,7 +3,7 @@
 
 use super::Request;
 use crate::{error::Error, session::ListenerKind};
-use predis_engine::{Engine, Holders};
+use predis_engine::{AckCount, Engine};
 use predis_resp::{Reply, parse_integer};
 use predis_types::{Epoch, PartitionId, Sequence};
 use std::{pin::pin, time::Duration};
@@ -16,14 +16,14 @@ use std::{pin::pin, time::Duration};
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     if request.session.listener == ListenerKind::Proxy {
         // The proxy may have forwarded the writes to other nodes, whose replicas this node cannot observe.
-        return Err(Error::NotHere(request.spec.name));
+        return Err(Error::Unsupported(request.spec.name));
     }
     let integer_arg = |index: usize| parse_integer(&request.args[index]);
     let wanted = integer_arg(1).ok_or(Error::NotAnInteger)?;
     let timeout_ms = integer_arg(2).ok_or(Error::TimeoutNotAnInteger)?;
     let timeout_ms = u64::try_from(timeout_ms).map_err(|_| Error::TimeoutNegative)?;
     let engine = &request.server.context.engine;
-    let mut written = request.session.take_written();
+    let mut written = request.session.take_pending_writes();
     let mut timeout = pin!(async {
         match timeout_ms {
             0 => std::future::pending::<()>().await,
@@ -32,10 +32,10 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     });
     let mut must_reply = false;
     loop {
-        let mut next_ack = pin!(engine.replication.heard());
+        let mut next_ack = pin!(engine.replication.next_reply());
         // Register for the notification before counting, so that no acknowledgement is missed in between.
         next_ack.as_mut().enable();
-        let acks: Vec<Option<Holders>> =
+        let acks: Vec<Option<AckCount>> =
             written.iter_mut().map(|(id, position)| acknowledged_by(engine, *id, position)).collect();
         let count = acks.iter().map(|holders| holders.map_or(0, |holders| holders.count)).min();
         // If there are no writes to wait for, every replica counts.
@@ -43,17 +43,18 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         if must_reply || count >= wanted || written.is_empty() || acks.contains(&None) {
             // Remember the writes that some replica still lacks, for the next WAIT.
             for ((id, position), holders) in written.iter().zip(&acks) {
-                if let (Some(position), Some(Holders { are_all: false, .. })) = (position, holders) {
-                    request.session.note_lacking(*id, *position);
+                if let (Some(position), Some(AckCount { all_acknowledged: false, .. })) = (position, holders)
+                {
+                    request.session.record_unreplicated(*id, *position);
                 }
             }
             return Ok(Reply::Integer(count));
         }
         // Send pending changes now instead of waiting for more to accumulate.
-        engine.replication.hurry();
+        engine.replication.request_flush();
         tokio::select! {
             () = &mut timeout => must_reply = true,
-            () = request.session.stops() => must_reply = true,
+            () = request.session.wait_for_stop() => must_reply = true,
             () = next_ack => {}
         }
     }
@@ -67,10 +68,10 @@ fn acknowledged_by(
     engine: &Engine,
     id: PartitionId,
     position: &mut Option<(Epoch, Sequence)>,
-) -> Option<Holders> {
-    let known = position.and_then(|(epoch, sequence)| engine.replication.holders(id, epoch, sequence));
+) -> Option<AckCount> {
+    let known = position.and_then(|(epoch, sequence)| engine.replication.ack_count(id, epoch, sequence));
     known.or_else(|| {
         *position = engine.replication.last_change(id);
-        position.and_then(|(epoch, sequence)| engine.replication.holders(id, epoch, sequence))
+        position.and_then(|(epoch, sequence)| engine.replication.ack_count(id, epoch, sequence))
     })
 }

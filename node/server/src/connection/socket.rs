@@ -1,6 +1,6 @@
-//! A client's stream, and what was read of it before its turn.
+//! A client's socket, together with the input that was read ahead while the connection was writing or blocked.
 //!
-//! That is kept in pieces: one buffer that grows would be copied again and again, and take its size twice meanwhile.
+//! That input is kept in a queue of chunks. One growing buffer would be copied repeatedly, and need twice its size meanwhile.
 
 use crate::buffers::{self, BUFFER_BYTES};
 use bytes::{Buf, BufMut, BytesMut};
@@ -26,23 +26,23 @@ impl Socket {
         self.ahead_bytes
     }
 
-    /// Reads the next bytes.
+    /// Reads the next bytes into `into`, beginning with those that were read ahead.
     pub(super) fn poll_read(
         &mut self,
         into: &mut impl BufMut,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        let Some(piece) = self.ahead.front_mut() else { return pin!(self.stream.read_buf(into)).poll(cx) };
-        let len = piece.len().min(into.chunk_mut().len());
-        into.put(Buf::take(&mut *piece, len));
+        let Some(chunk) = self.ahead.front_mut() else { return pin!(self.stream.read_buf(into)).poll(cx) };
+        let len = chunk.len().min(into.chunk_mut().len());
+        into.put(Buf::take(&mut *chunk, len));
         self.ahead_bytes -= len;
-        if piece.is_empty() {
+        if chunk.is_empty() {
             self.ahead.pop_front();
         }
         Poll::Ready(Ok(len))
     }
 
-    /// Reads into a buffer that it makes room in. While an idle connection waits, it has no buffer.
+    /// Reads into `input`, and grows it as needed. An idle connection returns its buffer to the pool while it waits.
     pub(super) fn poll_fill(
         &mut self,
         input: &mut BytesMut,
@@ -50,27 +50,28 @@ impl Socket {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         if input.is_empty() && input.capacity() < BUFFER_BYTES {
-            *input = buffers::take();
+            *input = buffers::acquire();
         } else if input.capacity() - input.len() < BUFFER_BYTES / 4 {
             input.reserve(BUFFER_BYTES);
         }
         let polled = self.poll_read(input, cx);
         if polled.is_pending() && input.is_empty() && is_idle {
-            buffers::give(std::mem::take(input));
+            buffers::release(std::mem::take(input));
         }
         polled
     }
 
-    /// Keeps what has come, up to a little more than `most_bytes`; false if the client has left.
-    pub(super) fn read_ahead(&mut self, most_bytes: usize, cx: &mut Context<'_>) -> bool {
-        while self.ahead_bytes <= most_bytes {
+    /// Buffers the available input until more than `max_bytes` are buffered. Returns false if the client has disconnected.
+    pub(super) fn read_ahead(&mut self, max_bytes: usize, cx: &mut Context<'_>) -> bool {
+        while self.ahead_bytes <= max_bytes {
             let has_room = self.ahead.back().is_some_and(|last| last.len() < last.capacity());
-            let mut piece = has_room.then(|| self.ahead.pop_back()).flatten().unwrap_or_else(buffers::take);
-            let polled = pin!(self.stream.read_buf(&mut piece)).poll(cx);
-            if piece.is_empty() {
-                buffers::give(piece)
+            let mut chunk =
+                has_room.then(|| self.ahead.pop_back()).flatten().unwrap_or_else(buffers::acquire);
+            let polled = pin!(self.stream.read_buf(&mut chunk)).poll(cx);
+            if chunk.is_empty() {
+                buffers::release(chunk)
             } else {
-                self.ahead.push_back(piece)
+                self.ahead.push_back(chunk)
             }
             match polled {
                 Poll::Ready(Ok(read @ 1..)) => self.ahead_bytes += read,
@@ -80,7 +81,7 @@ impl Socket {
         true
     }
 
-    /// Writes all parts, with one system call if they fit, and leaves in them what is not written yet.
+    /// Writes all parts, with one system call if possible. Each part is shortened to the bytes that remain to be written.
     pub(super) fn poll_write_all(
         &mut self,
         parts: &mut [&[u8]; 3],

@@ -72,18 +72,16 @@ impl Window {
 }
 
 /// Samples the keys of this node's commands.
-#[deprecated = "KeySampler"]
 #[derive(Default)]
-pub struct Sampled {
+pub struct KeySampler {
     window: Mutex<Window>,
 }
 
-impl Sampled {
+impl KeySampler {
     /// Advances the session's sampling countdown by `count` commands and records those that are sampled. `command` returns
     /// the spec, arguments and encoded reply of the command at an index, or `None` if it was not executed.
-    #[deprecated = "sample_commands"]
     #[inline]
-    pub(super) fn pass<'c, A: AsRef<[u8]> + 'c>(
+    pub(super) fn sample_commands<'c, A: AsRef<[u8]> + 'c>(
         &self,
         count: usize,
         session: &Session,
@@ -126,8 +124,7 @@ impl Sampled {
     }
 
     /// Returns the hottest and the biggest keys, with their estimated rates and sizes.
-    #[deprecated = "hot_and_big_keys"]
-    pub fn notable(&self, context: &NodeContext) -> Vec<SampledKey> {
+    pub fn hot_and_big_keys(&self, context: &NodeContext) -> Vec<SampledKey> {
         let mut window = lock(&self.window);
         let now_us = context.clock.mono_us();
         let state = context.meta.published().state;

@@ -1,56 +1,56 @@
-//! What operators look for first: slow commands, hot and big keys, the commands as they pass, and traces.
+//! What operators use to look into a node's traffic: SLOWLOG, MONITOR, hot and big keys, and trace spans. Each tenant sees only
+//! its own commands.
 //!
-//! A turn costs two comparisons and a subtraction while nothing is slow and nobody watches. Each tenant sees its own.
+//! While nothing is slow, monitored or traced, all of this costs a batch two comparisons and a subtraction.
 
 mod keys;
 mod slow;
 mod spans;
 
-pub(super) use slow::Slow;
+pub(super) use slow::SlowLog;
 
-use super::{Server, connection::Connection, session::Session};
+use crate::{Server, connection::Connection, session::Session};
 use bytes::Bytes;
 use predis_engine::TransactionEvent;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply};
+use predis_resp::{CommandId, CommandSpec, Flag, Reply, Role};
 use predis_types::lock;
-use std::sync::{
-    Mutex, Weak,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    fmt::Display,
+    sync::{
+        Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
-/// A monitor is shown so much of a command's arguments.
-const SHOWN_BYTES: usize = 4096;
+/// MONITOR shows at most this many bytes of each argument.
+const MONITOR_ARG_BYTES: usize = 4096;
 
-/// Of one node.
+/// The slow log keeps at most this many bytes of each argument, as in Redis.
+const SLOWLOG_ARG_BYTES: usize = 128;
+
+/// A node's slow log, key samples, trace spans and monitors.
 #[derive(Default)]
 pub struct Insight {
-    pub(super) slow: Mutex<Slow>,
-    pub keys: keys::Sampled,
+    pub(super) slow: Mutex<SlowLog>,
+    /// The samples from which hot and big keys are reported.
+    pub keys: keys::KeySampler,
+    /// The trace spans that have not been exported yet.
     pub spans: spans::Spans,
     monitors: Mutex<Vec<Weak<Session>>>,
+    /// Whether `monitors` has an entry. Every batch checks this, so it is readable without the lock.
     is_monitored: AtomicBool,
 }
 
-/// Arguments as others may see them: no token, and as Redis cuts those of its slow log.
-fn shown<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], most_bytes: usize) -> Vec<Bytes> {
-    let kept = if args.len() > 32 { 31 } else { 32 };
-    let one = |(index, arg): (usize, &A)| match arg.as_ref() {
-        _ if index > 0 && matches!(spec.id, CommandId::Auth | CommandId::Hello) => "(redacted)".into(),
-        _ if index > 1 && matches!(spec.id, CommandId::AclSetuser | CommandId::AclDryrun) => {
-            "(redacted)".into()
-        }
-        arg if arg.len() > most_bytes => {
-            [&arg[..most_bytes], format!("... ({} more bytes)", arg.len() - most_bytes).as_bytes()]
-                .concat()
-                .into()
-        }
-        arg => Bytes::copy_from_slice(arg),
-    };
-    let more = (args.len() > kept).then(|| format!("... ({} more arguments)", args.len() - kept).into());
-    args.iter().enumerate().take(kept).map(one).chain(more).collect()
+/// A command that has been executed on this node.
+pub(crate) struct Executed<'c, A> {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) args: &'c [A],
+    /// Bytes that begin with the encoded reply. They are empty if the reply is not available.
+    pub(crate) reply: &'c [u8],
 }
 
 impl Insight {
+    /// Starts showing commands to a client that has sent MONITOR.
     pub(super) fn add_monitor(&self, session: Weak<Session>) {
         let mut monitors = lock(&self.monitors);
         monitors.retain(|other| !other.ptr_eq(&session));
@@ -59,107 +59,131 @@ impl Insight {
     }
 }
 
-impl Connection {
-    /// Takes note of so many commands that took so long together. `command` gives one that was carried out, with its reply;
-    /// a slow turn is laid to its last, since what takes long ends a turn.
-    #[inline]
-    pub(super) fn observe<'c, A: AsRef<[u8]> + 'c>(
-        &self,
-        count: usize,
-        took_us: u64,
-        command: impl Fn(usize) -> Option<(&'static CommandSpec, &'c [A], &'c [u8])>,
-    ) {
-        if self.server.insight.is_monitored.load(Relaxed) {
-            (0..count).filter_map(&command).for_each(|(spec, args, _)| self.show(spec, args));
-        }
-        self.measure(count, took_us, command);
+/// Shows `count` commands to monitors, and [measures](measure) them. `command` returns the command at an index, or `None` if it
+/// was not executed here.
+#[inline]
+pub(crate) fn observe<'c, A: AsRef<[u8]> + 'c>(
+    connection: &Connection,
+    count: usize,
+    took_us: u64,
+    command: impl Fn(usize) -> Option<Executed<'c, A>>,
+) {
+    if connection.server.insight.is_monitored.load(Relaxed) {
+        (0..count)
+            .filter_map(&command)
+            .for_each(|executed| monitor(connection, executed.spec, executed.args));
     }
+    measure(connection, count, took_us, command);
+}
 
-    /// The same for commands that monitors were shown when they began.
-    #[inline]
-    pub(super) fn measure<'c, A: AsRef<[u8]> + 'c>(
-        &self,
-        count: usize,
-        took_us: u64,
-        command: impl Fn(usize) -> Option<(&'static CommandSpec, &'c [A], &'c [u8])>,
-    ) {
-        let (insight, context) = (&self.server.insight, &self.server.context);
-        insight.keys.pass(count, &self.session, context, &command);
-        if took_us >= context.tunables.slow.least_us()
-            && let Some((spec, args, _)) = (0..count).rev().find_map(&command)
-        {
-            lock(&insight.slow).note(context, &self.session, shown(spec, args, 128), took_us);
-        }
-        if let Some(parent) = self.trace
-            && let Some((spec, args, reply)) = command(0)
-        {
-            self.record_span(parent, (spec, args.get(spec.keys.first).map(AsRef::as_ref)), took_us, reply);
-        }
+/// Records `count` commands, which together took `took_us`, in the key samples, the slow log and the client's trace.
+#[inline]
+pub(crate) fn measure<'c, A: AsRef<[u8]> + 'c>(
+    connection: &Connection,
+    count: usize,
+    took_us: u64,
+    command: impl Fn(usize) -> Option<Executed<'c, A>>,
+) {
+    let Server { insight, context, .. } = &*connection.server;
+    insight.keys.sample_commands(count, &connection.session, context, &|index| {
+        command(index).map(|executed| (executed.spec, executed.args, executed.reply))
+    });
+    // A slow command ends its batch, so a slow batch is attributed to its last command.
+    if took_us >= context.tunables.slow.min_threshold_us()
+        && let Some(last) = (0..count).rev().find_map(&command)
+    {
+        lock(&insight.slow).record(
+            context,
+            &connection.session,
+            redact(last.spec, last.args, SLOWLOG_ARG_BYTES),
+            took_us,
+        );
     }
-
-    /// Shows monitors a command of this connection.
-    pub(super) fn show<A: AsRef<[u8]>>(&self, spec: &CommandSpec, args: &[A]) {
-        self.server.show(&self.session, &self.session.addr, spec, args);
+    if let Some(parent) = connection.trace
+        && let Some(first) = command(0)
+    {
+        spans::record_command(connection, parent, &first, took_us);
     }
 }
 
+/// Shows one of a connection's commands to monitors.
+pub(crate) fn monitor<A: AsRef<[u8]>>(connection: &Connection, spec: &CommandSpec, args: &[A]) {
+    connection.server.show_to_monitors(&connection.session, &connection.session.addr, spec, args);
+}
+
 impl Server {
-    /// Shows and counts what is done in a connection's transaction.
-    pub(super) fn witness(&self, session: &Session, deed: TransactionEvent<'_>) {
-        let stripe = self.stats.stripe(session.id);
-        match deed {
-            TransactionEvent::Begun(call) => self.show(session, &session.addr, call.spec, &call.args),
+    /// Updates the statistics and the monitors for something that happened inside a transaction or a script.
+    pub(crate) fn record_transaction_event(&self, session: &Session, event: TransactionEvent<'_>) {
+        let stats = self.stats.stripe(session.id);
+        match event {
+            TransactionEvent::Begun(call) => {
+                self.show_to_monitors(session, &session.addr, call.spec, &call.args)
+            }
             TransactionEvent::Called { call, has_failed, took_us } => {
-                self.show(session, &"lua", call.spec, &call.args);
-                stripe.executed(call.spec.id, 1, took_us * 1000);
+                self.show_to_monitors(session, &"lua", call.spec, &call.args);
+                stats.record_calls(call.spec.id, 1, took_us * 1000);
                 if has_failed {
-                    stripe.failed(call.spec.id, None);
+                    stats.record_failure(call.spec.id, None);
                 }
             }
-            TransactionEvent::Refused(id) => stripe.rejected(id, None),
-            TransactionEvent::Caught(error) => stripe.error(error),
+            TransactionEvent::Refused(id) => stats.record_rejection(id, None),
+            TransactionEvent::Caught(error) => stats.record_error(error),
         }
     }
 
-    fn show<A: AsRef<[u8]>>(
+    /// Sends a command to the monitors of the session's tenant, in Redis's format. `origin` is the client's address, or `lua`.
+    fn show_to_monitors<A: AsRef<[u8]>>(
         &self,
         session: &Session,
-        from: &dyn std::fmt::Display,
+        origin: &dyn Display,
         spec: &CommandSpec,
         args: &[A],
     ) {
         if !self.insight.is_monitored.load(Relaxed) {
             return;
         }
-        let (insight, now_us) = (&self.insight, self.context.clock.wall_us());
-        let words: String = shown(spec, args, SHOWN_BYTES)
-            .iter()
-            .map(|arg| format!(" \"{}\"", arg.escape_ascii()).replace("\\'", "'"))
-            .collect();
-        let line = Reply::Simple(
-            format!(
-                "{}.{:06} [{} {from}]{words}",
-                now_us / 1_000_000,
-                now_us % 1_000_000,
-                session.database().number()
-            )
-            .into(),
-        );
-        let (mut monitors, tenant) =
-            (lock(&insight.monitors), session.identity().as_ref().map(|who| who.tenant));
+        let now_us = self.context.clock.wall_us();
+        let quote = |arg: &Bytes| format!(" \"{}\"", arg.escape_ascii()).replace("\\'", "'");
+        let quoted: String = redact(spec, args, MONITOR_ARG_BYTES).iter().map(quote).collect();
+        let database = session.database().number();
+        let line = format!("{}.{:06} [{database} {origin}]{quoted}", now_us / 1_000_000, now_us % 1_000_000);
+        let line = Reply::Simple(line.into());
+
+        let mut monitors = lock(&self.insight.monitors);
+        let tenant = session.identity().as_ref().map(|identity| identity.tenant);
         monitors.retain(|monitor| {
             let Some(monitor) = monitor.upgrade().filter(|monitor| monitor.is_monitor.load(Relaxed)) else {
                 return false;
             };
+            // The permission is checked for each command, because the monitor's user may have changed since MONITOR.
             let may_see = monitor
                 .identity()
                 .as_ref()
-                .is_some_and(|who| Some(who.tenant) == tenant && who.role >= predis_resp::Role::Operator);
+                .is_some_and(|identity| Some(identity.tenant) == tenant && identity.role >= Role::Operator);
             if may_see && !spec.flags.contains(Flag::Admin) {
-                monitor.show(&line);
+                monitor.push_monitor_line(&line);
             }
             true
         });
-        insight.is_monitored.store(!monitors.is_empty(), Relaxed);
+        self.insight.is_monitored.store(!monitors.is_empty(), Relaxed);
     }
+}
+
+/// Returns a command's arguments as other clients may see them: without tokens, and truncated as in Redis's slow log.
+fn redact<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], max_bytes: usize) -> Vec<Bytes> {
+    let kept = if args.len() > 32 { 31 } else { 32 };
+    let redact_one = |(index, arg): (usize, &A)| match arg.as_ref() {
+        _ if index > 0 && matches!(spec.id, CommandId::Auth | CommandId::Hello) => "(redacted)".into(),
+        _ if index > 1 && matches!(spec.id, CommandId::AclSetuser | CommandId::AclDryrun) => {
+            "(redacted)".into()
+        }
+        arg if arg.len() > max_bytes => {
+            [&arg[..max_bytes], format!("... ({} more bytes)", arg.len() - max_bytes).as_bytes()]
+                .concat()
+                .into()
+        }
+        arg => Bytes::copy_from_slice(arg),
+    };
+    let omitted = (args.len() > kept).then(|| format!("... ({} more arguments)", args.len() - kept).into());
+    args.iter().enumerate().take(kept).map(redact_one).chain(omitted).collect()
 }

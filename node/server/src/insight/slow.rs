@@ -11,9 +11,8 @@ use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 const MAX_SPIKES: usize = 160;
 
 /// This node's slow commands and latency spikes.
-#[deprecated = "SlowLog"]
 #[derive(Default)]
-pub(crate) struct Slow {
+pub(crate) struct SlowLog {
     /// The slow log entries, newest first, each with its tenant and in the form in which SLOWLOG GET returns it.
     pub(crate) log: VecDeque<(TenantId, Reply)>,
     /// The id of the next slow log entry.
@@ -24,17 +23,22 @@ pub(crate) struct Slow {
     pub(crate) worst_ms: i64,
 }
 
-impl Slow {
+impl SlowLog {
     /// Records a command in the slow log and as a latency spike, in each case only if it reaches the threshold.
-    #[deprecated = "record"]
     #[cold]
-    pub(super) fn note(&mut self, context: &NodeContext, session: &Session, args: Vec<Bytes>, took_us: u64) {
+    pub(super) fn record(
+        &mut self,
+        context: &NodeContext,
+        session: &Session,
+        args: Vec<Bytes>,
+        took_us: u64,
+    ) {
         let settings = &context.tunables.slow;
         let now_s = (context.clock.wall_ms() / 1000) as i64;
         let took_us = took_us as i64;
 
         // A negative threshold disables the slow log.
-        if (0..=took_us).contains(&settings.log_us.load(Relaxed)) {
+        if (0..=took_us).contains(&settings.slowlog_threshold_us.load(Relaxed)) {
             let entry = vec![
                 Reply::Integer(self.next_id),
                 Reply::Integer(now_s),
@@ -44,13 +48,13 @@ impl Slow {
                 Reply::Bulk(session.labels().name.clone()),
             ];
             self.log.push_front((session.tenant(), Reply::Array(entry)));
-            self.log.truncate(settings.log_len.load(Relaxed) as usize);
+            self.log.truncate(settings.slowlog_max_len.load(Relaxed) as usize);
             self.next_id += 1;
         }
 
         // A threshold of 0 disables the latency monitor.
         let took_ms = took_us / 1000;
-        if (1..=took_ms).contains(&settings.spike_ms.load(Relaxed)) {
+        if (1..=took_ms).contains(&settings.latency_threshold_ms.load(Relaxed)) {
             match self.spikes.back_mut() {
                 Some([second, worst_ms]) if *second == now_s => *worst_ms = took_ms.max(*worst_ms),
                 _ => self.spikes.push_back([now_s, took_ms]),

@@ -1,48 +1,51 @@
-//! This node's parts of callers' traces, kept until somebody takes them. They name no key.
+//! The spans that this node contributes to clients' distributed traces. They are buffered until an exporter collects them, and
+//! never contain a key.
 
-use crate::{Server, connection::Connection};
+use super::Executed;
+use crate::{Server, connection::Connection, routing::Location};
 use predis_proto::admin::Span;
-use predis_resp::{CommandSpec, Flag};
+use predis_resp::Flag;
 use predis_types::{TraceParent, key_slot, lock};
 use std::sync::{
     Mutex,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// So many are kept; more are dropped, and counted.
-const KEPT: usize = 8192;
+/// The maximum number of buffered spans. Further ones are dropped and counted.
+const MAX_SPANS: usize = 8192;
 
+/// The spans that have not been collected yet.
 #[derive(Default)]
 pub struct Spans {
-    kept: Mutex<Vec<Span>>,
+    buffered: Mutex<Vec<Span>>,
+    /// The number of spans that were dropped because the buffer was full.
     pub dropped: AtomicU64,
 }
 
 impl Spans {
+    /// Removes and returns all buffered spans.
     pub fn take(&self) -> Vec<Span> {
-        std::mem::take(&mut lock(&self.kept))
+        std::mem::take(&mut lock(&self.buffered))
     }
 }
 
 impl Server {
-    /// Records a span that ends now; it as a parent, if there was room.
+    /// Records a span that ends now. Returns the context for its child spans, or `None` if the buffer was full.
     pub fn span(&self, parent: TraceParent, name: &str, took_us: u64, is_error: bool) -> Option<TraceParent> {
-        let (mut kept, span) = (lock(&self.insight.spans.kept), self.context.random() | 1);
-        if kept.len() >= KEPT {
+        let mut buffered = lock(&self.insight.spans.buffered);
+        // A span id of zero is invalid.
+        let span = self.context.random() | 1;
+        if buffered.len() >= MAX_SPANS {
             self.insight.spans.dropped.fetch_add(1, Relaxed);
             return None;
         }
-        let (trace_id, span_id, parent_id) =
-            (format!("{:032x}", parent.trace), format!("{span:016x}"), format!("{:016x}", parent.span));
-        let (node_id, start_us) =
-            (self.context.node().0, self.context.clock.wall_us().saturating_sub(took_us));
-        kept.push(Span {
-            trace_id,
-            span_id,
-            parent_id,
+        buffered.push(Span {
+            trace_id: format!("{:032x}", parent.trace),
+            span_id: format!("{span:016x}"),
+            parent_id: format!("{:016x}", parent.span),
             name: name.to_owned(),
-            node_id,
-            start_us,
+            node_id: self.context.node().0,
+            start_us: self.context.clock.wall_us().saturating_sub(took_us),
             took_us,
             is_error,
         });
@@ -50,30 +53,27 @@ impl Server {
     }
 }
 
-impl Connection {
-    /// One for the command, and for a write one that lasts until the replicas in sync have it.
-    #[cold]
-    pub(super) fn record_span(
-        &self,
-        parent: TraceParent,
-        (spec, key): (&CommandSpec, Option<&[u8]>),
-        took_us: u64,
-        reply: &[u8],
-    ) {
-        let own = self.server.span(parent, &spec.name.to_uppercase(), took_us, reply.starts_with(b"-"));
-        let (Some(own), Some(key), true) =
-            (own, key, spec.keys.first > 0 && spec.flags.contains(Flag::Write))
-        else {
-            return;
-        };
-        let (server, since_us) = (self.server.clone(), self.now_us().saturating_sub(took_us));
-        let partition = self
-            .session
-            .home()
-            .unwrap_or_else(|| server.context.engine.partitions.count().partition_of(key_slot(key)));
-        tokio::spawn(async move {
-            let is_committed = server.context.engine.executor.replicated(partition).await?;
-            server.span(own, "replicate", server.context.clock.mono_us() - since_us, !is_committed)
-        });
-    }
+/// Records the span of a command. A write also gets a child span, which lasts until the in-sync replicas have the write.
+#[cold]
+pub(super) fn record_command<A: AsRef<[u8]>>(
+    connection: &Connection,
+    parent: TraceParent,
+    command: &Executed<'_, A>,
+    took_us: u64,
+) {
+    let Executed { spec, args, reply } = command;
+    let Some(span) =
+        connection.server.span(parent, &spec.name.to_uppercase(), took_us, reply.starts_with(b"-"))
+    else {
+        return;
+    };
+    let writes_key = spec.keys.first > 0 && spec.flags.contains(Flag::Write);
+    let Some(key) = args.get(spec.keys.first).filter(|_| writes_key) else { return };
+    let server = connection.server.clone();
+    let started_us = connection.now_us().saturating_sub(took_us);
+    let partition = Location::of_slot(connection, key_slot(key.as_ref())).partition;
+    tokio::spawn(async move {
+        let is_committed = server.context.engine.executor.replicated(partition).await?;
+        server.span(span, "replicate", server.context.clock.mono_us() - started_us, !is_committed)
+    });
 }

@@ -1,12 +1,17 @@
-//! Ending a connection in place of an error that a failover causes. Programs for a single Redis know such trouble as a lost
-//! connection only, and some end at any error that they do not know.
+//! The `proxy-disconnect` setting: closes a connection instead of sending it an error that a failover caused.
+//!
+//! Programs written for a single Redis server know how to reconnect, but some of them exit on any error that they do not know.
 
-use crate::{ListenerKind, connection::Connection};
+use crate::{
+    Server,
+    session::{ListenerKind, Session},
+};
 
-/// The setting that asks for it.
+/// The name of the cluster setting that turns this behaviour on.
 pub const PROXY_DISCONNECT: &str = "proxy-disconnect";
 
-const OF_FAILOVER: [&str; 6] = [
+/// The prefixes of the errors that a failover can cause.
+const FAILOVER_ERRORS: [&str; 6] = [
     "ERR proxy: ",
     "AMBIGUOUS ",
     "CLUSTERDOWN ",
@@ -15,27 +20,30 @@ const OF_FAILOVER: [&str; 6] = [
     "EXECABORT Transaction discarded because of: NOREPLICAS ",
 ];
 
-impl Connection {
-    /// Ends it, if an error that is about to be said calls for that.
-    pub(crate) fn disconnect_for(&self, error: &str) {
-        if self.session.listener == ListenerKind::Proxy
-            && OF_FAILOVER.iter().any(|words| error.starts_with(words))
-            && self
-                .server
-                .context
-                .meta
-                .published()
-                .state
-                .config()
-                .get(PROXY_DISCONNECT)
-                .is_some_and(|value| value == "yes")
-        {
-            self.session.kill();
-            // Where all keys are together it looks like a restart: some programs begin anew only when all connections end.
-            let all = self.session.home().map(|_| self.server.clients.all()).unwrap_or_default();
-            all.iter()
-                .filter(|other| other.listener == ListenerKind::Proxy && other.user() == self.session.user())
-                .for_each(|other| other.kill());
-        }
+/// Kills a proxy connection that is about to get `error`, if a failover caused the error and the setting is on.
+pub(crate) fn disconnect_on_failover_error(server: &Server, session: &Session, error: &str) {
+    let is_enabled = || {
+        server
+            .context
+            .meta
+            .published()
+            .state
+            .config()
+            .get(PROXY_DISCONNECT)
+            .is_some_and(|value| value == "yes")
+    };
+    if session.listener != ListenerKind::Proxy
+        || !FAILOVER_ERRORS.iter().any(|prefix| error.starts_with(prefix))
+        || !is_enabled()
+    {
+        return;
+    }
+    session.kill();
+    // To a colocated tenant the failover should look like a server restart, because some programs recover only when all of their
+    // connections close.
+    if session.colocated_partition().is_some() {
+        let is_same_user =
+            |other: &Session| other.listener == ListenerKind::Proxy && other.user() == session.user();
+        server.clients.all().iter().filter(|other| is_same_user(other)).for_each(|other| other.kill());
     }
 }

@@ -1,19 +1,21 @@
-//! The proxy endpoint: for clients that know nothing of clusters.
+//! The proxy endpoint, which serves clients that know nothing about Redis Cluster.
 //!
 //! ```text
-//! client -> Connection -> round: keys of this node's own partitions ---> its shards
-//!                           '---- everything else --> Upstream (predis-client) --> RESP ports of the owners
+//! client -> Connection -> keys in this node's partitions ----> the engine
+//!                '------> all other keys -> Upstream (predis-client) -> the cluster port of their primary
 //! ```
-//! The caller's identity travels along: upstream connections authenticate with the caller's own token, so a proxy
-//! lends nobody anything, and what a user may do is decided where the keys are. Callers with the same token share
-//! their upstream connections. Knows nothing of how a call finds its way: the client does.
+//! Upstream connections authenticate with the client's own token. So the proxy adds no privileges, and permissions are checked on
+//! the node that holds the keys. Clients with the same token share their upstream connections. Routing, redirects and retries are
+//! left to `predis-client`.
 
-pub(super) mod disconnect;
-mod round;
+mod disconnect;
+mod forward;
 mod upstream;
 
-pub(super) use round::is_gathered;
-pub(super) use upstream::Upstream;
+pub use disconnect::PROXY_DISCONNECT;
+pub(crate) use disconnect::disconnect_on_failover_error;
+pub(crate) use forward::{execute_pipeline, forward, record_forwarded, retry_elsewhere};
+pub(crate) use upstream::Upstream;
 
 use super::error::Error;
 use super::session::Session;
@@ -24,10 +26,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
 
-/// Clients of the cluster, one for each caller that is connected.
+/// The cluster clients through which the proxy reaches other nodes.
 pub(super) struct Proxy {
     context: Arc<NodeContext>,
-    /// By the caller's user and the digest of its token, empty for callers that have none; and by database.
+    /// Keyed by the user's name and token digest, which are empty for anonymous clients, and by database.
     upstreams: Mutex<BTreeMap<(String, Database), Weak<Upstream>>>,
 }
 
@@ -36,7 +38,7 @@ impl Proxy {
         Proxy { context, upstreams: Mutex::default() }
     }
 
-    /// The way to the other nodes in the name of a caller; kept with its session.
+    /// Returns the cluster client that acts for a session, and caches it in the session.
     pub(super) fn upstream(&self, session: &Session) -> Result<Arc<Upstream>, Error> {
         if let Some(known) = session.upstream() {
             return Ok(known);
@@ -56,7 +58,7 @@ impl Proxy {
             Some(shared) => shared,
             None => {
                 let opened =
-                    Arc::new(Upstream::new(&self.context, identity.gate.clone(), credentials, key.1));
+                    Arc::new(Upstream::new(&self.context, identity.tenant_state.clone(), credentials, key.1));
                 upstreams.insert(key, Arc::downgrade(&opened));
                 opened
             }
@@ -66,22 +68,25 @@ impl Proxy {
     }
 }
 
-/// What a proxied session presents upstream.
+/// The token with which a proxy session authenticates to other nodes, and the cluster client that uses it.
 #[derive(Default)]
 pub(super) struct Presented {
     pub(super) token: Option<Secret>,
     pub(super) upstream: Option<Arc<Upstream>>,
 }
 
-/// Connections to other nodes' RESP ports, as members make them.
-struct ToMembers(Arc<dyn predis_raft::Connector>, predis_raft::MetaRaft);
+/// Connects to other members' cluster ports. It prefers a member's internal address to the one that it advertises to clients.
+struct MemberConnector {
+    connector: Arc<dyn predis_raft::Connector>,
+    meta: predis_raft::MetaRaft,
+}
 
-impl Connector for ToMembers {
+impl Connector for MemberConnector {
     fn connect(&self, addr: &str) -> predis_client::Connecting {
-        let state = self.1.published().state;
+        let state = self.meta.published().state;
         let member = state.nodes().values().find(|member| member.is_up() && member.addrs.resp == addr);
         let inner = member.and_then(|member| predis_rollout::Labels::of(&state, member.id).inner_resp);
-        let connecting = self.0.connect(inner.as_deref().unwrap_or(addr));
+        let connecting = self.connector.connect(inner.as_deref().unwrap_or(addr));
         Box::pin(async move {
             let stream: io::Result<predis_raft::BoxedStream> = connecting.await;
             Ok(Box::new(stream?) as predis_client::BoxedStream)

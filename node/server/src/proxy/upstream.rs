@@ -1,10 +1,10 @@
-//! One caller's way to the nodes that have its keys.
+//! The cluster client through which the proxy forwards one user's commands to the nodes that hold their keys.
 
-use super::ToMembers;
+use super::MemberConnector;
 use crate::context::NodeContext;
 use crate::topology;
 use bytes::Bytes;
-use predis_access::Gate;
+use predis_access::TenantState;
 use predis_client::{CallError, Client, Credentials, Parts, Settings, View};
 use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
 use predis_meta::Ack;
@@ -15,60 +15,63 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
 
-/// How long a proxied command may take.
-const LIMIT: Duration = Duration::from_secs(5);
+/// The timeout for a forwarded command, including its redirects and retries.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client of this very cluster.
+/// A client of this node's own cluster, authenticated as one user.
 pub(crate) struct Upstream(Client);
 
 impl Upstream {
-    /// A client that follows the topology as this node has it, and acts as the caller.
+    /// Creates a client that takes its topology from this node's cluster metadata, so it never has to ask for it.
     pub(super) fn new(
         context: &Arc<NodeContext>,
-        gate: Arc<Gate>,
+        gate: Arc<TenantState>,
         credentials: Credentials,
         database: Database,
     ) -> Upstream {
         let mut published = context.meta.watch();
         let first = view(&published.borrow_and_update(), &gate, &context.topology.load());
         let (sender, view_of) = watch::channel(Arc::new(first));
-        // Ends with the client, which holds the other end.
+        // The task ends when the client, which holds the receiver, is dropped.
         tokio::spawn(follow(published, gate, sender));
         let client = Client::for_proxy(Parts {
             view: view_of,
-            connector: Arc::new(ToMembers(context.connector.clone(), context.meta.clone())),
-            // Where there is TLS, the connector speaks it.
+            connector: Arc::new(MemberConnector {
+                connector: context.connector.clone(),
+                meta: context.meta.clone(),
+            }),
+            // The node's connector already adds TLS if it is configured.
             tls: None,
             credentials,
-            settings: Settings { deadline: LIMIT, ..Settings::default() },
+            settings: Settings { deadline: TIMEOUT, ..Settings::default() },
             rng: Box::new(SplitMix64::new(context.random())),
         });
         Upstream(if database == Database::FIRST { client } else { client.select(database) })
     }
 
-    /// Whether a call may be sent elsewhere that may have been carried out here.
+    /// Returns true if a command is safe to send again although it may already have been executed.
     pub(super) fn may_repeat(&self, call: &OwnedCommand) -> bool {
         self.0.view().may_repeat(call.spec, &call.args)
     }
 
-    /// Has a command carried out by whichever nodes it takes.
+    /// Executes a command on the nodes that hold its keys. A failure to reach them is returned as an error reply.
     pub(crate) async fn call(&self, args: &[Bytes]) -> Reply {
-        said(self.0.call_raw(args, LIMIT).await)
+        to_reply(self.0.call_raw(args, TIMEOUT).await)
     }
 
-    /// The same for one that runs scripts.
-    pub(crate) async fn run(&self, args: &[Bytes]) -> Reply {
-        said(self.0.call_raw(args, LIMIT + Duration::from_micros(SCRIPT_LIMIT_US)).await)
+    /// Like [`Upstream::call`], with a timeout that is long enough for a script.
+    pub(crate) async fn call_script(&self, args: &[Bytes]) -> Reply {
+        to_reply(self.0.call_raw(args, TIMEOUT + Duration::from_micros(SCRIPT_LIMIT_US)).await)
     }
 
-    /// The same for one that blocks until `deadline`. After a failover it waits on at the next primary, unless it may have
-    /// taken an element of a quorum tenant.
+    /// Executes a command that blocks until `deadline`. After a failover it continues to wait at the next primary, unless it may
+    /// already have popped an element of a quorum tenant.
     pub(crate) async fn block(&self, call: &OwnedCommand, deadline: Instant) -> Reply {
         let mut args = call.args.clone();
         if call.spec.id == CommandId::Xread
             && let Err(error) = self.pin_stream_ids(call, &mut args).await
         {
-            return said(Err(error));
+            return to_reply(Err(error));
         }
         let is_endless = call.spec.timeout_of(&args) == Ok(Some(FOR_EVER));
         loop {
@@ -77,10 +80,10 @@ impl Upstream {
             {
                 args[at] = timeout.into();
             }
-            match self.0.call_raw(&args, LIMIT).await {
+            match self.0.call_raw(&args, TIMEOUT).await {
                 Err(CallError::Ambiguous { .. }) if !(self.0.view().quorum && call.spec.may_write()) => {}
                 Ok(Reply::Null) => return Reply::NullArray,
-                done => return said(done),
+                result => return to_reply(result),
             }
             if Instant::now() >= deadline {
                 return Reply::NullArray;
@@ -98,9 +101,9 @@ impl Upstream {
                 continue;
             };
             let xinfo = ["XINFO".into(), "STREAM".into(), args[key].clone()];
-            let info = match self.0.call_raw(&xinfo, LIMIT).await {
-                // It reads little, so it cannot be why the primary fell silent.
-                Err(CallError::Ambiguous { .. }) => self.0.call_raw(&xinfo, LIMIT).await?,
+            let info = match self.0.call_raw(&xinfo, TIMEOUT).await {
+                // XINFO reads little, so it cannot be why the primary stopped responding, and is safe to retry.
+                Err(CallError::Ambiguous { .. }) => self.0.call_raw(&xinfo, TIMEOUT).await?,
                 info => info?,
             };
             let field = |name: &str| match &info {
@@ -134,15 +137,19 @@ fn text_of(reply: &Reply) -> Option<&[u8]> {
     }
 }
 
-fn said(done: Result<Reply, CallError>) -> Reply {
-    done.unwrap_or_else(|error| match error {
+fn to_reply(result: Result<Reply, CallError>) -> Reply {
+    result.unwrap_or_else(|error| match error {
         CallError::CrossSlot(error) => Reply::error(error.to_string()),
         error => Reply::error(format!("ERR proxy: {error}")),
     })
 }
 
-/// Hands on every topology that differs from the one before, until nobody wants it.
-async fn follow(mut published: watch::Receiver<Published>, gate: Arc<Gate>, views: watch::Sender<Arc<View>>) {
+/// Updates the client's view whenever the cluster metadata changes it, until the client is dropped.
+async fn follow(
+    mut published: watch::Receiver<Published>,
+    gate: Arc<TenantState>,
+    views: watch::Sender<Arc<View>>,
+) {
     loop {
         tokio::select! {
             changed = published.changed() => if changed.is_err() { return },
@@ -161,11 +168,11 @@ async fn follow(mut published: watch::Receiver<Published>, gate: Arc<Gate>, view
     }
 }
 
-/// The cluster as a tenant sees it; before there is one, as it was known.
-fn view(published: &Published, gate: &Gate, known: &predis_router::Topology) -> View {
+/// Returns a tenant's view of the cluster. `known` is used while the metadata has no topology yet.
+fn view(published: &Published, gate: &TenantState, known: &predis_router::Topology) -> View {
     let tenant = published.state.tenants().get(&gate.id);
     View {
-        topology: topology::of(published).unwrap_or_else(|| known.clone()),
+        topology: topology::from_metadata(published).unwrap_or_else(|| known.clone()),
         tenant: gate.id,
         colocated_in: gate.colocated,
         quorum: tenant.is_some_and(|tenant| tenant.settings.ack == Ack::Quorum),

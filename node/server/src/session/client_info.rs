@@ -9,8 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 impl Session {
     /// Appends the client's CLIENT INFO line to `out`, without a line ending. The `fd` field is always -1, because a session
     /// does not know its socket.
-    #[deprecated = "write_client_info"]
-    pub fn describe(&self, now_us: u64, out: &mut Vec<u8>) {
+    pub fn write_client_info(&self, now_us: u64, out: &mut Vec<u8>) {
         let labels = self.labels().clone();
         let seconds = |us: u64| us / 1_000_000;
         let query = self.buffered.query.load(Relaxed);
@@ -37,7 +36,7 @@ impl Session {
             self.queued_plus_one.load(Relaxed).cast_signed() - 1,
             self.last_command().map_or("NULL", CommandId::name),
             self.user(),
-            self.redirect(),
+            self.tracking_redirect(),
             if self.resp3.load(Relaxed) { 3 } else { 2 },
             self.net_in.load(Relaxed),
             self.net_out.load(Relaxed),

@@ -9,7 +9,7 @@
 //! are invalidated.
 
 use super::{Tracking, TrackingClient};
-use crate::cluster_bus::note;
+use crate::cluster_bus::bus_message;
 use crate::{ListenerKind, Server};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -89,12 +89,12 @@ impl RemoteTracking {
         let mut keys = changed_keys(effects);
         let is_flush = keys.is_empty();
         keys.retain(|key| prefixes.keys().any(|prefix| has_prefix(key, prefix)));
-        (is_flush || !keys.is_empty()).then(|| note(tenant, Topic::Invalidate, &keys))
+        (is_flush || !keys.is_empty()).then(|| bus_message(tenant, Topic::Invalidate, &keys))
     }
 
     /// Returns an invalidation of all keys for each tenant with registered prefixes. They are sent when a shard is dropped.
     pub(crate) fn full_invalidations(&self) -> Vec<Note> {
-        lock(&self.prefixes).keys().map(|tenant| note(*tenant, Topic::Invalidate, &[])).collect()
+        lock(&self.prefixes).keys().map(|tenant| bus_message(*tenant, Topic::Invalidate, &[])).collect()
     }
 }
 
@@ -146,29 +146,28 @@ impl Tracking {
 
 impl Server {
     /// Registers the BCAST prefixes of a tenant's proxy clients with all other nodes.
-    #[deprecated = "register_broadcast_prefixes"]
-    pub(crate) async fn ask_for_broadcasts(&self, tenant: TenantId) {
+    pub(crate) async fn register_broadcast_prefixes(&self, tenant: TenantId) {
         let tracking = &self.context.tracking;
         let prefixes: Vec<Bytes> =
             tracking.proxy_client_prefixes().remove(&tenant).into_iter().flatten().collect();
-        let replies = self.context.channels.relay.ask(&note(tenant, Topic::TrackPrefixes, &prefixes)).await;
+        let replies =
+            self.context.channels.bus.query(&bus_message(tenant, Topic::TrackPrefixes, &prefixes)).await;
         // Each reply holds the node's id, its incarnation and its count of dropped messages. If a reply is missing or
         // differs from the previous one, an invalidation may have been lost.
-        let previous = lock(&tracking.abroad.last_replies).insert(tenant, replies.clone());
-        if !self.are_of_all_others(&replies) || previous.is_some_and(|previous| previous != replies) {
+        let previous = lock(&tracking.remote.last_replies).insert(tenant, replies.clone());
+        if !self.all_peers_replied(&replies) || previous.is_some_and(|previous| previous != replies) {
             tracking.on_remote_change(tenant, &[]);
         }
     }
 
     /// Periodically renews the registrations of all tenants. Never returns.
-    #[deprecated = "renew_broadcast_prefixes"]
-    pub(crate) async fn renew_broadcasts(self: Arc<Self>) {
+    pub(crate) async fn renew_broadcast_prefixes(self: Arc<Self>) {
         let tracking = &self.context.tracking;
         loop {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
             let prefixes = tracking.proxy_client_prefixes();
-            lock(&tracking.abroad.last_replies).retain(|tenant, _| prefixes.contains_key(tenant));
-            join_all(prefixes.into_keys().map(|tenant| self.ask_for_broadcasts(tenant))).await;
+            lock(&tracking.remote.last_replies).retain(|tenant, _| prefixes.contains_key(tenant));
+            join_all(prefixes.into_keys().map(|tenant| self.register_broadcast_prefixes(tenant))).await;
         }
     }
 }

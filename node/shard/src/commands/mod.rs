@@ -20,31 +20,13 @@ pub(crate) mod scan;
 pub(crate) mod string_get;
 pub(crate) mod string_set;
 
-use predis_resp::{Aggregate, Reply, parse_double, parse_integer};
+use predis_resp::{Reply, parse_double, parse_integer};
 use smallvec::SmallVec;
 
 use crate::arena::Place;
 use crate::error::CommandError;
 use crate::request::Key;
 use crate::store::Store;
-
-/// What a command answers. Strings are lent where they lie, so that they are copied once: into the reply's bytes.
-pub(crate) enum Answer<'a> {
-    /// This.
-    Reply(Reply),
-    /// OK.
-    Done,
-    /// A string, or nil.
-    String(Option<&'a [u8]>),
-    /// Strings; of a map, its keys and values in turn.
-    Strings(Aggregate, Vec<&'a [u8]>),
-}
-
-impl From<Reply> for Answer<'_> {
-    fn from(reply: Reply) -> Self {
-        Answer::Reply(reply)
-    }
-}
 
 /// The string at a place as a reply, to be kept when it is changed; nothing where there is none.
 fn bulk(store: &Store<'_>, at: Option<Place>) -> Result<Reply, CommandError> {

@@ -4,18 +4,17 @@ use predis_resp::Reply;
 
 use super::deadline::{Deadline, Unit};
 use super::{bulk, length};
-use crate::entry::Entry;
 use crate::error::CommandError;
 use crate::request::Request;
+use crate::responder::Responder;
 use crate::store::Store;
 
-/// `GET key`: `say` is told what is there.
-#[inline]
-pub(crate) fn get<R>(
+/// `GET key`
+pub(crate) fn get(
     store: &mut Store<'_>,
     request: &Request<'_>,
-    say: impl FnOnce(Option<Entry<'_>>) -> R,
-) -> Result<R, CommandError> {
+    responder: &mut Responder<'_, '_>,
+) -> Result<(), CommandError> {
     store.read_as(
         request.key(),
         #[inline(always)]
@@ -24,18 +23,25 @@ pub(crate) fn get<R>(
             if entry.is_some_and(|entry| !entry.form().is_string()) {
                 return Err(CommandError::WrongType);
             }
-            Ok(say(entry))
+            responder.send_entry(entry);
+            Ok(())
         },
     )
 }
 
-/// `MGET key [key ...]`: `say` is told what is there, key by key.
-pub(crate) fn mget(store: &mut Store<'_>, request: &Request<'_>, mut say: impl FnMut(Option<Entry<'_>>)) {
+/// `MGET key [key ...]`. As in Redis, a key of another type reads as nil.
+pub(crate) fn mget(
+    store: &mut Store<'_>,
+    request: &Request<'_>,
+    responder: &mut Responder<'_, '_>,
+) -> Result<(), CommandError> {
+    responder.begin_array(request.args.len() - 1);
     for key in store.prefetch(request.args[1..].iter().copied()) {
         store.read_as(key, |found| {
-            say(found.map(|(_, entry)| entry).filter(|entry| entry.form().is_string()))
+            responder.send_entry(found.map(|(_, entry)| entry).filter(|entry| entry.form().is_string()))
         });
     }
+    Ok(())
 }
 
 /// `STRLEN key`

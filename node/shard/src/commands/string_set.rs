@@ -2,10 +2,11 @@
 
 use predis_resp::{Reply, WrongArity};
 
+use super::bulk;
 use super::deadline::{Deadline, Unit};
-use super::{Answer, bulk};
 use crate::error::CommandError;
 use crate::request::{Arg, Key, Request};
+use crate::responder::ReplyRef;
 use crate::store::Store;
 
 /// The options of SET.
@@ -65,14 +66,23 @@ fn put(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_ms: Option
 }
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
-pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Answer<'static>, CommandError> {
+#[inline(always)]
+pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'static>, CommandError> {
+    if request.args.len() > 3 {
+        return set_with_options(store, request);
+    }
+    store.set(request.key(), request.value(2), None);
+    Ok(ReplyRef::Ok)
+}
+
+fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'static>, CommandError> {
     let key = request.key();
     let options = SetOptions::parse(&request.args[3..])?;
     let mut expire_at_ms = match &options.deadline {
         Some(deadline) => Some(deadline.at_ms(&store.cx, "set")?),
         None => None,
     };
-    let mut answer = Answer::Done;
+    let mut answer = ReplyRef::Ok;
     if options.looks() {
         let found = if options.get { store.peek(key) } else { store.lookup(key) };
         if options.get {

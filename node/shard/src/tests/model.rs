@@ -18,7 +18,7 @@ pub(super) enum Stop {
 }
 use Stop::{Beyond, Refused};
 
-type Answer = Result<Reply, Stop>;
+type ReplyRef = Result<Reply, Stop>;
 
 pub(super) struct Model {
     pub(super) map: BTreeMap<Bytestring, (Bytestring, Option<u64>)>,
@@ -43,7 +43,7 @@ fn decimal(text: &[u8]) -> Result<i128, Stop> {
     format!("{whole}{part:0<10}").parse().map_err(|_| Beyond)
 }
 
-fn reply(number: i128) -> Answer {
+fn reply(number: i128) -> ReplyRef {
     Ok(Reply::Integer(number as i64))
 }
 
@@ -76,7 +76,7 @@ impl Model {
         if number > 0 && at <= i128::from(i64::MAX) { Ok(at as u64) } else { Err(Refused) }
     }
 
-    pub(super) fn run(&mut self, args: &[Bytes]) -> Answer {
+    pub(super) fn run(&mut self, args: &[Bytes]) -> ReplyRef {
         let now = self.now;
         self.map.retain(|_, (_, at)| at.is_none_or(|at| now <= at));
         let words: Vec<&[u8]> = args.iter().map(|arg| &arg[..]).collect();
@@ -118,7 +118,7 @@ impl Model {
         }
     }
 
-    fn run_on_keys(&mut self, words: &[&[u8]]) -> Answer {
+    fn run_on_keys(&mut self, words: &[&[u8]]) -> ReplyRef {
         let key = words[1];
         let present = |key: &&&[u8]| self.map.contains_key(**key);
         match words[0] {
@@ -154,7 +154,7 @@ impl Model {
         }
     }
 
-    fn getex(&mut self, words: &[&[u8]]) -> Answer {
+    fn getex(&mut self, words: &[&[u8]]) -> ReplyRef {
         let (mut persist, mut unit, mut number) = (false, String::new(), &b""[..]);
         let mut at = 2;
         while at < words.len() {
@@ -187,7 +187,7 @@ impl Model {
         Ok(bulk(Some(value)))
     }
 
-    fn set(&mut self, words: &[&[u8]]) -> Answer {
+    fn set(&mut self, words: &[&[u8]]) -> ReplyRef {
         let (mut flags, mut unit, mut number) = (Vec::new(), String::new(), &b""[..]);
         let mut at = 3;
         while at < words.len() {
@@ -235,7 +235,7 @@ impl Model {
         })
     }
 
-    fn set_many(&mut self, words: &[&[u8]]) -> Answer {
+    fn set_many(&mut self, words: &[&[u8]]) -> ReplyRef {
         if words.len().is_multiple_of(2) {
             return Err(Refused);
         }
@@ -248,14 +248,14 @@ impl Model {
         if only_new { reply(1) } else { Ok(Reply::ok()) }
     }
 
-    fn add(&mut self, key: &[u8], increment: i128) -> Answer {
+    fn add(&mut self, key: &[u8], increment: i128) -> ReplyRef {
         let sum = self.value(key).map_or(Ok(0), |value| int(&value))? + increment;
         let text = i64::try_from(sum).map_err(|_| Refused)?.to_string();
         self.replace(key, text.as_bytes());
         reply(sum)
     }
 
-    fn add_float(&mut self, key: &[u8], increment: &[u8]) -> Answer {
+    fn add_float(&mut self, key: &[u8], increment: &[u8]) -> ReplyRef {
         let sum = self.value(key).map_or(Ok(0), |value| decimal(&value))? + decimal(increment)?;
         let (sign, size, unit) = (if sum < 0 { "-" } else { "" }, sum.abs(), 10i128.pow(10));
         let mut text = format!("{sign}{}.{:010}", size / unit, size % unit);
@@ -272,7 +272,7 @@ impl Model {
         self.map.entry(key.to_vec()).or_default().0 = value.to_vec();
     }
 
-    fn setrange(&mut self, key: &[u8], offset: i128, patch: &[u8]) -> Answer {
+    fn setrange(&mut self, key: &[u8], offset: i128, patch: &[u8]) -> ReplyRef {
         let mut value = self.value(key).unwrap_or_default();
         if offset < 0 {
             return Err(Refused);
@@ -292,7 +292,7 @@ impl Model {
         reply(value.len() as i128)
     }
 
-    fn getrange(&self, key: &[u8], start: i128, end: i128) -> Answer {
+    fn getrange(&self, key: &[u8], start: i128, end: i128) -> ReplyRef {
         let value = self.value(key).unwrap_or_default();
         let len = value.len() as i128;
         let reversed = start < 0 && end < 0 && start > end;
@@ -302,7 +302,7 @@ impl Model {
         Ok(bulk(Some(part.collect())))
     }
 
-    fn expire(&mut self, words: &[&[u8]], scale: i128, base: u64) -> Answer {
+    fn expire(&mut self, words: &[&[u8]], scale: i128, base: u64) -> ReplyRef {
         let options: Vec<String> =
             words[3..].iter().map(|w| String::from_utf8_lossy(w).to_uppercase()).collect();
         let has = |name: &str| options.iter().any(|option| option == name);
@@ -331,7 +331,7 @@ impl Model {
         reply(1)
     }
 
-    fn ttl(&self, key: &[u8], show: fn(i128, i128) -> i128) -> Answer {
+    fn ttl(&self, key: &[u8], show: fn(i128, i128) -> i128) -> ReplyRef {
         match self.map.get(key) {
             None => reply(-2),
             Some((_, None)) => reply(-1),
@@ -339,7 +339,7 @@ impl Model {
         }
     }
 
-    fn copy(&mut self, words: &[&[u8]]) -> Answer {
+    fn copy(&mut self, words: &[&[u8]]) -> ReplyRef {
         let (mut replace, mut at) = (false, 3);
         while at < words.len() {
             match words[at].to_ascii_uppercase().as_slice() {

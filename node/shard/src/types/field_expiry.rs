@@ -13,7 +13,6 @@ use super::{Kind, Type};
 use crate::collection::Order;
 use crate::commands::{at_least, ensure, integer, word};
 use crate::error::CommandError;
-use crate::execute::Handler;
 use crate::request::{Key, Request};
 use crate::store::Store;
 
@@ -23,8 +22,6 @@ pub(super) const TYPE: Type = Type {
     order: Order::Score,
     group: Group::Hash,
     level: 6,
-    handler,
-    lender: |_| None,
 };
 
 const NEVER: u64 = u64::MAX;
@@ -35,16 +32,6 @@ const LAST_MS: i64 = (1 << 48) - 1;
 /// What is answered for a field that is not there, and for one that does not expire.
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
-
-fn handler(id: CommandId) -> Option<Handler> {
-    use CommandId::*;
-    Some(match id {
-        Hexpire | Hpexpire | Hexpireat | Hpexpireat => expire,
-        Httl | Hpttl | Hexpiretime | Hpexpiretime => tell,
-        Hpersist => persist,
-        _ => return None,
-    })
-}
 
 /// When a field of a hash of either kind expires, and the user's value.
 #[inline]
@@ -162,7 +149,7 @@ fn scale(id: CommandId, now_ms: u64) -> (u64, u64) {
 }
 
 /// `HEXPIRE`, `HPEXPIRE`, `HEXPIREAT`, `HPEXPIREAT key time [NX|XX|GT|LT] FIELDS numfields field [field ...]`
-fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (key, now_ms, time) = (request.key(), store.wall_ms(), integer(request.args[2])?);
     ensure(time >= 0, "ERR invalid expire time, must be >= 0")?;
     let (unit_ms, base_ms) = scale(request.command.id, now_ms);
@@ -196,7 +183,7 @@ fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Command
 const NO_COUNT: &str = "ERR Number of fields must be a positive integer";
 
 /// `HTTL`, `HPTTL`, `HEXPIRETIME`, `HPEXPIRETIME key FIELDS numfields field [field ...]`
-fn tell(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn ttl(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (unit_ms, base_ms) = scale(request.command.id, store.wall_ms());
     for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |_, _, at_ms| {
         Ok(at_ms.map_or(NO_EXPIRY, |at_ms| at_ms.saturating_sub(base_ms).div_ceil(unit_ms) as i64))
@@ -204,7 +191,7 @@ fn tell(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `HPERSIST key FIELDS numfields field [field ...]`
-fn persist(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn persist(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |store, name, at_ms| {
         at_ms.map_or(Ok(NO_EXPIRY), |_| set_expiry(store, request.key(), name, None).map(|()| 1))
     })

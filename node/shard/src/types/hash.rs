@@ -6,10 +6,10 @@ use super::field_expiry::{self, kind_of, split};
 use super::replies::{self, bulk, ensure_short};
 use super::{Kind, Type};
 use crate::collection::Order;
-use crate::commands::{Answer, decimal, integer, length};
+use crate::commands::{decimal, integer, length};
 use crate::error::CommandError;
-use crate::execute::{Handler, Lender};
 use crate::request::Request;
+use crate::responder::ReplyRef;
 use crate::store::Store;
 
 pub(super) const TYPE: Type = Type {
@@ -18,42 +18,41 @@ pub(super) const TYPE: Type = Type {
     order: Order::Arrival,
     group: Group::Hash,
     level: 5,
-    handler,
-    lender,
 };
 
-fn handler(id: CommandId) -> Option<Handler> {
-    Some(match id {
-        CommandId::Hset => hset,
-        CommandId::Hmset => |store, request| hset(store, request).map(|_| Reply::ok()),
-        CommandId::Hsetnx => hsetnx,
-        CommandId::Hdel => |store, request| {
-            let kind = kind_of(store, request.key());
-            replies::remove(store, request, kind)
-        },
-        CommandId::Hincrby => hincrby,
-        CommandId::Hincrbyfloat => hincrbyfloat,
-        CommandId::Hexists => |store, request| Ok(i64::from(value(store, request)?.is_some()).into()),
-        CommandId::Hstrlen => {
-            |store, request| Ok(length(value(store, request)?.map_or(0, <[u8]>::len)).into())
-        }
-        CommandId::Hlen => |store, request| {
-            let kind = kind_of(store, request.key());
-            Ok(length(store.read_fields(request.key(), kind)?.len()).into())
-        },
-        CommandId::Hmget => hmget,
-        CommandId::Hrandfield => hrandfield,
-        CommandId::Hscan => hscan,
-        _ => return None,
-    })
+/// `HMSET key field value [field value ...]`
+pub(crate) fn hmset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    hset(store, request).map(|_| Reply::ok())
 }
 
-fn lender(id: CommandId) -> Option<Lender> {
-    Some(match id {
-        CommandId::Hget => |store, request| value(store, request).map(Answer::String),
-        CommandId::Hgetall | CommandId::Hkeys | CommandId::Hvals => all,
-        _ => return None,
-    })
+/// `HGET key field`
+pub(crate) fn hget<'s>(
+    store: &'s mut Store<'_>,
+    request: &Request<'_>,
+) -> Result<ReplyRef<'s>, CommandError> {
+    value(store, request).map(ReplyRef::String)
+}
+
+/// `HDEL key field [field ...]`
+pub(crate) fn hdel(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let kind = kind_of(store, request.key());
+    replies::remove(store, request, kind)
+}
+
+/// `HEXISTS key field`
+pub(crate) fn hexists(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(i64::from(value(store, request)?.is_some()).into())
+}
+
+/// `HSTRLEN key field`
+pub(crate) fn hstrlen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(length(value(store, request)?.map_or(0, <[u8]>::len)).into())
+}
+
+/// `HLEN key`
+pub(crate) fn hlen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let kind = kind_of(store, request.key());
+    Ok(length(store.read_fields(request.key(), kind)?.len()).into())
 }
 
 /// Reads the field that is named behind the key.
@@ -80,7 +79,7 @@ fn replace(store: &mut Store<'_>, request: &Request<'_>, value: &[u8]) -> Result
 }
 
 /// `HSET key field value [field value ...]`
-fn hset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (pairs, []) = request.args[2..].as_chunks() else {
         return Err(WrongArity { name: request.command.name }.into());
     };
@@ -96,12 +95,12 @@ fn hset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `HSETNX key field value`
-fn hsetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hsetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     if old_value(store, request)?.is_some() { Ok(Reply::Integer(0)) } else { hset(store, request) }
 }
 
 /// `HINCRBY key field increment`
-fn hincrby(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hincrby(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let increment = integer(request.args[3])?;
     let old = old_value(store, request)?.map_or(Some(0), parse_integer);
     let old = old.ok_or(CommandError::Other("ERR hash value is not an integer"))?;
@@ -111,7 +110,7 @@ fn hincrby(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Comman
 }
 
 /// `HINCRBYFLOAT key field increment`
-fn hincrbyfloat(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hincrbyfloat(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let add = |old, instead_of: CommandError, words| {
         decimal::add(old, request.args[3])
             .map_err(|error| if error == instead_of { CommandError::Other(words) } else { error })
@@ -127,7 +126,7 @@ fn hincrbyfloat(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, C
 }
 
 /// `HMGET key field [field ...]`
-fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let kind = kind_of(store, request.key());
     let fields = store.read_fields(request.key(), kind)?;
     let values: Vec<Option<&[u8]>> =
@@ -137,21 +136,21 @@ fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
 }
 
 /// `HGETALL key`, `HKEYS key`, `HVALS key`
-fn all<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
+pub(crate) fn all<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'s>, CommandError> {
     let kind = kind_of(store, request.key());
     let fields = store
         .walk_fields(request.key(), kind, usize::MAX)?
         .iter()
         .map(|(name, value)| (name, split(kind, value).1));
     Ok(match request.command.id {
-        CommandId::Hkeys => Answer::Strings(Aggregate::Array, fields.map(|(name, _)| name).collect()),
-        CommandId::Hvals => Answer::Strings(Aggregate::Array, fields.map(|(_, value)| value).collect()),
-        _ => Answer::Strings(Aggregate::Map, fields.flat_map(<[_; 2]>::from).collect()),
+        CommandId::Hkeys => ReplyRef::Strings(Aggregate::Array, fields.map(|(name, _)| name).collect()),
+        CommandId::Hvals => ReplyRef::Strings(Aggregate::Array, fields.map(|(_, value)| value).collect()),
+        _ => ReplyRef::Strings(Aggregate::Map, fields.flat_map(<[_; 2]>::from).collect()),
     })
 }
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
-fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (count, with_values) = replies::draw_options(request, b"WITHVALUES")?;
     let kind = kind_of(store, request.key());
     replies::drawn(store, request.key(), kind, count, |(name, value)| {
@@ -160,7 +159,7 @@ fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Com
 }
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
-fn hscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn hscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (kind, args) = (kind_of(store, request.key()), request.args);
     let Some(at) = (3..args.len()).step_by(2).find(|at| args[*at].eq_ignore_ascii_case(b"NOVALUES")) else {
         return replies::scan(store, request, kind, |(name, value)| [name, split(kind, value).1].map(bulk));

@@ -10,10 +10,10 @@ use super::ordinal::{self, Short};
 use super::replies::{self, bulk, is_second, ranks, removal};
 use super::{Kind, Type};
 use crate::collection::{Fields, Order, Pair, ensure_fits};
-use crate::commands::{Answer, at_least, ensure, integer, length, next, word};
+use crate::commands::{at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
-use crate::execute::{Handler, Lender};
 use crate::request::{Key, Request};
+use crate::responder::ReplyRef;
 use crate::store::Store;
 
 pub(super) const TYPE: Type = Type {
@@ -22,38 +22,26 @@ pub(super) const TYPE: Type = Type {
     order: Order::Name,
     group: Group::List,
     level: 6,
-    handler,
-    lender,
 };
 
 const LIST: Kind = Kind::LIST;
 const ENDS: [&str; 2] = ["LEFT", "RIGHT"];
 
-fn handler(id: CommandId) -> Option<Handler> {
-    use CommandId::*;
-    Some(match id {
-        Lpush | Rpush | Lpushx | Rpushx => lpush,
-        Lpop | Rpop => lpop,
-        Blpop | Brpop => |store, request| {
-            replies::pop_first(store, request, (pop, 1, request.command.id == Brpop), |key, popped| {
-                [vec![key], popped].concat()
-            })
-        },
-        Lmpop | Blmpop => |store, request| replies::pop_many(store, request, pop, ENDS),
-        Lmove | Blmove | Rpoplpush | Brpoplpush => lmove,
-        Llen => |store, request| Ok(length(store.read_fields(request.key(), LIST)?.len()).into()),
-        Lindex => lindex,
-        Lset => lset,
-        Ltrim => ltrim,
-        Lrem => lrem,
-        Linsert => linsert,
-        Lpos => lpos,
-        _ => return None,
+/// `BLPOP key [key ...] timeout`, and BRPOP. The engine does the waiting if this replies nil.
+pub(crate) fn blpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::pop_first(store, request, (pop, 1, request.command.id == CommandId::Brpop), |key, popped| {
+        [vec![key], popped].concat()
     })
 }
 
-fn lender(id: CommandId) -> Option<Lender> {
-    (id == CommandId::Lrange).then_some(lrange)
+/// `LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]`, and BLMPOP.
+pub(crate) fn lmpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::pop_many(store, request, pop, ENDS)
+}
+
+/// `LLEN key`
+pub(crate) fn llen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(length(store.read_fields(request.key(), LIST)?.len()).into())
 }
 
 fn position((mut name, _): Pair<'_>) -> (i64, u128) {
@@ -123,7 +111,7 @@ fn walk(list: Fields<'_>, from_tail: bool) -> impl Iterator<Item = Pair<'_>> {
 }
 
 /// `LPUSH`, `RPUSH`, `LPUSHX`, `RPUSHX key element [element ...]`
-fn lpush(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lpush(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let id = request.command.id;
     if matches!(id, CommandId::Lpushx | CommandId::Rpushx) && store.lookup(request.key()).is_none() {
         return Ok(Reply::Integer(0));
@@ -132,7 +120,7 @@ fn lpush(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
 }
 
 /// `LPOP`, `RPOP key [count]`
-fn lpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (key, at_tail) = (request.key(), request.command.id == CommandId::Rpop);
     match request.args[2..] {
         [] => {
@@ -150,7 +138,7 @@ fn lpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`, `RPOPLPUSH source destination`, and their blocking forms.
-fn lmove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lmove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (from, to) = (request.key(), store.key(request.args[2]));
     let (from_tail, to_tail) = match request.args[3..] {
         [from, to, ..] => (is_second(from, ENDS)?, is_second(to, ENDS)?),
@@ -171,14 +159,14 @@ fn at_index<'a>(list: Fields<'a>, index: &[u8]) -> Result<Option<Pair<'a>>, Comm
 }
 
 /// `LINDEX key index`
-fn lindex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lindex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let list = store.read_fields(request.key(), LIST)?;
     let found = if list.is_empty() { None } else { at_index(list, request.args[2])? };
     Ok(found.map_or(Reply::Null, |(_, element)| bulk(element)))
 }
 
 /// `LSET key index element`
-fn lset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     store.lookup(request.key()).ok_or(CommandError::NoSuchKey)?;
     let found = at_index(store.lookup_fields(request.key(), LIST)?, request.args[2])?;
     let name = Short::from(found.ok_or(CommandError::Other("ERR index out of range"))?.0);
@@ -186,7 +174,10 @@ fn lset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `LRANGE key start stop`
-fn lrange<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
+pub(crate) fn lrange<'s>(
+    store: &'s mut Store<'_>,
+    request: &Request<'_>,
+) -> Result<ReplyRef<'s>, CommandError> {
     let ends = (integer(request.args[2])?, integer(request.args[3])?);
     let (list, journal) = store.lend_fields(request.key(), LIST)?;
     let ranks = ranks(ends, list.len());
@@ -195,7 +186,7 @@ fn lrange<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<
 }
 
 /// `LTRIM key start stop`
-fn ltrim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn ltrim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let ends = (integer(request.args[2])?, integer(request.args[3])?);
     let list = store.lookup_fields(request.key(), LIST)?;
     let kept = ranks(ends, list.len());
@@ -210,7 +201,7 @@ fn most(count: usize) -> usize {
 }
 
 /// `LREM key count element`
-fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (count, mut seen) = (integer(request.args[2])?, 0);
     let all = walk(store.lookup_fields(request.key(), LIST)?, count < 0).inspect(|_| seen += 1);
     let edit = removal(
@@ -221,7 +212,7 @@ fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `LINSERT key BEFORE|AFTER pivot element`
-fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (key, is_after, new) =
         (request.key(), is_second(request.args[2], ["BEFORE", "AFTER"])?, request.args[4]);
     let Some(at) = store.lookup(key) else { return Ok(Reply::Integer(0)) };
@@ -245,7 +236,7 @@ fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Comman
 }
 
 /// `LPOS key element [RANK rank] [COUNT count] [MAXLEN len]`
-fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (mut options, mut rank, mut count, mut max_len) = (&request.args[3..], 1, None, 0);
     while let Ok(option) = next(&mut options) {
         match (&*word(option), next(&mut options)?) {

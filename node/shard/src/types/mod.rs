@@ -3,29 +3,24 @@
 //! A type reads by [`crate::collection::Fields`] and writes by `Store::edit`. It does not know how fields are stored, counted,
 //! replicated or backed up.
 
-mod dump;
+pub(crate) mod dump;
 pub(crate) mod field_expiry;
-mod geo;
-mod hash;
-mod list;
+pub(crate) mod geo;
+pub(crate) mod hash;
+pub(crate) mod list;
 mod ordinal;
 mod replies;
-mod set;
-mod sort;
-mod sorted_set;
-mod stream;
-
-use std::sync::LazyLock;
+pub(crate) mod set;
+pub(crate) mod sort;
+pub(crate) mod sorted_set;
+pub(crate) mod stream;
 
 use predis_resp::{CommandId, CommandSpec, Flag, Group};
 
 use crate::collection::Order;
-use crate::execute::{Handler, Lender};
 use crate::request::Request;
 
-pub(crate) use dump::{dump, restore};
 pub use sort::ensure_patterns_in_slot;
-pub(crate) use sort::sort;
 pub(crate) use stream::{pin_ids, visited_entries};
 
 /// All types. A type's number is its place here, from 1 on; backups have it, so new ones come last.
@@ -46,10 +41,6 @@ struct Type {
     group: Group,
     /// The version of the metadata from which on members know it.
     level: u32,
-    /// The function of each of its commands.
-    handler: fn(CommandId) -> Option<Handler>,
-    /// The same of those that lend their answer.
-    lender: fn(CommandId) -> Option<Lender>,
 }
 
 /// The type of a collection.
@@ -138,23 +129,4 @@ impl Kind {
     fn row(self) -> &'static Type {
         &TYPES[usize::from(self.0) - 1]
     }
-}
-
-/// The functions of all commands, by their ids.
-static FUNCTIONS: LazyLock<[(Option<Handler>, Option<Lender>); CommandId::ALL.len()]> = LazyLock::new(|| {
-    std::array::from_fn(|at| {
-        let id = CommandId::ALL[at];
-        let handler = TYPES.iter().find_map(|row| (row.handler)(id)).or_else(|| geo::handler(id));
-        (handler, TYPES.iter().find_map(|row| (row.lender)(id)))
-    })
-});
-
-/// The function of a command of any type, unless it lends its answer.
-pub(crate) fn handler(id: CommandId) -> Option<Handler> {
-    FUNCTIONS[id as usize].0
-}
-
-/// The function of one that does.
-pub(crate) fn lender(id: CommandId) -> Option<Lender> {
-    FUNCTIONS[id as usize].1
 }

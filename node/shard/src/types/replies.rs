@@ -11,10 +11,11 @@ use predis_types::packed::pack;
 use super::Kind;
 use crate::collection::{MAX_FIELDS, Pair};
 use crate::commands::scan::{ScanOptions, key_matches};
-use crate::commands::{Answer, at_least, ensure, integer, length, word};
+use crate::commands::{at_least, ensure, integer, length, word};
 use crate::error::CommandError;
 use crate::hashing::HashPosition;
 use crate::request::{Key, Request};
+use crate::responder::ReplyRef;
 use crate::store::Store;
 
 pub(super) fn bulk(bytes: &[u8]) -> Reply {
@@ -22,10 +23,10 @@ pub(super) fn bulk(bytes: &[u8]) -> Reply {
 }
 
 /// So many strings as an array.
-pub(super) fn array<'a>(len: usize, strings: impl Iterator<Item = &'a [u8]>) -> Answer<'a> {
+pub(super) fn array<'a>(len: usize, strings: impl Iterator<Item = &'a [u8]>) -> ReplyRef<'a> {
     let mut all = Vec::with_capacity(len);
     all.extend(strings);
-    Answer::Strings(Aggregate::Array, all)
+    ReplyRef::Strings(Aggregate::Array, all)
 }
 
 /// Refuses a reply of strings of these lengths before it is made: a short request may name a long field many times.

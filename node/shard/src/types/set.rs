@@ -6,10 +6,10 @@ use predis_types::packed::{Field, pack};
 use super::replies::{self, bulk};
 use super::{Kind, Type};
 use crate::collection::{self, Fields, MAX_FIELDS, Order, ensure_fits};
-use crate::commands::{Answer, at_least, length, next, word};
+use crate::commands::{at_least, length, next, word};
 use crate::error::CommandError;
-use crate::execute::{Handler, Lender};
 use crate::request::Request;
+use crate::responder::ReplyRef;
 use crate::store::Store;
 
 pub(super) const TYPE: Type = Type {
@@ -18,8 +18,6 @@ pub(super) const TYPE: Type = Type {
     order: Order::Arrival,
     group: Group::Set,
     level: 5,
-    handler,
-    lender,
 };
 
 const SET: Kind = Kind::SET;
@@ -30,28 +28,24 @@ const SORTED_INTEGERS: usize = 512;
 pub(super) const TOO_MANY: &str =
     "ERR a command on sets may look at 6291456 members at most, long ones counting as several";
 
-fn handler(id: CommandId) -> Option<Handler> {
-    Some(match id {
-        CommandId::Sadd => sadd,
-        CommandId::Srem => |store, request| replies::remove(store, request, SET),
-        CommandId::Sintercard => sintercard,
-        CommandId::Spop => spop,
-        CommandId::Smove => smove,
-        CommandId::Scard => |store, request| Ok(length(store.read_fields(request.key(), SET)?.len()).into()),
-        CommandId::Sismember => {
-            |store, request| Ok(has(store.read_fields(request.key(), SET)?, request.args[2]))
-        }
-        CommandId::Smismember => smismember,
-        CommandId::Srandmember => srandmember,
-        CommandId::Sscan => |store, request| replies::scan(store, request, SET, |(member, _)| [bulk(member)]),
-        CommandId::Sinterstore | CommandId::Sunionstore | CommandId::Sdiffstore => store_combined,
-        _ => return None,
-    })
+/// `SREM key member [member ...]`
+pub(crate) fn srem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::remove(store, request, SET)
 }
 
-fn lender(id: CommandId) -> Option<Lender> {
-    use CommandId::*;
-    matches!(id, Smembers | Sinter | Sunion | Sdiff).then_some(answer_combined)
+/// `SCARD key`
+pub(crate) fn scard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(length(store.read_fields(request.key(), SET)?.len()).into())
+}
+
+/// `SISMEMBER key member`
+pub(crate) fn sismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(has(store.read_fields(request.key(), SET)?, request.args[2]))
+}
+
+/// `SSCAN key cursor [MATCH pattern] [COUNT count]`
+pub(crate) fn sscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::scan(store, request, SET, |(member, _)| [bulk(member)])
 }
 
 fn field(member: &[u8]) -> Field<'_> {
@@ -67,7 +61,7 @@ fn has(set: Fields<'_>, member: &[u8]) -> Reply {
 }
 
 /// `SADD key member [member ...]`. Adding what is there is no change.
-fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let set = store.lookup_fields(request.key(), SET)?;
     let new = pack(request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field));
     ensure_fits(set, SET, &new)?;
@@ -80,7 +74,7 @@ fn optional<'a>(request: &Request<'a>) -> Result<Option<&'a [u8]>, CommandError>
 }
 
 /// `SPOP key [count]`
-fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let count = optional(request)?.map(replies::pop_count);
     let (count, seed) = (count.transpose()?, store.cx.rng);
     let drawn = store.lookup_fields(request.key(), SET)?.sample(count.unwrap_or(1), seed);
@@ -91,7 +85,7 @@ fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `SMOVE source destination member`
-fn smove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn smove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (from, to, member) = (request.key(), store.key(request.args[2]), request.args[3]);
     if store.lookup(from).is_none() {
         return Ok(Reply::Integer(0));
@@ -107,13 +101,13 @@ fn smove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandE
 }
 
 /// `SMISMEMBER key member [member ...]`
-fn smismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn smismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let set = store.read_fields(request.key(), SET)?;
     Ok(Reply::Array(request.args[2..].iter().map(|member| has(set, member)).collect()))
 }
 
 /// `SRANDMEMBER key [count]`
-fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let count = optional(request)?.map(replies::count).transpose()?;
     replies::drawn(store, request.key(), SET, count, |(member, _)| bulk(member))
 }
@@ -158,16 +152,19 @@ fn combine<'s>(
 }
 
 /// `SMEMBERS key`; `SINTER`, `SUNION`, `SDIFF key [key ...]`
-fn answer_combined<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Answer<'s>, CommandError> {
+pub(crate) fn combined<'s>(
+    store: &'s mut Store<'_>,
+    request: &Request<'_>,
+) -> Result<ReplyRef<'s>, CommandError> {
     let mut members = combine(store, request.command.id, &request.args[1..])?;
     if members.len() <= SORTED_INTEGERS && members.iter().all(|member| parse_integer(member).is_some()) {
         members.sort_by_cached_key(|member| parse_integer(member));
     }
-    Ok(Answer::Strings(Aggregate::Set, members))
+    Ok(ReplyRef::Strings(Aggregate::Set, members))
 }
 
 /// `SINTERCARD numkeys key [key ...] [LIMIT limit]`
-fn sintercard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn sintercard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let count = at_least(1, request.args[1], "ERR numkeys should be greater than 0")?;
     let too_many = CommandError::Other("ERR Number of keys can't be greater than number of args");
     let (keys, mut options) = request.args[2..].split_at_checked(count).ok_or(too_many)?;
@@ -181,7 +178,7 @@ fn sintercard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, Com
 }
 
 /// `SINTERSTORE`, `SUNIONSTORE`, `SDIFFSTORE destination key [key ...]`
-fn store_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn store_combined(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let members = combine(store, request.command.id, &request.args[2..])?;
     let (count, fields) = (members.len(), pack(members.into_iter().map(field)));
     store.set_result(request.key(), SET, &fields, None)?;

@@ -1,7 +1,7 @@
 //! What one node tells a trainer: which models decide there, what its shadows say, and how well it serves.
 
 use crate::node::Running;
-use predis_engine::{InForce, Judged, Known};
+use predis_engine::{ActiveModels, NamedModel, ShadowReport};
 use predis_proto::admin::{JudgeModelsReply, Judgement, ModelsInForce, ShadowScore};
 use predis_resp::CommandId;
 use predis_shard::Shard;
@@ -19,10 +19,10 @@ pub(super) fn reply(running: &Running) -> JudgeModelsReply {
     JudgeModelsReply {
         node_id: serving.node().0,
         judgements: tenants()
-            .filter_map(|tenant| Some(judgement(&tenant.name, memory.judged(tenant.id)?)))
+            .filter_map(|tenant| Some(judgement(&tenant.name, memory.shadow_report(tenant.id)?)))
             .collect(),
         in_force: tenants()
-            .filter_map(|tenant| Some(in_force(&tenant.name, &memory.in_force(tenant.id)?)))
+            .filter_map(|tenant| Some(in_force(&tenant.name, &memory.active_models(tenant.id)?)))
             .collect(),
         commands,
         command_ns,
@@ -30,7 +30,7 @@ pub(super) fn reply(running: &Running) -> JudgeModelsReply {
     }
 }
 
-fn judgement(tenant: &str, judged: Judged) -> Judgement {
+fn judgement(tenant: &str, judged: ShadowReport) -> Judgement {
     let scores = judged.scores.iter().map(|(score, ratio)| ShadowScore {
         name: score.who.name().to_owned(),
         requests: score.requests,
@@ -41,7 +41,7 @@ fn judgement(tenant: &str, judged: Judged) -> Judgement {
     Judgement {
         tenant: tenant.to_owned(),
         scores: scores.collect(),
-        stand_in: judged.stand_in.map_or("", |kind| kind.name()).to_owned(),
+        stand_in: judged.fallback.map_or("", |kind| kind.name()).to_owned(),
         share: judged.share,
         drifts: judged.drift.1,
         candidate: judged.candidate.unwrap_or_default(),
@@ -50,12 +50,12 @@ fn judgement(tenant: &str, judged: Judged) -> Judgement {
     }
 }
 
-fn in_force(tenant: &str, InForce { models, split, policy }: &InForce) -> ModelsInForce {
-    let id = |known: Option<&Known>| known.map(|known| known.id.clone()).unwrap_or_default();
+fn in_force(tenant: &str, ActiveModels { models, split, policy }: &ActiveModels) -> ModelsInForce {
+    let id = |known: Option<&NamedModel>| known.map(|known| known.id.clone()).unwrap_or_default();
     ModelsInForce {
         tenant: tenant.to_owned(),
         production: id(models.production.as_ref()),
-        trial: id(models.trial.as_ref().map(|tried| &tried.known)),
+        trial: id(models.experiment.as_ref().map(|tried| &tried.treatment)),
         share: split.map_or(0, |(share, _)| share.into()),
         candidate: id(models.candidate.as_ref()),
         policy: policy.name().to_owned(),

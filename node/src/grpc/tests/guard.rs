@@ -6,7 +6,7 @@ use crate::grpc::{
     guard::{Guarded, METHODS, Method, Scope},
 };
 use crate::io::Peer;
-use predis_access::{Entry, Reason};
+use predis_access::{DenialEntry, DenialReason};
 use predis_meta::Action;
 use predis_proto::admin::{
     AddTokenRequest, ListAuditRequest, ListTenantsRequest, ListUsersRequest, SetWeightRequest, StatusRequest,
@@ -153,17 +153,17 @@ async fn refusals_are_noted_with_who_what_and_why() {
     let crossing = UpdateUserRequest { name: "read_only".into(), role, enabled: None };
     let refused = rig.users().update(by("eve", crossing)).await.unwrap_err();
     assert_eq!(refused.message(), "tenant acme has no user \"read_only\"");
-    let noted = |entry: &Entry| {
-        let refusal = entry.refusal.clone();
+    let noted = |entry: &DenialEntry| {
+        let refusal = entry.denial.clone();
         assert_eq!(refusal.context, "grpc");
         (refusal.reason, refusal.object, refusal.user, refusal.client)
     };
-    let noted: Vec<_> = rig.shared.access.refusals().iter().map(noted).collect();
+    let noted: Vec<_> = rig.shared.access.denials().iter().map(noted).collect();
     let wanted = [
-        (Reason::Auth, "Cluster/Status", "", "10.0.0.9:5"),
-        (Reason::Command, "Cluster/SetMode", "operator", "10.0.0.9:5"),
-        (Reason::Tenant, "Cluster/Status", "eve", "10.0.0.9:5"),
-        (Reason::Tenant, "Users/Update", "eve", ""),
+        (DenialReason::Auth, "Cluster/Status", "", "10.0.0.9:5"),
+        (DenialReason::Command, "Cluster/SetMode", "operator", "10.0.0.9:5"),
+        (DenialReason::Tenant, "Cluster/Status", "eve", "10.0.0.9:5"),
+        (DenialReason::Tenant, "Users/Update", "eve", ""),
     ];
     let wanted = wanted.map(|(reason, object, user, client)| {
         (reason, format!("predis.admin.v1.{object}"), user.to_owned(), client.to_owned())

@@ -21,7 +21,7 @@ async fn authentication_is_not_required_before_somebody_could_pass_it() {
     assert!(rig.require_auth("", "yes").await.is_err());
     rig.create_user("", "ann", "", "admin").await.unwrap();
     rig.require_auth("", "yes").await.unwrap();
-    assert!(rig.shared.access.required());
+    assert!(rig.shared.access.is_auth_required());
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ async fn a_certificate_says_who_connects() {
     let rig = Rig::new(ClientCertificates::Optional);
     let (mut listener, feed) = rig.port(Port::Resp);
     for (presented, expected) in [
-        (None, Peer::Unproven),
+        (None, Peer::Unverified),
         (Some(rig.issue(Kind::Client)), Peer::Client),
         (Some(rig.issue(Kind::Member)), Peer::Member),
     ] {
@@ -53,7 +53,7 @@ async fn a_certificate_says_who_connects() {
         }
     }
     assert_eq!(rig.count("resp", "completed"), 6);
-    assert_eq!(rig.access.refusals(), []);
+    assert_eq!(rig.access.denials(), []);
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn a_client_that_does_not_trust_the_node_is_counted_and_not_accused() {
         () = tokio::task::yield_now() => {}
     }
     assert_eq!(rig.count("metrics", "rejected"), 1);
-    assert_eq!(rig.access.refusals(), []);
+    assert_eq!(rig.access.denials(), []);
 }
 
 #[tokio::test]

@@ -83,12 +83,12 @@ impl Rig {
 
     /// The only refusal so far, in words.
     fn refusal(&self) -> String {
-        let refusals = self.access.refusals();
+        let refusals = self.access.denials();
         let [entry] = refusals.as_slice() else { panic!("{refusals:?}") };
-        assert_eq!(entry.refusal.reason, predis_access::Reason::Certificate);
-        assert_eq!(entry.refusal.context, "resp");
-        assert!(entry.refusal.client.starts_with("127.0.0.1:"), "{entry:?}");
-        entry.refusal.object.clone()
+        assert_eq!(entry.denial.reason, predis_access::DenialReason::Certificate);
+        assert_eq!(entry.denial.context, "resp");
+        assert!(entry.denial.client.starts_with("127.0.0.1:"), "{entry:?}");
+        entry.denial.object.clone()
     }
 }
 

@@ -1,35 +1,32 @@
-//! Operations that run long. They check the shard out of its partition, so that they hold neither its lock nor a worker.
+//! Operations that are expected to run long. They check the shard out of its partition and run without the lock, so that they
+//! delay only the clients of that partition.
 
-use super::Batch;
-use crate::threads::block_in_place;
+use super::{Batch, Outcome};
 use crate::{
-    executor::{
-        operation::{Operation, Output},
-        request::{KeyCommand, Rejection},
-        serve::Executor,
-    },
-    partitions::{Caller, LongScript, Waiters},
+    executor::{Executor, KeyCommand, Rejection, ReplyBuffer, operation::Operation},
+    partitions::{Caller, Waiters},
+    threads::block_in_place,
 };
 use predis_types::{Epoch, PartitionId};
-use std::sync::Arc;
 
-/// A turn that ends its operation when it is dropped, so that a cancelled task never leaves a partition occupied.
-pub(in crate::executor) struct Occupying<'a> {
+/// Holds a batch, and ends its suspended operation when dropped, so that a cancelled task never leaves a partition occupied.
+pub(in crate::executor) struct SuspendGuard<'a> {
     pub(in crate::executor) batch: Batch<'a>,
     pub(in crate::executor) partition: PartitionId,
 }
 
-impl Drop for Occupying<'_> {
+impl Drop for SuspendGuard<'_> {
     fn drop(&mut self) {
         if self.batch.is_suspended() {
-            // It fails only where nothing is left to end.
+            // This fails only if the replica is gone, and then there is nothing left to end.
             let _ = self.batch.run(self.partition, false, |_| Ok(()), || 0);
         }
     }
 }
 
 impl Executor {
-    /// Occupies a partition as a long command does, until `work` resolves. Simulated commands take their time this way.
+    /// Occupies a partition as a long command does, until `duration` resolves. The simulator uses this to make a command take
+    /// simulated time.
     ///
     /// # Errors
     /// See [`Rejection`].
@@ -37,50 +34,43 @@ impl Executor {
         &self,
         caller: Caller,
         partition: PartitionId,
-        work: impl Future<Output = ()>,
+        duration: impl Future<Output = ()>,
     ) -> Result<(), Rejection> {
-        let mut occupying =
-            Occupying { batch: self.batch(caller, self.partitions.clock.mono_us()), partition };
-        occupying.batch.check_out(partition, false)?;
-        work.await;
-        occupying.batch.run(partition, false, |_| Ok(()), || 0)
+        let mut guard =
+            SuspendGuard { batch: self.batch(caller, self.partitions.clock.mono_us()), partition };
+        guard.batch.check_out(partition, false)?;
+        duration.await;
+        guard.batch.run(partition, false, |_| Ok(()), || 0)
     }
 }
 
 impl Batch<'_> {
-    /// [`Batch::execute`] for a command that is expected to run long.
+    /// Like [`Batch::execute`], for a command that is expected to run long.
     #[cold]
-    pub(super) fn long_command(
+    pub(super) fn execute_unlocked(
         &mut self,
-        asked: &KeyCommand<'_>,
-        (bytes, long, gaps): Output<'_>,
+        command: &KeyCommand<'_>,
+        replies: &mut ReplyBuffer,
     ) -> Result<(), Rejection> {
-        let caller = Caller { tracked_reader: asked.tracked_reader, ..self.caller };
-        let (start, long_count) = (bytes.len(), long.len());
-        let operation = |operation: &mut Operation<'_>| {
-            let is_admitted = operation.admits(&asked.request);
-            (
-                is_admitted
-                    .then(|| operation.execute(&caller, &asked.request, (bytes, long, gaps)))
-                    .ok_or(Rejection::OutOfMemory),
-                None,
-            )
+        let caller = Caller { tracked_reader: command.tracked_reader, ..self.caller };
+        let start = replies.bytes.len();
+        let execute = |operation: &mut Operation<'_>| {
+            Outcome::Done(operation.admit_and_execute(&caller, &command.request, replies))
         };
-        let done = self.run_unlocked(asked.partition, asked.writes(), operation, || asked.size_bytes());
-        if done.is_err() {
-            bytes.truncate(start);
-            long.truncate(long_count);
-            gaps.discard_from(start, long_count);
+        let result = self.run_unlocked(command.partition, command.writes(), execute, || command.size_bytes());
+        // The partition may have failed over while the command ran, after its reply was buffered.
+        if result.is_err() {
+            replies.truncate(start);
         }
-        done
+        result
     }
 
-    /// [`Batch::run_resumable`], with the lock released while `work` runs.
+    /// Like [`Batch::run_resumable`], but releases the partition's lock while `body` runs.
     pub(in crate::executor) fn run_unlocked<R>(
         &mut self,
         id: PartitionId,
         writes: bool,
-        work: impl FnOnce(&mut Operation<'_>) -> (Result<R, Rejection>, Option<Arc<LongScript>>),
+        body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
         let (epoch, rng) = self.check_out(id, writes)?;
@@ -93,35 +83,44 @@ impl Batch<'_> {
                 cx: self.now.context(tenant, rng, checkout.pools.get(tenant)?),
                 shard: &mut checkout.shard,
                 effects: &mut self.effects,
-                // Blocked commands are served when the shard is back.
+                // Blocked clients are served when the shard is checked in again.
                 waiters: &mut Waiters::default(),
             };
-            Some(block_in_place(|| work(&mut operation)))
+            Some(block_in_place(|| body(&mut operation)))
         });
         self.barrier.ran_long = true;
-        self.run_resumable(id, writes, |_| outcome.unwrap_or((Err(Rejection::TryAgain), None)), size_bytes)
+        // Resuming the operation checks the shard in, and replicates the effects that `body` left in the buffer.
+        self.run_resumable(
+            id,
+            writes,
+            |_| outcome.unwrap_or(Outcome::Done(Err(Rejection::TryAgain))),
+            size_bytes,
+        )
     }
 
-    /// Begins an operation, or resumes a paused script, and checks the shard out. Returns the epoch and a random word.
+    /// Begins an operation, or resumes a paused script, and checks the shard out. Returns the epoch and a random seed.
     fn check_out(&mut self, id: PartitionId, writes: bool) -> Result<(Epoch, u64), Rejection> {
         let partitions = &self.executor.partitions;
-        let mut guarded = partitions.get(id).ok_or(Rejection::ClusterDown)?.lock();
-        self.look_up_anew();
+        let mut locked = partitions.get(id).ok_or(Rejection::ClusterDown)?.lock();
+        self.refresh_tenants();
         let epoch = match self.paused.clone() {
-            None => self.begin(&guarded, writes)?,
+            None => self.begin(&locked, writes)?,
             Some(script) => {
-                let epoch = self.go_on(&mut guarded)?;
-                (guarded.script, self.paused) = (Some(script.clone()), Some(script));
+                let epoch = self.resume(&mut locked)?;
+                // The script stays registered while its command runs, so that SCRIPT KILL can find it.
+                locked.script = Some(script.clone());
+                self.paused = Some(script);
                 epoch
             }
         };
-        // A replica may be assigned while the operation runs.
+        // A replica may be assigned while the operation runs, so the effects are encoded even if there is none now.
         self.effects.draft.get_or_insert_default();
-        let rng = guarded.random();
-        if let Some((copy, pool)) = guarded.replica.as_mut().zip(self.table.pool(self.caller.tenant)) {
-            copy.on(self.caller.tenant, pool, self.now, rng);
+        let rng = locked.random();
+        if let Some((replica, pool)) = locked.replica.as_mut().zip(self.tenants.pool(self.caller.tenant)) {
+            // This moves the tenant's keys to its current eviction pool, which the checkout then takes along.
+            replica.shard_and_context(self.caller.tenant, pool, self.now, rng);
         }
-        self.checkout = guarded.check_out(partitions.empty_shard(id), partitions.clock.mono_us());
+        self.checkout = locked.check_out(partitions.empty_shard(id), partitions.clock.mono_us());
         Ok((epoch, rng))
     }
 }

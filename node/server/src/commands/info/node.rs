@@ -44,7 +44,7 @@ fn run_id(request: &Request<'_>) -> String {
 /// Writes the `clients` section. Users without cluster scope see only the connections of their tenant.
 pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
     let tenant_clients =
-        request.session.identity().as_ref().map_or(0, |identity| identity.gate.connections());
+        request.session.identity().as_ref().map_or(0, |identity| identity.tenant_state.connections());
     let all_clients = request.server.client_count() as u64;
     fields.put("connected_clients", if request.has_cluster_scope() { all_clients } else { tenant_clients });
     fields.put("maxclients", request.server.max_clients());
@@ -57,7 +57,7 @@ pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
         "total_blocking_keys_on_nokey",
         blocking_keys(|spec| spec.id == predis_resp::CommandId::Xreadgroup),
     );
-    fields.put("pubsub_clients", sessions.iter().filter(|session| session.kind() == "pubsub").count());
+    fields.put("pubsub_clients", sessions.iter().filter(|session| session.client_type() == "pubsub").count());
     if request.has_cluster_scope() {
         fields.put("tracking_clients", request.server.context.tracking.client_count());
     }
@@ -119,7 +119,7 @@ pub(super) fn replication(request: &Request<'_>, fields: &mut Fields) {
     // These figures are aggregated over partitions, because a node is the primary of some and a replica of others.
     fields.put("master_repl_offset", progress.offset);
     fields.put("replication_lag_max", progress.lag);
-    fields.put("copies_being_made", progress.copying);
+    fields.put("copies_being_made", progress.full_syncs);
     // The remaining fields describe the replicas on this node. The staleness is that of the most stale readable
     // replica.
     let replicas = engine.executor.standby();

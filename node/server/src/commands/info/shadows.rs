@@ -6,9 +6,9 @@ use super::{Fields, Request};
 /// Writes the section, which is empty if the client's tenant has no shadow caches.
 pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     let memory = &request.server.context.engine.memory;
-    let Some(report) = memory.judged(request.session.tenant()) else { return };
+    let Some(report) = memory.shadow_report(request.session.tenant()) else { return };
     fields.put("shadow_share_of_keys", format_args!("{:.5}", report.share));
-    fields.put("shadow_stand_in", report.stand_in.map_or("none", |kind| kind.name()));
+    fields.put("shadow_stand_in", report.fallback.map_or("none", |kind| kind.name()));
     fields.put("shadow_entries", report.entries);
     for (score, hit_ratio) in &report.scores {
         let gain = hit_ratio - report.hit_ratio;

@@ -15,9 +15,10 @@ pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
     fields.put("keyspace_misses", counters.misses);
     for (name, source) in ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"]
         .into_iter()
-        .zip(crate::channels::Source::ALL)
+        .zip(crate::channels::SubscriptionKind::ALL)
     {
-        fields.put(name, request.server.context.channels.names(request.session.tenant(), source).len());
+        fields
+            .put(name, request.server.context.channels.active_names(request.session.tenant(), source).len());
     }
 }
 
@@ -34,8 +35,8 @@ fn node_totals(request: &Request<'_>, fields: &mut Fields) {
     // Despite the name, Redis reports these fields in kibibytes per second.
     fields.put("instantaneous_input_kbps", kibibytes(rates.net_in_bytes));
     fields.put("instantaneous_output_kbps", kibibytes(rates.net_out_bytes));
-    fields.put("rejected_connections", stats.connections_refused());
-    fields.put("client_query_buffer_limit_disconnections", stats.clients_cut_off());
+    fields.put("rejected_connections", stats.connections_rejected());
+    fields.put("client_query_buffer_limit_disconnections", stats.query_buffer_disconnections());
     fields.put("migrate_cached_sockets", 0);
     for (name, total) in
         ["keys", "items", "prefixes"].into_iter().zip(request.server.context.tracking.totals())

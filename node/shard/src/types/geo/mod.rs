@@ -1,32 +1,27 @@
 //! Places: members of a sorted set whose scores are geohashes.
 
-mod search;
+pub(crate) mod search;
 mod sphere;
 
-use predis_resp::{CommandId, Reply};
+use predis_resp::Reply;
 
 use super::Kind;
 use super::sorted_set::{Adding, score};
 use crate::collection::Fields;
 use crate::commands::{double, word};
 use crate::error::CommandError;
-use crate::execute::Handler;
 use crate::request::Request;
 use crate::store::Store;
 use sphere::{MAX_LATITUDE, MAX_LONGITUDE, Point};
 
-pub(super) fn handler(id: CommandId) -> Option<Handler> {
-    use CommandId::*;
-    Some(match id {
-        Geoadd => add,
-        Geodist => distance,
-        Geopos => |store, request| each(store, request, coordinates),
-        Geohash => |store, request| each(store, request, base32),
-        Geosearch | Geosearchstore | Georadius | GeoradiusRo | Georadiusbymember | GeoradiusbymemberRo => {
-            search::run
-        }
-        _ => return None,
-    })
+/// `GEOPOS key [member ...]`
+pub(crate) fn positions(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    each(store, request, coordinates)
+}
+
+/// `GEOHASH key [member ...]`
+pub(crate) fn hashes(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    each(store, request, base32)
 }
 
 fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandError> {
@@ -70,7 +65,7 @@ fn base32(point: Point) -> Reply {
 }
 
 /// `GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]`
-fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let mut args = &request.args[2..];
     let adding = Adding::take(&mut args, false);
     let ((places @ [_, ..], []), false) = (args.as_chunks(), adding.only_new && adding.only_old) else {
@@ -83,7 +78,7 @@ fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandErr
 }
 
 /// `GEODIST key member member [unit]`
-fn distance(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn distance(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let unit = match request.args[4..] {
         [] => 1.0,
         [unit] => metres(unit)?,

@@ -95,7 +95,7 @@ fn read<'a>(request: &Request<'a>, set: Fields<'_>) -> Result<Search<'a>, Comman
     Ok(search)
 }
 
-pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let source = request.args[1 + usize::from(request.command.id == CommandId::Geosearchstore)];
     let set = store.read_fields(store.key(source), Kind::SORTED_SET)?;
     let search = read(request, set)?;

@@ -106,7 +106,7 @@ fn combine(
 }
 
 /// `[destination] numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES] [LIMIT limit]`
-pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (id, stores) = (request.command.id, request.command.flags.contains(Flag::Write));
     let mut args = &request.args[1 + usize::from(stores)..];
     let count @ 1.. = integer(next(&mut args)?)? else {

@@ -1,7 +1,7 @@
 //! Sorted sets: a member is a field whose value is its score, as bytes that sort as the numbers do.
 
-mod combine;
-mod range;
+pub(crate) mod combine;
+pub(crate) mod range;
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,6 @@ use super::{Kind, Type, ordinal};
 use crate::collection::{Fields, Order, Pair, ensure_fits};
 use crate::commands::{double, ensure, length, word};
 use crate::error::CommandError;
-use crate::execute::{Handler, Lender};
 use crate::request::{Key, Request};
 use crate::store::Store;
 
@@ -23,55 +22,55 @@ pub(super) const TYPE: Type = Type {
     order: Order::Score,
     group: Group::SortedSet,
     level: 6,
-    handler,
-    lender,
 };
 
 const ZSET: Kind = Kind::SORTED_SET;
 const SIGN: u64 = 1 << 63;
 
-fn handler(id: CommandId) -> Option<Handler> {
-    use CommandId::*;
-    Some(match id {
-        Zadd | Zincrby => zadd,
-        Zrem => |store, request| replies::remove(store, request, ZSET),
-        Zcard => |store, request| Ok(length(store.read_fields(request.key(), ZSET)?.len()).into()),
-        Zscore => |store, request| Ok(score_reply(store.read_fields(request.key(), ZSET)?, request.args[2])),
-        Zmscore => |store, request| {
-            let set = store.read_fields(request.key(), ZSET)?;
-            Ok(Reply::Array(request.args[2..].iter().map(|member| score_reply(set, member)).collect()))
-        },
-        Zrank | Zrevrank => zrank,
-        Zpopmin | Zpopmax => zpop,
-        Bzpopmin | Bzpopmax => |store, request| {
-            replies::pop_first(store, request, (pop, 1, request.command.id == Bzpopmax), |key, popped| {
-                [vec![key], flat(popped)].concat()
-            })
-        },
-        Zmpop | Bzmpop => |store, request| replies::pop_many(store, request, pop, ["MIN", "MAX"]),
-        Zrandmember => |store, request| {
-            let (count, with_scores) = replies::draw_options(request, b"WITHSCORES")?;
-            replies::drawn(store, request.key(), ZSET, count, |field| say(scored(field), with_scores))
-        },
-        Zscan => |store, request| {
-            replies::scan(store, request, ZSET, |(member, value)| {
-                [bulk(member), Reply::bulk(double_text(score(value)))]
-            })
-        },
-        Zcount | Zlexcount => range::count,
-        Zremrangebyrank | Zremrangebyscore | Zremrangebylex => range::remove,
-        Zunion | Zinter | Zdiff | Zunionstore | Zinterstore | Zdiffstore | Zintercard => combine::run,
-        _ => return None,
+/// `ZREM key member [member ...]`
+pub(crate) fn zrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::remove(store, request, ZSET)
+}
+
+/// `ZCARD key`
+pub(crate) fn zcard(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(length(store.read_fields(request.key(), ZSET)?.len()).into())
+}
+
+/// `ZSCORE key member`
+pub(crate) fn zscore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(score_reply(store.read_fields(request.key(), ZSET)?, request.args[2]))
+}
+
+/// `ZMSCORE key member [member ...]`
+pub(crate) fn zmscore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let set = store.read_fields(request.key(), ZSET)?;
+    Ok(Reply::Array(request.args[2..].iter().map(|member| score_reply(set, member)).collect()))
+}
+
+/// `BZPOPMIN key [key ...] timeout`, and BZPOPMAX. The engine does the waiting if this replies nil.
+pub(crate) fn bzpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::pop_first(store, request, (pop, 1, request.command.id == CommandId::Bzpopmax), |key, popped| {
+        [vec![key], flat(popped)].concat()
     })
 }
 
-fn lender(id: CommandId) -> Option<Lender> {
-    use CommandId::*;
-    matches!(
-        id,
-        Zrange | Zrangestore | Zrevrange | Zrangebyscore | Zrevrangebyscore | Zrangebylex | Zrevrangebylex
-    )
-    .then_some(range::zrange)
+/// `ZMPOP numkeys key [key ...] MIN|MAX [COUNT count]`, and BZMPOP.
+pub(crate) fn zmpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::pop_many(store, request, pop, ["MIN", "MAX"])
+}
+
+/// `ZRANDMEMBER key [count [WITHSCORES]]`
+pub(crate) fn zrandmember(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let (count, with_scores) = replies::draw_options(request, b"WITHSCORES")?;
+    replies::drawn(store, request.key(), ZSET, count, |field| say(scored(field), with_scores))
+}
+
+/// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
+pub(crate) fn zscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    replies::scan(store, request, ZSET, |(member, value)| {
+        [bulk(member), Reply::bulk(double_text(score(value)))]
+    })
 }
 
 /// A member and its score.
@@ -177,7 +176,7 @@ impl Adding {
 }
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`, `ZINCRBY key increment member`
-fn zadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn zadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let mut args = &request.args[2..];
     let mut adding = Adding::take(&mut args, true);
     adding.increments |= request.command.id == CommandId::Zincrby;
@@ -197,7 +196,7 @@ fn zadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandEr
 }
 
 /// `ZRANK`, `ZREVRANK key member [WITHSCORE]`
-fn zrank(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn zrank(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let with_score = match request.args[3..] {
         [] => false,
         [option] if option.eq_ignore_ascii_case(b"WITHSCORE") => true,
@@ -229,7 +228,7 @@ fn flat(mut popped: Vec<Reply>) -> Vec<Reply> {
 }
 
 /// `ZPOPMIN`, `ZPOPMAX key [count]`
-fn zpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn zpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let highest = request.command.id == CommandId::Zpopmax;
     Ok(Reply::Array(match request.args[2..] {
         [] => flat(pop(store, request.key(), 1, highest)?),

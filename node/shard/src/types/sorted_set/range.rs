@@ -6,9 +6,10 @@ use predis_resp::{CommandId, Reply};
 
 use super::{ZSET, pack, say, score, scored};
 use crate::collection::{Fields, Pair};
-use crate::commands::{Answer, ensure, integer, length, next, word};
+use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
+use crate::responder::ReplyRef;
 use crate::store::Store;
 use crate::types::replies::{array, ranks, removal};
 
@@ -89,10 +90,10 @@ impl Span<'_> {
 }
 
 /// `ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`, ZRANGESTORE, and the older forms.
-pub(super) fn zrange<'s>(
+pub(crate) fn zrange<'s>(
     store: &'s mut Store<'_>,
     request: &Request<'_>,
-) -> Result<Answer<'s>, CommandError> {
+) -> Result<ReplyRef<'s>, CommandError> {
     use CommandId::*;
     let id = request.command.id;
     let (stores, is_general) = (id == Zrangestore, matches!(id, Zrange | Zrangestore));
@@ -141,13 +142,13 @@ pub(super) fn zrange<'s>(
 }
 
 /// `ZCOUNT`, `ZLEXCOUNT key min max`
-pub(super) fn count(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn count(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let span = By::of(request.command.id).span(request.args[2], request.args[3])?;
     Ok(length(span.ranks(store.read_fields(request.key(), ZSET)?).len()).into())
 }
 
 /// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE`, `ZREMRANGEBYLEX key min max`
-pub(super) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let span = By::of(request.command.id).span(request.args[2], request.args[3])?;
     let set = store.lookup_fields(request.key(), ZSET)?;
     let edit = removal(set.range(span.ranks(set)));

@@ -86,7 +86,7 @@ impl<'a> Claim<'a> {
 }
 
 /// `XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]`
-pub(super) fn claim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn claim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (now_ms, stream) = (store.wall_ms(), lookup(store, request)?);
     let group = find_group(stream, request, request.args[1], request.args[2])?;
     let mut claim = Claim::new(request, now_ms)?;
@@ -123,7 +123,7 @@ pub(super) fn claim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 }
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
-pub(super) fn claim_idle(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn claim_idle(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     const BAD_COUNT: &str = "ERR COUNT must be > 0";
     let mut claim = Claim::new(request, store.wall_ms())?;
     let (ids, args, mut count) = (parse_range(request.args[5], b"+")?, &mut &request.args[6..], 100);

@@ -127,7 +127,7 @@ pub(super) fn trimmed(stream: Stream<'_>, request: &Request<'_>) -> Option<usize
 }
 
 /// `XADD key [options] *|id name value [name value ...]`
-pub(super) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let mut args = &request.args[2..];
     let (options, arity) = (Options::take(&mut args)?, WrongArity { name: request.command.name });
     let (least, most) = match next(&mut args).map_err(|_| arity)? {
@@ -171,7 +171,7 @@ fn is_full(stream: Stream<'_>, entry_bytes: usize) -> bool {
 }
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
-pub(super) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let mut args = &request.args[2..];
     let options = Options::take(&mut args)?;
     ensure(args.is_empty() && !options.must_exist, "ERR syntax error")?;
@@ -179,7 +179,7 @@ pub(super) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
 }
 
 /// `XDEL key id [id ...]`
-pub(super) fn delete(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn delete(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let Ok(stream) = existing(lookup(store, request)?) else { return Ok(Reply::Integer(0)) };
     let (mut ids, head, mut edit) = (parse_ids(&request.args[2..])?, stream.head(), Edit::default());
     ids.retain(|id| stream.entry(*id).is_some());
@@ -192,7 +192,7 @@ pub(super) fn delete(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 }
 
 /// `XRANGE key start end [COUNT count]`, `XREVRANGE key end start [COUNT count]`
-pub(super) fn range(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn range(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (args, backwards) = (request.args, request.command.id == CommandId::Xrevrange);
     let ids = if backwards { parse_range(args[3], args[2])? } else { parse_range(args[2], args[3])? };
     let (mut options, mut count) = (&args[4..], usize::MAX);
@@ -210,7 +210,7 @@ pub(super) fn range(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 }
 
 /// `XSETID key id [ENTRIESADDED count] [MAXDELETEDID id]`
-pub(super) fn set_id(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn set_id(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let last = parse_id(request.args[2], 0)?;
     let (mut options, mut added, mut max_deleted) = (&request.args[3..], None, 0);
     while let Ok(option) = next(&mut options) {

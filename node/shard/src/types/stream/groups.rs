@@ -73,7 +73,7 @@ pub(super) fn see(
 }
 
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD count]`, `XGROUP SETID key group id|$ [ENTRIESREAD count]`
-pub(super) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (name, creates) = (request.args[3], request.command.id == CommandId::XgroupCreate);
     let (mut options, mut makes_stream, mut read) = (&request.args[5..], false, -1);
     while let Ok(option) = next(&mut options) {
@@ -104,7 +104,7 @@ pub(super) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
 }
 
 /// `XGROUP DESTROY key group`, `XGROUP DELCONSUMER key group consumer`
-pub(super) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (group, consumer) = (request.args[3], request.args.get(4).copied());
     let (stream, mut edit) = (lookup(store, request)?, Edit::default());
     ensure(!stream.0.is_empty(), NO_KEY)?;
@@ -124,7 +124,7 @@ pub(super) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 }
 
 /// `XGROUP CREATECONSUMER key group consumer`
-pub(super) fn create_consumer(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn create_consumer(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (group, name, now_ms) = (request.args[3], request.args[4], store.wall_ms());
     let (stream, mut edit) = (lookup(store, request)?, Edit::default());
     ensure(!stream.0.is_empty(), NO_KEY)?;
@@ -137,7 +137,7 @@ pub(super) fn create_consumer(store: &mut Store<'_>, request: &Request<'_>) -> R
 }
 
 /// `XACK key group id [id ...]`
-pub(super) fn acknowledge(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn acknowledge(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (stream, group, mut edit) = (lookup(store, request)?, request.args[2], Edit::default());
     let ids = parse_ids(if stream.group(group).is_some() { &request.args[3..] } else { &[] })?;
     let done: Vec<_> = ids.into_iter().filter_map(|id| stream.pending(group, id)).collect();

@@ -56,7 +56,7 @@ fn full_group(stream: Stream<'_>, (name, group): (&[u8], Group), count: usize) -
 }
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
-pub(super) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let stream = existing(read(store, request)?)?;
     let full = match request.args[3..] {
         [] => None,
@@ -97,7 +97,7 @@ pub(super) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 }
 
 /// `XINFO GROUPS key`
-pub(super) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let stream = existing(read(store, request)?)?;
     let counts = Counts::of(stream);
     let groups = stream.groups().map(|(name, group)| {
@@ -113,7 +113,7 @@ pub(super) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 }
 
 /// `XINFO CONSUMERS key group`
-pub(super) fn consumers(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn consumers(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (now_ms, stream, group) = (store.wall_ms(), existing(read(store, request)?)?, request.args[3]);
     find_group(stream, request, request.args[2], group)?;
     let since = |at_ms| number(now_ms.saturating_sub(at_ms));
@@ -145,7 +145,7 @@ fn summary(stream: Stream<'_>, group: &[u8]) -> Reply {
 }
 
 /// `XPENDING key group [[IDLE ms] start end count [consumer]]`
-pub(super) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (least_idle_ms, args) = match &request.args[3..] {
         [option, ms, rest @ ..] if *word(option) == *b"IDLE" && !rest.is_empty() => {
             (integer(ms)?.max(0) as u64, rest)

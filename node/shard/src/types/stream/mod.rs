@@ -1,13 +1,13 @@
 //! Streams: entries by id, and the groups of consumers that read them. Here is what their commands share.
 
-mod claim;
-mod entries;
+pub(crate) mod claim;
+pub(crate) mod entries;
 mod estimate;
-mod groups;
-mod info;
+pub(crate) mod groups;
+pub(crate) mod info;
 mod layout;
 mod rdb;
-mod read;
+pub(crate) mod read;
 
 use std::ops::RangeInclusive;
 
@@ -18,7 +18,6 @@ use super::{Kind, Type};
 use crate::collection::Order;
 use crate::commands::length;
 use crate::error::CommandError;
-use crate::execute::Handler;
 use crate::request::Request;
 use crate::store::Store;
 use layout::{ALL, Id, Stream};
@@ -33,34 +32,13 @@ pub(super) const TYPE: Type = Type {
     order: Order::Name,
     group: Group::Stream,
     level: 6,
-    handler,
-    lender: |_| None,
 };
 
 const STREAM: Kind = Kind::STREAM;
 
-fn handler(id: CommandId) -> Option<Handler> {
-    use CommandId::*;
-    Some(match id {
-        Xadd => entries::add,
-        Xlen => |store, request| Ok(length(read(store, request)?.entries(ALL).len()).into()),
-        Xrange | Xrevrange => entries::range,
-        Xdel => entries::delete,
-        Xtrim => entries::trim,
-        Xsetid => entries::set_id,
-        Xread | Xreadgroup => read::run,
-        XgroupCreate | XgroupSetid => groups::set,
-        XgroupDestroy | XgroupDelconsumer => groups::remove,
-        XgroupCreateconsumer => groups::create_consumer,
-        Xack => groups::acknowledge,
-        Xclaim => claim::claim,
-        Xautoclaim => claim::claim_idle,
-        Xpending => info::pending,
-        XinfoStream => info::stream,
-        XinfoGroups => info::groups,
-        XinfoConsumers => info::consumers,
-        _ => return None,
-    })
+/// `XLEN key`
+pub(crate) fn xlen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    Ok(length(read(store, request)?.entries(ALL).len()).into())
 }
 
 fn read<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Stream<'s>, CommandError> {

@@ -165,7 +165,7 @@ fn deliver(
 }
 
 /// `[GROUP group consumer] [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
-pub(super) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (options, now_ms) = (options(request)?, store.wall_ms());
     let mut starts = Vec::with_capacity(options.keys.len());
     for (key, id) in options.keys.iter().zip(options.ids) {

@@ -1,0 +1,421 @@
+//! The execute loop: runs the requests that a connection has read, in order, and buffers their replies.
+//!
+//! ```text
+//! GET a  GET b | PING | SET b  GET b       two batches of commands on keys, with a node command between them
+//!
+//! within a batch, 16 at a time:   plan each and prefetch its index bucket -> prefetch each record -> execute each
+//! ```
+//! A batch runs without waiting for anything, and ends at the first request that may have to wait. Its replies are then checked
+//! once, at the engine's reply barrier. The clock is also read once for each batch, and its commands share the time evenly in
+//! the statistics.
+
+mod requests;
+pub(crate) mod single;
+
+pub(crate) use requests::Requests;
+pub(crate) use single::ReplyMode;
+
+use crate::{
+    buffers,
+    connection::Connection,
+    dispatch::{self, Plan},
+    error::Error,
+    insight::{self, Executed},
+    proxy,
+    session::ListenerKind,
+    transaction,
+};
+use predis_engine::{Batch, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier, Suppressed};
+use predis_resp::{CommandSpec, Flag, lookup};
+use predis_shard::{Request, Shard};
+use predis_types::{PartitionId, Slot};
+use smallvec::SmallVec;
+use std::{io, ops::Range, sync::atomic::Ordering::Relaxed};
+use tokio::task::yield_now;
+
+/// Executes requests in order and buffers their replies. Stops after a request that closes the connection, such as QUIT.
+pub(crate) async fn execute(connection: &mut Connection, requests: &Requests<'_>) -> io::Result<()> {
+    let mut next = 0;
+    while next < requests.len() && !connection.session.is_closing() {
+        if single::is_restricted(connection) {
+            next = Box::pin(single::execute_restricted(connection, requests, next)).await?;
+            connection.session.is_paused.store(false, Relaxed);
+        } else {
+            next = Pipeline::new(connection, requests, next..requests.len()).run().await?;
+        }
+    }
+    Ok(())
+}
+
+/// The execution of a range of a connection's requests.
+struct Pipeline<'p> {
+    connection: &'p mut Connection,
+    requests: &'p Requests<'p>,
+    /// The index of the next request to execute.
+    next: usize,
+    /// The index after the last request to execute.
+    end: usize,
+    /// The replies of the current batch, which belong to the requests just before `next`.
+    buffered: SmallVec<[BufferedReply; 2]>,
+}
+
+/// A reply that is in the connection's output buffer, but has not passed the reply barrier yet.
+struct BufferedReply {
+    spec: &'static CommandSpec,
+    partition: PartitionId,
+    /// The offset in the output buffer at which the reply begins.
+    start: usize,
+    /// False if the command was rejected, so that the reply is an error which does not depend on any data.
+    executed: bool,
+}
+
+/// A command on keys that has been checked and routed.
+#[derive(Clone, Copy)]
+struct PlannedCommand<'r> {
+    args: &'r [&'r [u8]],
+    spec: &'static CommandSpec,
+    slot: Slot,
+    partition: PartitionId,
+    /// The hash of the first key.
+    hash: u64,
+}
+
+/// A batch that has ended.
+struct FinishedBatch {
+    reason: BatchEnd,
+    barrier: ReplyBarrier,
+}
+
+/// Why a batch ended.
+enum BatchEnd {
+    /// All requests have been executed.
+    Done,
+    /// The batch has buffered many replies, made eviction necessary, or kept its thread for long.
+    Full,
+    /// The next request exceeds the tenant's rate limit.
+    OverQuota(&'static CommandSpec, Error),
+    /// The next request has to wait for this partition. At the proxy, it may have been rejected for any other reason too.
+    Wait(PartitionId),
+    /// The next request is not a plain command on keys. At the proxy, it may also be one that another node serves.
+    Other(Plan),
+}
+
+/// A request that is waiting for its partition. The wait's timeout keeps running when the request is retried.
+#[derive(Clone, Copy)]
+struct Waiting {
+    request: usize,
+    since_us: u64,
+}
+
+impl<'p> Pipeline<'p> {
+    fn new(connection: &'p mut Connection, requests: &'p Requests<'p>, range: Range<usize>) -> Pipeline<'p> {
+        Pipeline {
+            connection,
+            requests,
+            next: range.start,
+            end: range.end,
+            buffered: SmallVec::with_capacity(range.len()),
+        }
+    }
+
+    /// Executes the requests batch by batch, and returns the index of the first one that was not executed. That is before the
+    /// end if the connection is closing or has become restricted, and may be at the proxy.
+    async fn run(&mut self) -> io::Result<usize> {
+        if self.connection.output.bytes.capacity() == 0 {
+            self.connection.output.bytes = buffers::acquire();
+        }
+        let is_proxy = self.connection.session.listener == ListenerKind::Proxy;
+        if is_proxy && self.connection.transaction.is_open() {
+            return self.forward_remaining().await;
+        }
+        self.connection.start_timer();
+        let mut now_us = self.connection.started_us;
+        let mut waiting = None;
+        loop {
+            // Between MULTI and EXEC, requests are queued instead of executed.
+            while self.connection.transaction.is_open()
+                && self.next < self.end
+                && Box::pin(transaction::enqueue(self.connection, self.requests.get(self.next))).await?
+            {
+                self.next += 1;
+            }
+
+            // The batch buffers its replies at once. They may leave only if the lease still holds and, under quorum, every
+            // write that they observed is committed.
+            let FinishedBatch { reason, barrier } = self.execute_batch(now_us);
+            let ran_long = barrier.ran_long;
+            let release = self.wait_for(barrier).await;
+
+            // The proxy hides a failover by retrying at the new primary. A long command is not retried, because it may be why
+            // this node lost its lease.
+            if is_proxy
+                && !ran_long
+                && release.suppressed != Suppressed::Nothing
+                && let Some(first) = self.buffered.first()
+            {
+                self.connection.output.truncate(first.start);
+                let batch = self.next - self.buffered.len()..self.next;
+                Box::pin(proxy::retry_elsewhere(self.connection, self.requests, batch)).await?;
+                return Ok(self.next);
+            }
+            self.release_replies(&release);
+
+            match reason {
+                BatchEnd::Done => return Ok(self.next),
+                BatchEnd::Full => {
+                    self.connection.flush_if_full().await?;
+                    yield_now().await;
+                }
+                BatchEnd::OverQuota(spec, error) => self.reject_next(Some(spec), error).await?,
+                _ if is_proxy => return self.forward_remaining().await,
+                BatchEnd::Wait(partition) => self.wait_for_partition(partition, &mut waiting).await?,
+                BatchEnd::Other(plan) => {
+                    let plan =
+                        dispatch::apply_quota(plan, self.connection.session.identity().as_deref(), now_us);
+                    Box::pin(single::execute_plan(self.connection, plan, self.requests.to_owned(self.next)))
+                        .await?;
+                    self.next += 1;
+                    if self.next == self.end
+                        || self.connection.session.is_closing()
+                        || single::is_restricted(self.connection)
+                    {
+                        return Ok(self.next);
+                    }
+                }
+            }
+            now_us = self.connection.now_us();
+        }
+    }
+
+    /// Executes commands on keys, from the next request on, until the batch has to end.
+    fn execute_batch(&mut self, now_us: u64) -> FinishedBatch {
+        let server = self.connection.server.clone();
+        let context = &server.context;
+        let session = &self.connection.session;
+        let identity = session.identity();
+        let identity = identity.as_deref();
+        let is_readonly = session.is_readonly();
+        let mut batch = context.engine.executor.batch(session.caller_as(identity), now_us);
+
+        // At the cluster port every command goes to the engine, which rejects it with MOVED if need be. The proxy batches only
+        // async commands on its own partitions. It forwards quorum commands, so that it can wait for all nodes at once.
+        let partitions = context.engine.partitions.count();
+        let colocated = identity.and_then(|identity| identity.tenant_state.colocated);
+        let proxy_topology = (session.listener == ListenerKind::Proxy).then(|| context.topology.load());
+        let local_partition = |batch: &Batch<'_>, slot| {
+            let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
+            let Some(topology) = &proxy_topology else { return Some(partition) };
+            let primary = topology.owner(partition)?.primary;
+            (!batch.is_quorum() && primary == Some(context.node())).then_some(partition)
+        };
+
+        let requests = self.requests;
+        let mut group = SmallVec::<[PlannedCommand<'_>; PREFETCH_GROUP]>::new();
+        let reason = 'batch: loop {
+            if self.next >= self.end {
+                break BatchEnd::Done;
+            }
+            // A single request has no other work with which a prefetch could overlap.
+            let prefetches = self.end - self.next > 1;
+            group.clear();
+            let planned =
+                requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
+                    let (spec, slot) = dispatch::plan_on_keys(identity, args)?;
+                    let partition =
+                        local_partition(&batch, slot).ok_or_else(|| Box::new(Plan::Keys(spec, slot)))?;
+                    let hash = batch.hash_of(spec, args);
+                    if prefetches {
+                        batch.prefetch_index(partition, hash);
+                    }
+                    group.push(PlannedCommand { args, spec, slot, partition, hash });
+                    Ok::<(), Box<Plan>>(())
+                });
+            if prefetches {
+                batch.prefetch_records(group.iter().map(|command| (command.partition, command.hash)));
+            }
+
+            for command in &group[..] {
+                if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
+                    break 'batch BatchEnd::OverQuota(command.spec, error);
+                }
+                if !self.execute_command(&mut batch, command, is_readonly) {
+                    break 'batch BatchEnd::Wait(command.partition);
+                }
+                self.next += 1;
+                if batch.must_end()
+                    || Shard::takes_long(command.spec.id)
+                    || self.connection.is_output_full() && self.next < requests.len()
+                {
+                    break 'batch BatchEnd::Full;
+                }
+            }
+            if let Err(plan) = planned {
+                break BatchEnd::Other(*plan);
+            }
+        };
+        FinishedBatch { reason, barrier: batch.finish() }
+    }
+
+    /// Executes one command of a batch, and buffers its reply or its error. Returns false, without a reply, if the command has
+    /// to be retried or forwarded.
+    #[inline(always)]
+    fn execute_command(
+        &mut self,
+        batch: &mut Batch<'_>,
+        command: &PlannedCommand<'_>,
+        is_readonly: bool,
+    ) -> bool {
+        let &PlannedCommand { args, spec, slot, partition, hash } = command;
+        let connection = &mut *self.connection;
+        let session = &connection.session;
+        let command = KeyCommand {
+            partition,
+            request: Request { command: spec, args, owned: self.requests.owned, hash },
+            tracked_reader: session.tracked_reader(),
+            // Only primaries send invalidations, so a client that uses CLIENT TRACKING must not read from a replica.
+            may_use_replica: is_readonly
+                && spec.flags.contains(Flag::Readonly)
+                && session.tracking_id().is_none(),
+        };
+        let start = connection.output.bytes.len();
+        let result = batch.execute(&command, &mut connection.output);
+        let must_retry = |rejection: Rejection| {
+            rejection == Rejection::Wait
+                || session.listener == ListenerKind::Proxy && !rejection.was_executed()
+        };
+        if result.is_err_and(must_retry) {
+            return false;
+        }
+        session.clear_caching_override();
+        if let Err(rejection) = result {
+            let error =
+                Error::from_rejection(rejection, slot, partition, &connection.server.context.topology.load());
+            connection.buffer_rejection(Some(spec), error);
+        }
+        self.buffered.push(BufferedReply { spec, partition, start, executed: result.is_ok() });
+        true
+    }
+
+    /// Waits until the batch's replies are complete and have passed the reply barrier.
+    #[inline]
+    async fn wait_for(&mut self, barrier: ReplyBarrier) -> Release {
+        let connection = &mut *self.connection;
+        let executor = &connection.server.context.engine.executor;
+        if connection.output.has_device_reads()
+            && !executor.complete_device_reads(&mut connection.output).await
+        {
+            return Release { suppressed: Suppressed::All, at_us: connection.now_us() };
+        }
+        executor.wait_for(barrier).await
+    }
+
+    /// Records the batch's commands in the statistics, and replaces the replies that the barrier suppressed by errors.
+    fn release_replies(&mut self, release: &Release) {
+        if self.buffered.is_empty() {
+            return;
+        }
+        self.record_batch(release.at_us);
+        if release.suppressed != Suppressed::Nothing {
+            self.suppress_replies(&release.suppressed);
+        }
+        self.buffered.clear();
+    }
+
+    /// Records the batch's executed commands for INFO, SLOWLOG, MONITOR, WAIT and the access log.
+    fn record_batch(&mut self, now_us: u64) {
+        let connection = &mut *self.connection;
+        let buffered = &self.buffered[..];
+        let executed = || buffered.iter().filter(|reply| reply.executed);
+        let Some(last) = executed().next_back() else { return };
+        let count = executed().count() as u64;
+        let nanos_each = connection.lap_ns(now_us) / count;
+
+        let (requests, first_request) = (self.requests, self.next - buffered.len());
+        let output = &connection.output.bytes;
+        let command = |index: usize| {
+            let reply = buffered.get(index).filter(|reply| reply.executed)?;
+            Some(Executed {
+                spec: reply.spec,
+                args: requests.get(first_request + index),
+                reply: &output[reply.start..],
+            })
+        };
+        insight::observe(connection, buffered.len(), nanos_each * count / 1000, command);
+        connection.trace = None;
+        connection.countdown.advance(buffered.len(), &connection.server.collector, |index| {
+            if let Some(Executed { spec, args, reply }) = command(index) {
+                connection.server.record_access_event(
+                    connection.session.tenant(),
+                    (spec, args),
+                    reply,
+                    nanos_each,
+                );
+            }
+        });
+
+        connection.session.record_commands(last.spec.id, count);
+        let writes = executed().filter(|reply| reply.spec.flags.contains(Flag::Write));
+        connection.session.record_writes(writes.map(|reply| reply.partition));
+        // A run of the same command is counted with one update of the shared counters.
+        let is_alike =
+            |a: &BufferedReply, b: &BufferedReply| a.spec.id == b.spec.id && a.executed == b.executed;
+        for run in buffered.chunk_by(is_alike).filter(|run| run[0].executed) {
+            connection.record_calls(run[0].spec.id, run.len() as u64, nanos_each);
+        }
+        for reply in executed() {
+            connection.record_if_error(reply.spec, reply.start);
+        }
+    }
+
+    /// Rewrites the batch's part of the output buffer, with an error in place of each suppressed reply.
+    #[cold]
+    fn suppress_replies(&mut self, suppressed: &Suppressed) {
+        let starts: Vec<usize> = self.buffered.iter().map(|reply| reply.start).collect();
+        let encoded = self.connection.output.split_replies(&starts);
+        for (reply, encoded) in self.buffered.iter().zip(encoded) {
+            let is_suppressed = match suppressed {
+                Suppressed::Nothing => false,
+                Suppressed::All => true,
+                Suppressed::Partitions(partitions) => partitions.contains(&reply.partition),
+            };
+            if reply.executed && is_suppressed {
+                // A write's outcome is unknown. A read is safe to repeat, and clients retry after CLUSTERDOWN by themselves.
+                let error = if reply.spec.flags.contains(Flag::Write) {
+                    Error::Unacknowledged
+                } else {
+                    Error::ClusterDown
+                };
+                self.connection.buffer_rejection(Some(reply.spec), error);
+            } else {
+                self.connection.output.append(encoded);
+            }
+        }
+    }
+
+    /// Waits until the next request can be retried on its partition, or rejects the request if the wait times out.
+    async fn wait_for_partition(
+        &mut self,
+        partition: PartitionId,
+        waiting: &mut Option<Waiting>,
+    ) -> io::Result<()> {
+        let earlier = waiting.filter(|waiting| waiting.request == self.next);
+        let since_us = earlier.map_or(self.connection.started_us, |waiting| waiting.since_us);
+        *waiting = Some(Waiting { request: self.next, since_us });
+        let executor = &self.connection.server.context.engine.executor;
+        let Err(rejection) = executor.wait_for_partition(partition, since_us).await else { return Ok(()) };
+        let error = if rejection == Rejection::Busy { Error::Busy } else { Error::TryAgain };
+        self.reject_next(lookup(self.requests.get(self.next)).ok(), error).await
+    }
+
+    /// Rejects the next request and moves past it.
+    async fn reject_next(&mut self, spec: Option<&CommandSpec>, error: Error) -> io::Result<()> {
+        self.connection.session.clear_caching_override();
+        self.next += 1;
+        self.connection.reject(spec, error).await
+    }
+
+    /// Hands the remaining requests to the proxy, which sends each to the node that serves it.
+    async fn forward_remaining(&mut self) -> io::Result<usize> {
+        Box::pin(proxy::execute_pipeline(self.connection, self.requests, self.next..self.end)).await
+    }
+}

@@ -1,0 +1,305 @@
+//! The [`Server`]: accepts connections, holds the state that they share, and closes those that time out or lose their user.
+
+use crate::{
+    NodeContext, cadence,
+    clients::Clients,
+    collector::Collector,
+    connection::{self, Connection},
+    error::Error,
+    insight::Insight,
+    listener::{Incoming, Listener, Peer},
+    pause::Pauses,
+    proxy::Proxy,
+    scripts::Scripts,
+    session::{ListenerKind, Session},
+    snapshots::Snapshots,
+    stats::Stats,
+};
+use predis_access::{Denial, DenialReason, OverQuota};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{sync::watch, task::JoinSet};
+
+/// The period of the housekeeping task, which samples rates and closes idle connections.
+const TICK: Duration = Duration::from_millis(100);
+
+/// How long connections get to finish their current commands when the server stops.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
+
+/// How long a client may stall in the middle of sending a request or reading its replies, in microseconds. A partial transfer
+/// holds memory on the node.
+const STALL_TIMEOUT_US: u64 = 60_000_000;
+
+/// How long a connection may stay unauthenticated, in microseconds. Clients without a token must not use up `maxclients`.
+const AUTH_TIMEOUT_US: u64 = 30_000_000;
+
+/// How long to wait after accepting a connection has failed, as it does when the process is out of file descriptors.
+pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The minimum interval between warnings about HTTP requests on a RESP port, in microseconds.
+const HTTP_WARNING_INTERVAL_US: u64 = 60_000_000;
+
+/// The places from which PREDIS.LOOKUP can serve a key, as the metrics label them.
+pub(crate) const LOOKUP_SOURCES: [&str; 3] = ["device", "host", "other_node"];
+
+/// The RESP server of one incarnation of a node. It serves both the cluster port and the proxy endpoint.
+pub struct Server {
+    pub(crate) context: Arc<NodeContext>,
+    pub(crate) snapshots: Arc<dyn Snapshots>,
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) proxy: Proxy,
+    pub(crate) stats: Stats,
+    pub(crate) scripts: Scripts,
+    pub(crate) pauses: Pauses,
+    /// The values that CONFIG SET has given to Redis parameters which Predis accepts but ignores.
+    pub(crate) ignored_parameters: Mutex<BTreeMap<&'static str, i64>>,
+    /// The sample of commands from which the access log is exported.
+    pub collector: Collector,
+    /// The number of keys that PREDIS.LOOKUP has served from each of the [`LOOKUP_SOURCES`].
+    pub(crate) looked_up: [AtomicU64; 3],
+    /// The slow log, key samples, trace spans and monitors.
+    pub insight: Insight,
+    /// The local address of each kind of listener.
+    pub(crate) listening: [OnceLock<SocketAddr>; 2],
+    /// When the last warning about an HTTP request was logged, or 0 if there has been none.
+    http_warned_us: AtomicU64,
+}
+
+impl Server {
+    /// Creates a server. It accepts no connections until [`Server::serve`] is called.
+    pub fn new(context: Arc<NodeContext>, snapshots: Arc<dyn Snapshots>) -> Arc<Server> {
+        Arc::new(Server {
+            proxy: Proxy::new(context.clone()),
+            context,
+            snapshots,
+            clients: Arc::default(),
+            stats: Stats::default(),
+            scripts: Scripts::default(),
+            pauses: Pauses::default(),
+            ignored_parameters: Mutex::default(),
+            collector: Collector::default(),
+            looked_up: Default::default(),
+            insight: Insight::default(),
+            listening: Default::default(),
+            http_warned_us: AtomicU64::new(0),
+        })
+    }
+
+    /// Returns the counters of commands, errors and connections.
+    pub fn stats(&self) -> &Stats {
+        &self.stats
+    }
+
+    /// Returns the number of connected clients.
+    pub fn client_count(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Returns the sessions of all connected clients.
+    pub fn sessions(&self) -> Vec<Arc<Session>> {
+        self.clients.all()
+    }
+
+    /// Returns the maximum number of clients that may be connected.
+    pub fn max_clients(&self) -> usize {
+        self.context.tunables.max_clients()
+    }
+
+    /// Serves a listener's connections until `shutdown` becomes true or its sender is dropped.
+    ///
+    /// After that no new request is started, the replies to those in progress are written, and all of the listener's connections
+    /// are closed before this returns. Dropping the future instead closes them at once.
+    pub async fn serve(
+        self: Arc<Self>,
+        kind: ListenerKind,
+        mut listener: Box<dyn Listener>,
+        mut shutdown: watch::Receiver<bool>,
+    ) {
+        if let Ok(addr) = listener.local_addr() {
+            self.listening[kind as usize].get_or_init(|| addr);
+        }
+        let mut connections = JoinSet::new();
+        // A `JoinSet` aborts its tasks when it is dropped, so the background task cannot outlive this future.
+        let mut background = JoinSet::new();
+        match kind {
+            ListenerKind::Cluster => background.spawn(self.clone().run_housekeeping()),
+            ListenerKind::Proxy => background.spawn(self.clone().renew_broadcast_prefixes()),
+        };
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                _ = shutdown.wait_for(|stop| *stop) => break,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok(incoming) => self.spawn_connection(&mut connections, kind, incoming),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+            while let Some(ended) = connections.try_join_next() {
+                if let Err(error) = ended {
+                    tracing::error!(%error, "a connection's task failed");
+                }
+            }
+        }
+
+        drop(listener);
+        self.clients
+            .all()
+            .iter()
+            .filter(|client| client.listener == kind)
+            .for_each(|client| client.request_stop());
+        background.shutdown().await;
+        while tokio::time::timeout(SHUTDOWN_GRACE, async { while connections.join_next().await.is_some() {} })
+            .await
+            .is_err()
+        {
+            // Cutting off a script would leave half of its writes in a replica that is then retained or saved. The script's own
+            // time limit bounds the wait.
+            if !self.context.engine.executor.has_unfinished_writes() {
+                connections.shutdown().await;
+            }
+        }
+    }
+
+    /// Starts the task of a new connection, or turns the client away if a connection limit has been reached.
+    fn spawn_connection(self: &Arc<Self>, tasks: &mut JoinSet<()>, kind: ListenerKind, incoming: Incoming) {
+        let Incoming { stream, addr, peer } = incoming;
+        let local_addr = self.listening[kind as usize].get().copied().unwrap_or(addr);
+        let now_us = self.context.clock.mono_us();
+        let registration = self.clients.register(kind, (addr, local_addr), now_us, self.max_clients());
+        let admitted = registration.ok_or_else(|| "ERR max number of clients reached".to_owned()).and_then(
+            |registration| {
+                // If the cluster does not require authentication, a client starts as the default user, within that tenant's limits.
+                if let Some(anonymous) = self.context.access.anonymous() {
+                    registration
+                        .session
+                        .authenticate_as(anonymous)
+                        .map_err(|over_quota| over_quota.to_string())?;
+                }
+                Ok(registration)
+            },
+        );
+        match admitted {
+            Ok(registration) => {
+                self.stats.count_connection();
+                registration.session.is_local.store(peer == Peer::Local, Relaxed);
+                tasks.spawn(Connection::new(self.clone(), registration, stream).run());
+            }
+            Err(error) => {
+                self.stats.count_rejected_connection();
+                tasks.spawn(connection::turn_away(stream, error));
+            }
+        }
+    }
+
+    /// Kills a client that keeps sending requests, beyond `client-query-buffer-limit`, without reading its replies.
+    pub(crate) fn close_over_query_limit(&self, session: &Session, limit: usize) {
+        tracing::warn!(
+            client = %session.addr, client_query_buffer_limit = limit,
+            "closing a client that exceeded the query buffer limit without reading its replies"
+        );
+        self.stats.count_query_buffer_disconnection();
+        session.kill();
+    }
+
+    /// Logs that an HTTP request arrived on a RESP port, at most once a minute.
+    pub(crate) fn warn_of_http(&self, session: &Session) {
+        let now_us = self.context.clock.mono_us().max(1);
+        let last_us = self.http_warned_us.load(Relaxed);
+        if last_us > 0 && now_us.saturating_sub(last_us) < HTTP_WARNING_INTERVAL_US {
+            return;
+        }
+        self.http_warned_us.store(now_us, Relaxed);
+        tracing::warn!(
+            client = %session.addr,
+            "an HTTP request came to the RESP port, possibly from a web page that tries to run commands: the connection was \
+             closed, and nothing was executed"
+        );
+    }
+
+    /// Adds an error to the ACL log if it denied a client a permission or a quota.
+    pub(crate) fn audit(&self, session: &Session, error: &Error) {
+        let (reason, object) = match error {
+            Error::NoPermission { command, .. } => (DenialReason::Command, *command),
+            Error::NeedsClusterScope { command, .. } => (DenialReason::Tenant, *command),
+            Error::OverQuota(OverQuota::Operations(..)) => (DenialReason::Quota, "operations"),
+            // An exceeded connection quota is logged by AUTH, which knows the user that the client tried to become.
+            _ => return,
+        };
+        self.record_denial(session, reason, object, &session.user());
+    }
+
+    /// Adds an entry to the ACL log. `object` names what was denied, such as a command.
+    pub(crate) fn record_denial(&self, session: &Session, reason: DenialReason, object: &str, user: &str) {
+        self.context.access.record_denial(Denial {
+            reason,
+            context: session.listener.name(),
+            object: object.to_owned(),
+            user: user.to_owned(),
+            client: session.addr.to_string(),
+        });
+    }
+
+    /// The periodic housekeeping task: samples rates, expires time-limited state, and closes connections that have timed out.
+    async fn run_housekeeping(self: Arc<Self>) {
+        let mut access_version = 0;
+        loop {
+            cadence::next_tick(&*self.context.clock, TICK).await;
+            let now_us = self.context.clock.mono_us();
+            self.stats.sample(now_us);
+            self.collector.expire(now_us);
+            self.context.tracking.remote.expire(now_us);
+            self.expire_pauses();
+            let clients = self.clients.all();
+            self.revalidate_users(&clients, &mut access_version);
+
+            let idle_timeout_us = self.context.tunables.timeout_s().saturating_mul(1_000_000);
+            let has_timed_out = |client: &&Arc<Session>| {
+                // Subscribers, monitors and consumers of a shared-memory ring are active without sending anything.
+                let is_idle = idle_timeout_us > 0
+                    && client.idle_us(now_us) > idle_timeout_us
+                    && client.ring.load().is_none()
+                    && !client.is_subscriber.load(Relaxed)
+                    && !client.is_monitor.load(Relaxed);
+                is_idle || client.stalled_for_us(now_us) > STALL_TIMEOUT_US
+            };
+            clients.iter().filter(has_timed_out).for_each(|client| client.kill());
+        }
+    }
+
+    /// Applies changes of users and roles to connected clients. Kills the clients whose user or token is gone, and those that
+    /// have not authenticated in time. `access_version` is the version of the user directory at the previous call.
+    fn revalidate_users(&self, clients: &[Arc<Session>], access_version: &mut u64) {
+        let access = &self.context.access;
+        let has_changed = std::mem::replace(access_version, access.version()) != access.version();
+        let now_ms = self.context.clock.wall_ms();
+        for client in clients {
+            let Some(identity) = client.identity().as_ref().cloned() else {
+                if client.unauthenticated_for_us(self.context.clock.mono_us()) > AUTH_TIMEOUT_US {
+                    client.kill();
+                }
+                continue;
+            };
+            if !has_changed && identity.expires_at_ms.is_none_or(|expires_ms| now_ms < expires_ms) {
+                continue;
+            }
+            let is_valid = access
+                .revalidate(&identity)
+                .is_some_and(|current| client.refresh_identity(&identity, current).is_ok());
+            // The client may have authenticated again meanwhile, and must not be killed for its old identity.
+            if !is_valid && client.has_identity(&identity) {
+                client.kill();
+            }
+        }
+    }
+}
