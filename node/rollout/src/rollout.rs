@@ -101,7 +101,7 @@ impl Terms {
         let shares = [("step", self.step), ("until", self.until)].map(|(field, share)| {
             (!(1..=100).contains(&share)).then(|| format!("{field}: must be 1% to 100%, got {share}%"))
         });
-        let times = [("every", self.every_ms), ("patience", self.patience_ms)].map(|(field, ms)| {
+        let times = [("every", self.every_ms), ("stall timeout", self.patience_ms)].map(|(field, ms)| {
             (!(1_000..=LONGEST_MS).contains(&ms)).then(|| format!("{field}: must be 1s to 7d, got {ms}ms"))
         });
         let others = [

@@ -74,7 +74,7 @@ pub(super) fn begin_trial(
         *other != id && model.trial.is_some() && Some(model.tenant) == state.models.get(id).map(|m| m.tenant)
     });
     if let Some((other, _)) = others {
-        return Err(Rejected::Taken { what: "trial".into(), name: other.clone() });
+        return Err(Rejected::Taken { what: "experiment slot held by model".into(), name: other.clone() });
     }
     let model = find(state, id)?;
     (model.status, model.changed_at_ms) = (ModelStatus::Trial, at_ms);

@@ -91,7 +91,7 @@ fn validate(state: &ClusterState, change: &PlacementChange) -> Result<(), Reject
 }
 
 fn ensure_seats(state: &ClusterState, seats: &[NodeId]) -> Result<(), Rejected> {
-    ensure((1..=MAX_SEATS).contains(&seats.len()), "replicas", seats.len(), "must be 1 to 10 seats")?;
+    ensure((1..=MAX_SEATS).contains(&seats.len()), "replicas", seats.len(), "must list 1 to 10 nodes")?;
     let distinct: BTreeSet<&NodeId> = seats.iter().collect();
     ensure(distinct.len() == seats.len(), "replicas", listed(seats), "must be distinct nodes")?;
     match seats.iter().find(|&&node| state.node(node).is_none()) {
