@@ -94,7 +94,7 @@ def roi(checks, page, url):
     for key in ("Tab", "Tab", "Tab", "Enter"):
         page.keyboard.press(key)
     page.wait_for_url("**/roi")
-    checks.that(re.search(r"Savings a day\s+missing", page.inner_text("main")), "savings without a price")
+    checks.that(re.search(r"Savings per day\s+missing", page.inner_text("main")), "savings without a price")
     lab.until("Tab reaches the form", 10, lambda: page.keyboard.press("Tab") or page.locator("input:focus").count())
     for value in PRICES.values():
         page.keyboard.type(str(value))

@@ -339,7 +339,7 @@ def wrong(checks, operator):
             str(operator.home / "none"),
         ),
         ("an empty token file", [*addr, "--token-file", empty, *operator.tls, *status], {1, 2}, str(empty)),
-        ("no TLS", [*addr, "--token-file", cluster.token_path, *status], {1, 2}, "--tls-authority"),
+        ("no TLS", [*addr, "--token-file", cluster.token_path, *status], {1, 2}, "--tls-ca"),
         ("no certificate", [*addr, "--token-file", cluster.token_path, *operator.tls[:2], *status], {1}, "(?i)certificate"),
         (
             "a key without its certificate",

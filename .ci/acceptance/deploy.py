@@ -417,7 +417,7 @@ def cut_short(acme, image, words):
 def interrupted(acme, checks):
     """An upgrade is cut short at each stage and completed; another is called off by naming the old image."""
     with unnoticed(acme, checks, "an upgrade in four runs"):
-        for words in ("running at 50%", "green has proved itself", "removing the green nodes"):
+        for words in ("running at 50%", "the rollout to green succeeded", "removing the green nodes"):
             cut_short(acme, f"{IMAGE}:3", words)
         acme.deploy(*PACE)
     whole(acme, checks, f"{IMAGE}:3", "completed")

@@ -274,7 +274,7 @@ def faults(predis, base, folder, checks):
         return
     with cluster(predis, base, folder, *["128mb"] * 3) as nodes:
         work = Work(nodes, 500)
-        for node, fault, cause in zip(nodes, ["error", "stall", "hang"], ["returned 700", *["none has finished"] * 2]):
+        for node, fault, cause in zip(nodes, ["error", "stall", "hang"], ["returned 700", *["no batch completed"] * 2]):
             def fail(node=node, fault=fault):
                 began = time.monotonic()
                 node.trigger.write_text(fault)

@@ -119,9 +119,11 @@ class Elections(threading.Thread):
 def detected(nodes, since_wall):
     """When the log of a node says that a lease ran out, after a moment; wall-clock seconds."""
     found = []
+    # recovery.py also runs this with an earlier release, which has the second wording.
+    words = "lease expired: declaring the node dead|lease ran out: the node is taken to be dead"
     for node in nodes:
         text = node.log.read_text(encoding="utf-8", errors="replace")
-        for stamp, micros in re.findall(r"^(\S+)\.(\d{6})Z +WARN .*lease ran out: the node is taken to be dead", text, re.M):
+        for stamp, micros in re.findall(rf"^(\S+)\.(\d{{6}})Z +WARN .*(?:{words})", text, re.M):
             at = calendar.timegm(time.strptime(stamp, "%Y-%m-%dT%H:%M:%S")) + int(micros) / 1e6
             found += [at] if at > since_wall else []
     return min(found) if found else None

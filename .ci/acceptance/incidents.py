@@ -273,7 +273,7 @@ def suffer(site, ops, kind):
         if kind in ACTIONS:
             outcome.is_resolved = bool(within(MEND_S, is_mended) and ops.said("remediation", began))
             outcome.is_audited = site.audited(ACTIONS[kind][1]) > audited
-    outcome.acts = "; ".join(ops.said(("remediation", "could not", "nothing can"), began))
+    outcome.acts = "; ".join(ops.said(("remediation", "could not", "cannot remediate"), began))
     return outcome
 
 
@@ -305,7 +305,7 @@ def guards(site, checks):
     before = site.ask("tenants", "list"), site.audited("")
     with patch.object(site.other, "rate", 8 * site.other.rate):
         for ops in (*pair, plain):
-            checks.that(within(60, lambda ops=ops: ops.said("dry run: would hold default")), f"no dry run: {ops.tail(3)}")
+            checks.that(within(60, lambda ops=ops: ops.said("dry run: would limit default")), f"no dry run: {ops.tail(3)}")
         checks.that(not site.other.sample()["failed"], "a dry run has throttled")
         checks.that((site.ask("tenants", "list"), site.audited("")) == before, "a dry run has changed the cluster")
         checks.that(1 <= len(told("escalated")) <= len(pair), f"escalations of a fault that stays: {events}")

@@ -106,7 +106,7 @@ def collect(place: Place) -> None:
     (root / "link").symlink_to(beside)
     command = ["collect", *place.addr(), "--root", root]
     for out in ("../root-beside/a", beside / "b", "link/c", "new/../../root-beside/d"):
-        place.refuses("a path outside", "must lie within", *command, "--out", out)
+        place.refuses("a path outside", "must be inside", *command, "--out", out)
     that(not any(beside.iterdir()), "something was made outside the root")
     for rate in ("0%", "120%"):
         place.refuses(f"rate {rate}", "--rate", *command, "--rate", rate)
@@ -141,4 +141,4 @@ def clock(place: Place) -> None:
             lab.until("files go on", 10, lambda files=files: process.log.read_text().count("written") > files + 1)
     collected(place, process)
     place.checks.that(place.listed()[model]["status"] == "trial", "the trainer's clock ended a trial")
-    place.checks.that("it is time" not in trainer.log.read_text(), "the trainer's clock made a candidate due")
+    place.checks.that("scheduled retraining" not in trainer.log.read_text(), "the trainer's clock made a candidate due")

@@ -90,7 +90,7 @@ def rosters(place: Place) -> None:
         ("more than all", "threshold", text.replace("= 5", "= 8")),
         ("a short key", "64 hex", text.replace(keys["us"], "abc")),
         ("one key twice", "key", text.replace(keys["us"], keys["ap"])),
-        ("without oneself", "no participant", text.replace(f'eu = "{keys["eu"]}", ', "")),
+        ("without oneself", "does not belong to any participant", text.replace(f'eu = "{keys["eu"]}", ', "")),
         ("a path as a name", "name", text.replace("us =", '"../us" =')),
         ("a misspelt field", "privcy", text + "privcy = { noise = 1.0, epsilon = 8, delta = 1e-6 }"),
         ("no noise", "noise", text + "privacy = { noise = 0, epsilon = 8, delta = 1e-6 }"),

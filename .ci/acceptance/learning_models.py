@@ -13,7 +13,7 @@ SPREAD_S = 5
 def models(place: Place) -> None:
     """All that operators do, under a load that must not notice."""
     nodes = place.cluster()
-    place.refuses("no traffic", "too little", "ctl", *place.addr(), "models", "train")
+    place.refuses("no traffic", "not enough training data", "ctl", *place.addr(), "models", "train")
     with Load(nodes[0].proxy) as load:
         for check in (life, endings, bad_models, bad_terms, signers, shadows):
             check(place)
@@ -75,11 +75,11 @@ def bad_models(place: Place) -> None:
     text, before = place.model(5).read_text(), place.listed()
     good, other = json.loads(text), json.loads(place.model(6).read_text())
     for what, cause, content in (
-        ("cut off", "cut off", text[: len(text) // 2]),
-        ("foreign", "no model", json.dumps({"weights": [1, 2]})),
+        ("cut off", "truncated", text[: len(text) // 2]),
+        ("foreign", "not a Predis model", json.dumps({"weights": [1, 2]})),
         ("unsigned", "not signed", json.dumps({name: value for name, value in good.items() if not name.startswith("sign")})),
         ("another version", "version", json.dumps({**good, "version": 99})),
-        ("another's table", "damaged", json.dumps({**good, "table": other["table"]})),
+        ("another's table", "corrupt", json.dumps({**good, "table": other["table"]})),
         ("another's signature", "sign", json.dumps({**good, "signature": other["signature"]})),
     ):
         (place.folder / "bad.json").write_text(content)

@@ -14,7 +14,7 @@ PROMISED_S = 300
 def steps(process: lab.Process) -> int:
     """How often a trainer has made or refused a candidate."""
     text = process.log.read_text()
-    return text.count("candidate is made") + text.count("is refused")
+    return text.count("trained a candidate") + text.count("was rejected")
 
 
 def trainer(place: Place) -> None:
@@ -24,7 +24,7 @@ def trainer(place: Place) -> None:
 
     def works(process: lab.Process, seed: int, what: str, began: float) -> None:
         model = lab.until("a candidate is taken", 30, lambda: place.add(seed), 1)
-        process.await_log(f"{model[:12]} is refused", 60)
+        process.await_log(f"{model[:12]} was rejected", 60)
         print(f"  {what}: a verdict after {time.monotonic() - began:.1f} s, of which 3 are the candidate's", flush=True)
 
     with Load(nodes[0].proxy) as load:

@@ -118,7 +118,7 @@ def gone(cluster, checks):
     said = lab.until("who is lost must be named", 20, lambda: says("--lost", "node-1", code=2), 0.2)
     checks.that("1 node-1, 2 node-2, 3 node-3" in said, f"gone: {said}")
     said = says("--lost", LOST, code=0)
-    checks.that("would go on" in said and "must be off for good" in said, f"gone: {said}")
+    checks.that("would continue" in said and "must be permanently off" in said, f"gone: {said}")
     state = lab.status(cluster.args.predis, us[0].grpc, stale=True)
     up = [node["name"] for node in state["nodes"] if node["status"] == "up"]
     checks.that(len(up) == 5, f"gone: a question has changed something: {up}")
@@ -130,12 +130,12 @@ def goes_on(cluster, checks):
     before = [node.child.pid for node in us]
     said = cluster.ctl("cluster", "recover-majority", "--lost", LOST, "--yes", node=us[0])
     led_s = time.monotonic() - began
-    checks.that("the cluster goes on" in said, f"goes on: {said}")
+    checks.that("the cluster continues" in said, f"goes on: {said}")
     state = lab.status(cluster.args.predis, us[1].grpc)
     down = [node["name"] for node in state["nodes"] if node["status"] != "up"]
     checks.that(down == LOST.split(","), f"goes on: down are {down}")
     said = cluster.ctl("cluster", "recover", "us", "--lost", LOST, "--yes", node=us[0])
-    checks.that(said.startswith(f"{PARTITIONS} partitions go on"), f"goes on: {said}")
+    checks.that(said.startswith(f"{PARTITIONS} partitions resumed"), f"goes on: {said}")
     lab.until("us serves every key", 30, lambda: cluster.wrong(us) == 0, 0.1)
     served_s = time.monotonic() - began
     lab.until("us is written to", 60, lambda: cluster.write(us, "after"), 0.2)
@@ -152,7 +152,8 @@ def returns(cluster, checks):
         node.start()
     lab.until("the lost have ended", 60, lambda: not any(node.alive() for node in eu), 0.2)
     for node in eu:
-        checks.that("went on without its majority" in node.tail(3), f"returns: node {node.number} says {node.tail(3)}")
+        said = node.tail(3)
+        checks.that("a majority recovery excluded" in said and "from the cluster" in said, f"returns: node {node.number} says {said}")
         checks.that(node.child.returncode == 1, f"returns: node {node.number} ends with {node.child.returncode}")
     checks.that(cluster.wrong(us) == 0, "returns: us has what it had")
     lab.until("us is written to", 10, lambda: cluster.write(us, "later"), 0.2)

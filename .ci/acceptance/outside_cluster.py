@@ -180,7 +180,7 @@ def joins(place, keys=20_000, limit_s=240):
         place.attempt(joined, nodes, limit_s)
         print(f"  joins: {time.monotonic() - began:.1f} s until all is in place")
         for node in nodes:
-            dead = [line for line in node.log.read_text(encoding="utf-8").splitlines() if "taken to be dead" in line]
+            dead = [line for line in node.log.read_text(encoding="utf-8").splitlines() if "declaring the node dead" in line]
             place.checks.that(not dead, f"two nodes join, and one is taken to be dead: {dead[:1]}")
         with lab.Resp(nodes[0].proxy, 60) as client:
             found = [client.call("EXISTS", *some) for some in names]

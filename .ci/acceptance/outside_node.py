@@ -283,4 +283,4 @@ def posted(place, one, door, what, sent):
 def warnings(one):
     """The lines of its log that warn; a leader on a busy machine has something to say of its own."""
     lines = one.log.read_text(encoding="utf-8", errors="replace").splitlines()
-    return [line for line in lines if " WARN " in line and "this leader" not in line]
+    return [line for line in lines if " WARN " in line and "Raft leader" not in line]

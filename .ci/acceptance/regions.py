@@ -254,11 +254,11 @@ def gone(cluster, checks):
     said = cluster.ctl("cluster", "recover", "eu", "--yes", node=eu[0], code=2)
     checks.that("node-3" in said and "node-4" in said, f"gone: refused without names: {said}")
     said = cluster.ctl("cluster", "recover", "eu", "--lost", "node-3,node-4", node=eu[0])
-    checks.that("would go on" in said, f"gone: without --yes: {said}")
+    checks.that("would resume" in said, f"gone: without --yes: {said}")
     checks.that(nobody(cluster.status(eu[0])), "gone: a question has changed something")
     began = time.monotonic()
     said = cluster.ctl("cluster", "recover", "eu", "--lost", "node-3,node-4", "--yes", node=eu[0])
-    checks.that(said.startswith(f"{PARTITIONS} partitions go on"), f"gone: {said}")
+    checks.that(said.startswith(f"{PARTITIONS} partitions resumed"), f"gone: {said}")
     lab.until("eu serves everything", 30, lambda: cluster.wrong(eu)[0] == 0, 0.1)
     served_s = time.monotonic() - began
     cluster.write("after", "recovered", start=eu[0])

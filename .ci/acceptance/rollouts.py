@@ -332,7 +332,7 @@ def steering(cluster, checks):
     with repeating(traffic.step):
         said = cluster.ctl(*START, "--step", "10%", "--until", "15%", "--every", "1s")
         checks.that("paused at 15%" in said and cluster.count(cluster.green, "primaries") == 39, f"the canary: {said}")
-        refused(START, "one at a time")
+        refused(START, "only one rollout")
         cluster.ctl("rollouts", "resume")
         cluster.rollout("it goes beyond its bound", lambda last: last["share"] > 15)
         share = cluster.ask("rollouts", "pause")["last"]["share"]

@@ -135,7 +135,7 @@ def members(checks, cluster):
         ("another's key", mixed, "key"),
         ("no key", missing, "nowhere.key"),
         ("a key that is none", Paper(authority.certificate, readable.certificate, garbage), "garbage.key"),
-        ("another authority's certificate", Paper(authority.certificate, *pair(stranger.issue("member", "alien"))), "authority"),
+        ("another authority's certificate", Paper(authority.certificate, *pair(stranger.issue("member", "alien"))), "cluster's CA"),
     ]:
         code, text = lab.refused(cluster.predis, *server_args(cluster, paper))
         checks.that(code in (1, 2) and said in text and "panicked" not in text, f"a server with {what} ends with {code}: {text}")

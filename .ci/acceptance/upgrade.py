@@ -203,11 +203,14 @@ class Upgrade(kills.Rig):
         self.checks.that(code == 0, f"too_old: node {node.number} ended with {code} after {took_s:.1f} s")
         node.predis = self.args.old
         node.start()
-        # The first release says "1 to".
-        words = rf"written in version {self.level}\b.* reads versions (1|up) to {self.level - 1}: upgrade it"
+        # The first release says "1 to". The wording of both messages depends on the old program's release.
+        words = rf"(written in|has metadata) version {self.level}\b.* reads versions (1|up) to {self.level - 1}: upgrade (it|this node)"
         self.refused(node, words, "on its data directory")
         stranger = self.stranger(6, self.args.old)
-        words = rf"metadata is of version {self.level}, the node understands {self.level - 1}: upgrade"
+        words = (
+            rf"metadata (is of|has) version {self.level}, "
+            rf"(the node understands|but the node supports only versions up to) {self.level - 1}: upgrade"
+        )
         self.refused(stranger, words, "on an empty directory")
         others = [other for other in self.nodes if other is not node]
         self.await_served(others, time.monotonic(), "too old")

@@ -27,7 +27,7 @@ fn a_node_founds_or_joins_once_and_then_goes_on() {
     // What counts only at a founding is of no effect any more, and no reason to refuse.
     let again = ["--bootstrap", "--name", "one", "--grpc", &seed, "--copies", "3", "--policy", "learned"];
     let mut one = start("one", &again);
-    let words = "settings that count only when a cluster is founded are other ones in this cluster: copies is 2, not 3";
+    let words = "ignoring bootstrap-only settings that differ from the existing cluster: copies is 2, not 3";
     if !one.log.iter().any(|line| line.contains(words)) {
         one.wait_for(words);
     }

@@ -83,13 +83,13 @@ fn a_cluster_is_driven_slot_by_slot() {
     let output = bench(&cluster.addr, "--keys 300 --requests 900 --distribution uniform");
     assert!(output.status.success());
     let table = String::from_utf8(output.stdout).unwrap();
-    assert!(table.contains("MOVED") && table.contains("the first: MOVED "), "{table}");
+    assert!(table.contains("MOVED") && table.contains("first error: MOVED "), "{table}");
 
     // What never fits is refused each time, and a run of refusals has failed.
     let output = bench(&cluster.addr, "--cluster --ratio 0:1 --value-size 100000 --requests 10");
     let (status, said) = refusal(&output);
     assert_eq!(status, 1, "{said}");
-    assert!(said.contains("every request was answered with an error"), "{said}");
+    assert!(said.contains("every request failed with an error reply"), "{said}");
     assert!(String::from_utf8(output.stdout).unwrap().contains("OOM"));
 
     let token = tempfile::NamedTempFile::new().unwrap();
@@ -97,7 +97,7 @@ fn a_cluster_is_driven_slot_by_slot() {
     let with_token = format!("--requests 1 --user nobody --token-file {}", token.path().display());
     let (status, said) = refusal(&bench(&cluster.addr, &with_token));
     assert_eq!(status, 1, "{said}");
-    assert!(said.contains("refused AUTH: WRONGPASS") && !said.contains("wrong-token"), "{said}");
+    assert!(said.contains("rejected AUTH: WRONGPASS") && !said.contains("wrong-token"), "{said}");
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn init_makes_what_a_node_and_a_client_need() {
     let dir = out.to_str().unwrap();
     let said =
         succeeds(&["certs", "init", "--out", dir, "--host", "10.0.0.7", "--host", "a.example,b.example"]);
-    assert!(said.contains("predis server --bootstrap --tls-authority"), "{said}");
+    assert!(said.contains("predis server --bootstrap --tls-ca"), "{said}");
     assert!(said.contains("predis certs issue member"), "{said}");
     let mut files: Vec<_> =
         fs::read_dir(&out).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
@@ -119,8 +119,8 @@ fn what_cannot_be_is_refused_by_rule() {
         let from = ["certs", "issue", kind, "--authority-dir", dir, "--out", dir];
         [&from[..], more].concat()
     };
-    say(&issue("client", &["--name", "x", "--days", "11"]), &["--days 11", "before the authority does"]);
-    say(&issue("client", &["--name", "ca", "--days", "1"]), &["ca", "the authority's own"]);
+    say(&issue("client", &["--name", "x", "--days", "11"]), &["--days 11", "before the CA does"]);
+    say(&issue("client", &["--name", "ca", "--days", "1"]), &["ca", "is reserved for the CA"]);
     say(&issue("client", &["--name", "../x", "--days", "1"]), &["../x", "letters"]);
     say(&issue("client", &["--name", "x", "--host", "y", "--days", "1"]), &["--host"]);
     succeeds(&issue("client", &["--name", "x", "--days", "1"]));
@@ -131,9 +131,9 @@ fn what_cannot_be_is_refused_by_rule() {
     say(&issue("member", &["--name", "y", "--days", "1"]), &["ca.key", "640", "chmod 600"]);
     fs::copy(directory.path().join("node.key"), &key).unwrap();
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
-    say(&issue("member", &["--name", "y", "--days", "1"]), &["ca.crt", "does not belong to the key"]);
+    say(&issue("member", &["--name", "y", "--days", "1"]), &["ca.crt", "does not match its key file"]);
     fs::copy(directory.path().join("node.crt"), directory.path().join("ca.crt")).unwrap();
-    say(&issue("member", &["--name", "y", "--days", "1"]), &["ca.crt", "certificate of a member"]);
+    say(&issue("member", &["--name", "y", "--days", "1"]), &["ca.crt", "its kind is member"]);
 }
 
 #[test]

@@ -32,9 +32,9 @@ fn check_says_where_each_value_is_from() {
     assert_eq!(row("memory"), "4gb --memory");
     assert_eq!(row("zone"), "b PREDIS_ZONE");
     assert_eq!(row("weight"), format!("5 {path}, line 1"));
-    assert_eq!(row("copies"), "2 default");
+    assert_eq!(row("replication_factor"), "2 default");
     assert_eq!(row("name"), "predis-6379 default");
-    assert!(said.contains("No setting of a server: PREDIS_MEMROY\n"), "{said}");
+    assert!(said.contains("Environment variables that are not server settings: PREDIS_MEMROY\n"), "{said}");
     assert!(said.ends_with("The configuration is valid.\n"), "{said}");
 
     let variables = [("PREDIS_CONFIG", path)];
@@ -64,7 +64,7 @@ fn check_and_server_refuse_the_same_with_the_same_words() {
             "",
             &["--listen", "0.0.0.0:1", "--bootstrap"],
             &[],
-            ["listen: must be a loopback address", "require_auth"],
+            ["listen: is not a loopback address", "require_auth"],
         ),
         ("tls.key = 'k'", &["--tls-authority", "a"], &[], ["tls.certificate: must be set", "key"]),
         (

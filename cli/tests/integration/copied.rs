@@ -47,7 +47,7 @@ fn refused(copy: &Path, node: u64, original: &Server) {
     let ended = command(copy).output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(2), "{said}");
-    let words = format!("runs already, at {}", original.grpc);
+    let words = format!("is already running at {}", original.grpc);
     assert!(said.contains(&format!("node {node} of cluster")) && said.contains(&words), "{said}");
 }
 
@@ -106,5 +106,8 @@ fn of_two_copies_that_start_together_one_goes_on() {
     let [first, second] = both;
     let said = [first, second].map(|child| child.wait_with_output().unwrap().stderr);
     let said = String::from_utf8_lossy(&said[ended[0]]).into_owned();
-    assert!(said.contains("another process has booted as node 2") || said.contains("runs already"), "{said}");
+    assert!(
+        said.contains("another process has started as node 2") || said.contains("is already running"),
+        "{said}"
+    );
 }

@@ -77,7 +77,7 @@ fn who_shows_no_token_a_wrong_one_or_too_small_a_one_is_told_so_and_noted() {
     assert!(said.contains("unknown, revoked or expired") && !said.contains("predis_wrong"), "{said}");
     fs::write(&wrong, "").unwrap();
     let said = refused(&mut cluster.ctl(&wrong, "nodes"), 2);
-    assert!(said.contains("must hold a token"), "{said}");
+    assert!(said.contains("must contain a token"), "{said}");
 
     cluster.admin("tenants create acme --memory 64mb");
     let reader = cluster.path("reader");
@@ -100,7 +100,10 @@ fn who_shows_no_token_a_wrong_one_or_too_small_a_one_is_told_so_and_noted() {
     assert!(token.starts_with("predis_") && eve["token_expires_at_ms"].is_u64(), "{eve}");
     let mut by_eve = predis(&["ctl", "--addr", &cluster.server.grpc, "cluster", "status"]);
     let said = refused(by_eve.env("PREDIS_TOKEN", token), 1);
-    assert!(said.contains("concerns the whole cluster") && said.contains("eve is of acme"), "{said}");
+    assert!(
+        said.contains("affects the whole cluster") && said.contains("eve belongs to tenant acme"),
+        "{said}"
+    );
 
     let audit = cluster.admin("audit");
     let reasons: Vec<&str> =
@@ -127,13 +130,13 @@ fn another_port_of_a_node_is_named_as_what_it_is() {
     let resp = &cluster.server.addr;
     for line in ["nodes", "watch", "backup create --to never"] {
         let said = to(resp, line);
-        assert!(said.contains(&format!("{resp} speaks RESP: it is a port for clients")), "{said}");
-        assert!(said.contains("gRPC port, the one that --grpc names there, 7379 unless set"), "{said}");
+        assert!(said.contains(&format!("{resp} speaks RESP: it is a client port")), "{said}");
+        assert!(said.contains("gRPC port, which is set by the node's --grpc flag (default 7379)"), "{said}");
     }
     let metrics = json(&mut cluster.ctl(&cluster.admin, "nodes 1 --json"));
     let metrics = metrics["metrics_addr"].as_str().unwrap();
     let said = to(metrics, "nodes");
-    assert!(said.contains(&format!("{metrics} speaks HTTP: it is a port for metrics and health")), "{said}");
+    assert!(said.contains(&format!("{metrics} speaks HTTP: it is the metrics and health port")), "{said}");
 }
 
 #[test]
@@ -247,7 +250,7 @@ fn the_leader_leaves_and_its_process_ends_well() {
         command
     };
     let said = refused(&mut ctl(&first.grpc, "cluster leave first"), 1);
-    assert!(said.contains("must be 2, one for each copy, got 1"), "{said}");
+    assert!(said.contains("the replication factor needs 2 nodes") && said.contains("got 1;"), "{said}");
     let left = json(&mut ctl(&first.grpc, "cluster leave first --force --timeout 60s"));
     assert_eq!((&left["node"], &left["member"], &left["seats"]), (&1.into(), &false.into(), &0.into()));
     assert_eq!(first.ended(), 0);

@@ -19,7 +19,7 @@ fn report(args: &str) -> (Value, Value) {
     let output = demo(args);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
-    for part in ["node-3 is up", "is killed, with", "every slot is served again"] {
+    for part in ["node-3 is up", ", which held ", "every slot is served again"] {
         assert!(said.contains(part), "{part:?} is missing in:\n{said}");
     }
     let mut report: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -106,7 +106,7 @@ fn a_trace_is_asked_for_and_summed_up() {
     for part in [
         "400 requests in ",
         "cluster, lru      0.",
-        "lru alone         0.",
+        "lru baseline      0.",
         "was killed after 200 requests",
         "Next:",
     ] {
@@ -138,5 +138,5 @@ fn the_trainer_refuses_a_bad_model() {
     let (report, _) = report("--json --seconds 5 --sabotage");
     let first = &report["learning"][0];
     assert_eq!(first["step"], "refuse", "{first}");
-    assert!(first["words"].as_str().unwrap().contains("is refused: -"), "{first}");
+    assert!(first["words"].as_str().unwrap().contains("was rejected: -"), "{first}");
 }

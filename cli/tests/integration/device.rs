@@ -24,8 +24,8 @@ fn a_gpu_that_cannot_be_used_is_one_line_and_status_2_and_leaves_nothing() {
     let data_dir = folder.path().join("data");
     for (emulator, words) in [
         ("fail=cuInit:34", "no NVIDIA driver is installed"),
-        ("version=11080", "is for CUDA 11.8: CUDA 12.0 is needed"),
-        ("fail=cuInit:100", "there is no such GPU: the driver sees 0"),
+        ("version=11080", "is for CUDA 11.8: CUDA 12.0 is required"),
+        ("fail=cuInit:100", "there is no such GPU: the driver reports 0"),
         ("fail=cuInit:4242", "cuInit returned 4242"),
         ("capability=61", "compute capability 6.1"),
         ("fail=cuDevicePrimaryCtxRetain:46", "the GPU is busy"),

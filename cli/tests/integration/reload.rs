@@ -15,8 +15,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-const REREAD: &str = "the configuration was read again";
-const REFUSED: &str = "the configuration was read again and nothing is changed";
+const REREAD: &str = "configuration reloaded";
+const REFUSED: &str = "configuration reload rejected, nothing was changed";
 
 /// Waits until a parameter is this.
 fn parameter_is(server: &Server, name: &str, value: &str) {
@@ -47,8 +47,8 @@ fn a_running_server_takes_what_may_change_and_refuses_the_rest_whole() {
     write(&file, format!("{base}memory = '32mb'\nmax_clients = 50\nclient-query-buffer-limit = 2097152\n"))
         .unwrap();
     server.signal("-HUP");
-    assert_eq!(server.wait_for("a setting changes")["fields"]["setting"], "memory");
-    let line = server.wait_for("a setting changes");
+    assert_eq!(server.wait_for("changing setting")["fields"]["setting"], "memory");
+    let line = server.wait_for("changing setting");
     let changed = &line["fields"];
     assert_eq!((&changed["old"], &changed["new"]), (&"10000".into(), &"50".into()), "{line}");
     assert_eq!(server.wait_for(REREAD)["fields"]["count"], 3);
@@ -60,7 +60,7 @@ fn a_running_server_takes_what_may_change_and_refuses_the_rest_whole() {
     for (text, parts) in [
         (
             "listen = '127.0.0.1:1'\nmemory = '16mb'\nmax_clients = 50\n",
-            ["listen: cannot change while the node runs; restart it, got \"127.0.0.1:1\"", "line 1"],
+            ["listen: cannot change without a restart, got \"127.0.0.1:1\"", "line 1"],
         ),
         (
             "listen = '127.0.0.1:0'\nmemory = 'lots'\nmax_clients = 9\n",
@@ -68,7 +68,7 @@ fn a_running_server_takes_what_may_change_and_refuses_the_rest_whole() {
         ),
         ("listen = '127.0.0.1:0'\nmax_clients = 9\nmemory = \n", ["TOML parse error", "line 3"]),
         ("listen = '127.0.0.1:0'\nmax_clients = 9\nmemroy = '1gb'\n", ["unknown field `memroy`", "line 3"]),
-        ("listen = '0.0.0.0:0'\nmax_clients = 9\n", ["listen: must be a loopback address", "line 1"]),
+        ("listen = '0.0.0.0:0'\nmax_clients = 9\n", ["listen: is not a loopback address", "line 1"]),
     ] {
         write(&file, text).unwrap();
         server.signal("-HUP");

@@ -165,7 +165,7 @@ fn curves_are_drawn_into_a_file() {
     assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
     let svg = std::fs::read_to_string(&path).unwrap();
     assert!(svg.starts_with("<svg") && svg.trim_end().ends_with("</svg>"), "{svg}");
-    for words in ["Miss ratios of golden.csv", "all objects that the trace asks for", "lru", "belady"] {
+    for words in ["Miss ratios of golden.csv", "footprint in objects", "lru", "belady"] {
         assert!(svg.contains(words), "{words}: {svg}");
     }
     for colour in ["#0072B2", "#D55E00"] {
@@ -191,9 +191,9 @@ fn wrong_arguments_end_with_status_2_and_the_rule() {
     let (_folder, plain, _) = folder();
     for (args, words) in [
         ("", "--cache-size"),
-        ("--cache-size 0", "a whole number from 1"),
-        ("--cache-size 101%", "up to 100%"),
-        ("--cache-size 1%", "less than 1 of the trace's 4 objects"),
+        ("--cache-size 0", "a positive whole number"),
+        ("--cache-size 101%", "at most 100%"),
+        ("--cache-size 1%", "rounds down to 0 of the trace's 4 objects"),
         (
             "--cache-size 3 --policy lru,mru",
             "'mru' for '--policy <NAME,...>'\n  [possible values: lru, fifo, s3fifo, sieve, 2q, arc, lfu, gdsf, lirs, wtinylfu, learned, random, \
@@ -224,7 +224,7 @@ fn wrong_data_ends_with_status_1_and_says_where() {
     let rule = "must be a whole number of bytes, from 0 to 18446744073709551615";
     assert_eq!(bad, format!("error: /bad.csv:3: size '-1' {rule}\n"));
     let empty = said_of("empty.csv", Some("time,key,size\n"));
-    assert_eq!(empty, "error: the trace /empty.csv is empty: no request follows its header\n");
+    assert_eq!(empty, "error: the trace /empty.csv is empty: it contains no requests\n");
     assert_eq!(said_of("nothing.csv", Some("")), empty.replace("empty.csv", "nothing.csv"));
     let missing = said_of("missing.csv", None);
     assert!(missing.starts_with("error: cannot read the trace /missing.csv: No such file"), "{missing}");

@@ -46,7 +46,10 @@ async fn a_backup_is_interrupted_and_another_goes_on_when_a_node_dies() {
     assert!(Command::new("kill").args(["-INT", &making.id().to_string()]).status().unwrap().success());
     let out = making.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&out.stderr);
-    assert!(out.status.code() == Some(1) && said.contains("SIGINT: nothing is left of the backup"), "{said}");
+    assert!(
+        out.status.code() == Some(1) && said.contains("SIGINT: the partial backup was removed"),
+        "{said}"
+    );
     assert!(!directory.exists());
     let mut making = begin();
     // The one that leads, so that nobody can say who is a primary for a while. The last node is asked.
@@ -101,10 +104,10 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
         expire_at_ms: None,
     };
     for (partition, tenant, keys, words) in [
-        (1, 0, vec![key("bar", 1)], "keys: must be of partition 1, one is of 0"),
+        (1, 0, vec![key("bar", 1)], "keys: must belong to partition 1, but one belongs to partition 0"),
         (0, 0, vec![key("bar", 1); 1025], "keys: must be at most 1024, got 1025"),
-        (0, 1, vec![key("bar", 20_000)], "a key is larger than all that tenant small may have on node"),
-        (0, 9, vec![key("bar", 1)], "there is no tenant 9, by what this node knows"),
+        (0, 1, vec![key("bar", 20_000)], "a key is larger than the memory budget of tenant small on node"),
+        (0, 9, vec![key("bar", 1)], "there is no tenant 9 in this node's cluster metadata"),
     ] {
         let request = WriteBackupRequest { partition, token, tenant, keys };
         let refused = loop {
@@ -128,9 +131,9 @@ fn what_is_no_backup_is_said_to_be_none() {
     let path = directory.path().display();
     for command in ["verify", "show"] {
         let said = refused(&mut here(&format!("backup {command} {path}")), 2);
-        assert!(said.contains("is not a backup: it has no index.json"), "{said}");
+        assert!(said.contains("is not a backup, or is an unfinished one: it has no index.json"), "{said}");
     }
     fs::write(directory.path().join("index.json"), "{\"format\": 9}").unwrap();
     let said = refused(&mut here(&format!("backup show {path}")), 1);
-    assert!(said.contains("index.json is of format 9, and this program reads up to 3"), "{said}");
+    assert!(said.contains("index.json has format version 9, but this release reads only up to 3"), "{said}");
 }

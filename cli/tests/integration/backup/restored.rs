@@ -95,9 +95,9 @@ fn inspect(cluster: &Cluster, directory: &str) -> (String, Value) {
     let verified = json(&mut here(&format!("backup verify {directory}")));
     assert!(verified["keys"].as_u64().unwrap() >= 3 * STILL as u64, "{verified}");
     let said = cluster.refused(&format!("backup create --to {directory}"), 2);
-    assert!(said.contains("--to") && said.contains("is not empty, it holds a backup"), "{said}");
+    assert!(said.contains("--to") && said.contains("is not empty (it contains a backup)"), "{said}");
     let said = cluster.refused(&format!("backup restore --from {directory}"), 1);
-    assert!(said.contains("default has") && said.contains("give --overwrite"), "{said}");
+    assert!(said.contains("default has") && said.contains("pass --overwrite"), "{said}");
     let audit = cluster.ctl("audit");
     let changes = audit["changes"].as_array().unwrap().iter();
     let of_role = changes.filter(|change| change["subject"].as_str().unwrap().starts_with("role backup "));
@@ -113,7 +113,7 @@ async fn restore_again(cluster: &Cluster, client: &Client, made: &Made) {
     client.set("mine", "stays").await.unwrap();
     let key = still[0].keys().next().unwrap();
     client.set(key, "changed").await.unwrap();
-    assert!(cluster.refused(&restore, 1).contains("give --overwrite"));
+    assert!(cluster.refused(&restore, 1).contains("pass --overwrite"));
     let file = largest(Path::new(directory));
     flip(&file);
     for said in [
