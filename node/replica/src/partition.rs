@@ -1,9 +1,10 @@
-//! What a node may do with one partition, now: answer its requests, and keep, make or drop its shard.
+//! Decides what a node may do with one partition: whether to serve a request, and whether to keep, create or drop its
+//! replica.
 //!
-//! The rule: a shard is served under the epoch that its copy was last found good in, and under no other. From one
-//! epoch into the next only copies go on that were in sync throughout ([`copy_step`]).
+//! A shard is served only in the epoch in which it was last validated. [`replica_transition`] decides whether a
+//! replica's data carries over into a new epoch.
 //!
-//! Knows no clock (the lease's validity is an argument) and no data.
+//! These functions read no clock and no stored data. The validity of the lease is an argument.
 
 use crate::{hand_over::Hold, stream::Members};
 use predis_types::{
@@ -11,110 +12,121 @@ use predis_types::{
     planted::{self, Bug},
 };
 
-/// What the applied state says of a partition.
+/// A partition's primary and epoch, according to the applied cluster metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ownership {
-    /// Who may write, if anyone.
+    /// The primary, if the partition has one.
     pub primary: Option<Replica>,
-    /// The generation.
+    /// The epoch, which numbers the partition's successive primaries.
     pub epoch: Epoch,
 }
 
-/// What the node knows of itself at the moment of the decision.
+/// The local node's state at the moment of a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Local {
-    /// Its id and its incarnation.
+    /// The node's ID and incarnation.
     pub identity: Replica,
-    /// Whether its lease is valid now.
+    /// Whether the node's lease is currently valid.
     pub lease_valid: bool,
-    /// What a hand-over of this partition says; `Open` when there is none.
+    /// How a switchover of this partition affects requests. `Open` if no switchover is in progress.
     pub hold: Hold,
-    /// The epoch in which the copy that it has is the primary's, if it has one that is.
+    /// The epoch in which the local replica is the primary, or `None` if the node has no primary replica.
     pub shard: Option<Epoch>,
 }
 
-/// What to do with a request.
+/// How to handle a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Decision {
-    /// Run it on the shard of this epoch; ask [`may_reply`] before the reply is queued.
+    /// Execute the request on the local shard, and check [`may_reply`] before queueing the reply.
     Serve {
-        /// The epoch of that shard.
+        /// The epoch in which the shard is served.
         epoch: Epoch,
     },
-    /// Answer MOVED to this node.
+    /// Reply with a MOVED redirection to this node.
     Moved(NodeId),
-    /// Answer CLUSTERDOWN: nobody serves it, or this node would but has no lease.
+    /// Reply with CLUSTERDOWN: the partition has no live primary, or the local node is the primary but has no lease.
     ClusterDown,
-    /// Hold it: a hand-over decides soon.
+    /// Hold the request, because a switchover is about to be decided.
     Wait,
-    /// Answer TRYAGAIN.
+    /// Reply with TRYAGAIN.
     TryAgain,
 }
 
-/// What to do with a request that only reads, of a client to whom a replica will do.
+/// How to handle a read-only request from a client that accepts reads from replicas.
+#[deprecated = "ReadDecision"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reading {
-    /// Answer it from the copy, though this node does not serve the partition.
+    /// Execute the request on the local replica, although this node does not serve the partition as its primary.
+    #[deprecated = "FromReplica"]
     Copy,
-    /// Answer that the copy is too old, and that nobody has a better one.
+    /// Reply that the local replica is too stale and that no primary is available.
+    #[deprecated = "TooStale"]
     TooOld,
-    /// As any other request.
+    /// Handle the request like any other request.
+    #[deprecated = "Regular"]
     As(Decision),
 }
 
-/// The copy that a node has of a partition.
+/// A summary of the node's replica of a partition.
+#[deprecated = "ReplicaSummary"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Held {
-    /// The epoch in which it was last known to be good.
+    /// The last epoch in which the replica was known to be valid.
     pub epoch: Epoch,
-    /// [`Members::lost`] then.
+    /// The value of [`Members::lost`] in that epoch.
     pub lost: u64,
-    /// Whether it is whole, not a copy in the making.
+    /// Whether the replica is complete. It is incomplete during a full sync.
     pub whole: bool,
-    /// Whether it is whole and shows nothing but what is committed: so it does in the epoch in which it was last known
-    /// to be good, and in all later ones until the partition begins anew.
+    /// Whether the replica is complete and exposes only committed writes. If so, that holds in `epoch` and in all later
+    /// epochs, until the partition loses its data.
     pub clean: bool,
-    /// As what.
+    /// Whether the node holds the data as the primary or as a replica.
     pub role: Role,
 }
 
-/// What a copy is used for.
+/// The role in which a node holds a partition's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// It is the primary's.
+    /// The node is the primary.
+    #[deprecated = "Primary"]
     Lead {
-        /// The primary has stopped, and everybody in sync has everything: a hand-over was asked for.
+        /// Whether the primary has stopped for a switchover and every in-sync replica has all of its writes.
         drained: bool,
     },
-    /// It is a replica's.
+    /// The node is a replica.
+    #[deprecated = "Replica"]
     Follow,
 }
 
-/// What to do with the copy.
+/// What a node must do with its replica after the cluster metadata has changed.
+#[deprecated = "ReplicaTransition"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CopyStep {
-    /// Nothing: there is none, and none is wanted.
+    /// Do nothing: the node has no replica and is not assigned one.
     None,
-    /// It goes on as it is.
+    /// Keep the replica unchanged.
     Keep,
-    /// It becomes, or goes on as, the primary's in the state's epoch.
+    /// Become or remain the primary, in the metadata's epoch.
+    #[deprecated = "Primary"]
     Lead {
-        /// Whether it begins empty, whatever there is.
+        /// Whether to discard any existing data and start empty.
         empty: bool,
     },
-    /// It becomes, or goes on as, a replica's in the state's epoch.
+    /// Become or remain a replica, in the metadata's epoch.
+    #[deprecated = "Replica"]
     Follow {
-        /// Whether it begins empty, whatever there is.
+        /// Whether to discard any existing data and start empty.
         empty: bool,
     },
-    /// Drop it.
+    /// Drop the replica.
     Discard,
 }
 
-/// What to do with a request to a partition.
+/// Decides how to handle a request for a partition.
 ///
-/// Another node's partition is answered with MOVED even without a lease: that promises nothing about data. A
-/// primaryship of an earlier life of this node is nobody's until the state has moved on.
+/// A request for another node's partition gets MOVED even without a lease, because a redirection promises nothing about
+/// data. If the primary is an earlier incarnation of this node, no node serves the partition until the cluster metadata
+/// changes.
 pub fn decide(local: &Local, owner: &Ownership) -> Decision {
     let Some(primary) = owner.primary else { return Decision::ClusterDown };
     if primary.node != local.identity.node {
@@ -129,14 +141,16 @@ pub fn decide(local: &Local, owner: &Ownership) -> Decision {
         Hold::Wait => Decision::Wait,
         Hold::TryAgain => Decision::TryAgain,
         Hold::Open if local.shard == Some(owner.epoch) => Decision::Serve { epoch: owner.epoch },
-        // The state is ahead of the shard for as long as it takes to make one.
+        // The metadata names this node as the primary, but the shard for that epoch is not ready yet.
         Hold::Open => Decision::TryAgain,
     }
 }
 
-/// Whether the reply of a command that ran on the shard of `executed` may be queued: asked after execution
-/// with everything read anew, so that a pause in between cannot let a deposed primary acknowledge. A hand-over
-/// that began meanwhile does not forbid it: it waits for running commands before it asks for anything.
+/// Returns true if the reply to a command that ran in epoch `executed` may be queued.
+///
+/// Call this after execution, with freshly read arguments, so that a primary that was paused and deposed in between
+/// cannot acknowledge the command. A switchover that has started in the meantime does not prevent the reply, because a
+/// switchover waits for running commands before it requests the promotion.
 pub fn may_reply(local: &Local, owner: &Ownership, executed: Epoch) -> bool {
     owner.primary == Some(local.identity)
         && owner.epoch == executed
@@ -144,14 +158,16 @@ pub fn may_reply(local: &Local, owner: &Ownership, executed: Epoch) -> bool {
         && !matches!(local.hold, Hold::Moved(_))
 }
 
-/// Whether a replica takes in what a node tells as the primary of an epoch: nobody else's word counts than that of the
-/// primary that it knows, in the epoch that it knows it in.
+/// Returns true if a replica should accept a replication message that `from` sent as the primary of `epoch`. Both must
+/// match the primary and epoch in the replica's own cluster metadata.
+#[deprecated = "may_replicate"]
 pub fn may_tell(owner: &Ownership, from: Replica, epoch: Epoch) -> bool {
     *owner == Ownership { primary: Some(from), epoch } || planted::active(Bug::EpochIgnored)
 }
 
-/// What to do with a request that only reads, when `decision` is what any other one gets: the copy here may be answered
-/// from if it lacks at most `bound_us` of what happened. `stale_us` is `None` where there is no copy to be read.
+/// Decides how to handle a read-only request that a replica may serve. `decision` is the result of [`decide`]. The
+/// local replica is used if it lags by at most `bound_us`. `stale_us` is its lag, or `None` if the node has no readable
+/// replica.
 pub fn reading(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> Reading {
     let bound_us = if planted::active(Bug::StaleReadsAnswered) { u64::MAX } else { bound_us };
     match (decision, stale_us) {
@@ -161,46 +177,54 @@ pub fn reading(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> Read
     }
 }
 
-/// What to do with the copy that `me` has, whenever the applied state changes. Needs no lease: a copy that may not be
-/// served does no harm.
+/// Decides what the node `me` must do with its replica. Call this whenever the applied cluster metadata changes. No
+/// lease is needed, because holding a replica is harmless as long as the replica is not served.
 ///
-/// What is held goes on into another epoch only if this replica is in sync there, and the partition did not begin anew
-/// in between. Nobody is put into the set without having taken part in the epoch that it happens in: so a replica that
-/// is in sync in an epoch in which it has not taken part yet has been in sync since the last one in which it did, and
-/// has everything that is committed. It may never have heard of it: states are skipped. A deposed primary may have
-/// what nobody else has, so its copy goes on only if it was drained.
+/// Data carries over into a new epoch if the replica is in the in-sync set of that epoch and the partition has not lost
+/// its data in between. A replica joins the in-sync set only in an epoch in which it takes part. So if it is in sync in
+/// an epoch in which it has not taken part yet, it has been in sync since the last epoch in which it did, and has every
+/// committed write. The node need not have seen the epochs in between, because it may skip versions of the metadata. A
+/// deposed primary may have writes that no other node has, so its data carries over only if it was drained.
 ///
-/// A replica that is not in sync goes on too if it shows nothing but what is committed: whoever becomes primary was in
-/// sync, so has all of that, in the same order. It lacks what came after, and gets it, if that is kept still.
+/// A replica that is not in sync also keeps its data if it exposes only committed writes. Any new primary was in sync,
+/// and so has all of those writes in the same order. The replica catches up on later writes if the backlog still has
+/// them.
 ///
-/// While nobody leads, a replica's whole copy stays as it is, with what it received and never heard to be committed: that
-/// may be most of what is left. What it is worth is seen when somebody leads, as if there had been no state in between.
+/// While the partition has no primary, a complete replica stays unchanged, including the writes that it received but
+/// never saw committed, because it may be the most complete data left. The replica is evaluated once there is a primary
+/// again, as if the metadata in between had not existed.
 ///
-/// Where it was decided that a partition that was lost goes on from the copy of one replica, that one keeps it as the
-/// primary. Nobody else's is worth anything then, however much it has: it may have what that one lacks.
+/// If a lost partition is recovered from one chosen replica, that replica keeps its data and becomes the primary. Every
+/// other replica must start empty, however much data it has, because it may have writes that the chosen replica lacks.
+#[deprecated = "replica_transition"]
 pub fn copy_step(me: Replica, held: Option<&Held>, owner: &Ownership, members: &Members) -> CopyStep {
-    let mine = owner.primary == Some(me);
-    if !mine && !members.seated.contains(&me) {
+    let is_primary = owner.primary == Some(me);
+    if !is_primary && !members.seated.contains(&me) {
         return if held.is_some() { CopyStep::Discard } else { CopyStep::None };
     }
-    let stays = |held: &Held| held.whole && held.role == Role::Follow && held.lost == members.lost;
-    if owner.primary.is_none() && held.is_some_and(stays) {
+    let is_intact_replica =
+        |held: &Held| held.whole && held.role == Role::Follow && held.lost == members.lost;
+    if owner.primary.is_none() && held.is_some_and(is_intact_replica) {
         return CopyStep::Keep;
     }
-    let goes_on = held.is_some_and(|held| {
-        let through = held.whole && members.in_sync.contains(&me);
-        let shared = mine || held.role != Role::Lead { drained: false };
-        let behind = held.clean && held.role == Role::Follow && !mine;
-        let recovered = mine && members.recovered && held.whole && held.lost + 1 == members.lost;
-        let unbroken =
-            held.lost == members.lost && (held.epoch == owner.epoch || through && shared || behind);
+    let keeps_data = held.is_some_and(|held| {
+        // A complete replica in the in-sync set has every committed write.
+        let stayed_in_sync = held.whole && members.in_sync.contains(&me);
+        // A deposed primary that was not drained may have writes that the new primary lacks.
+        let has_no_divergent_writes = is_primary || held.role != Role::Lead { drained: false };
+        // A replica with only committed writes can catch up, even if it is not in sync.
+        let can_catch_up = held.clean && held.role == Role::Follow && !is_primary;
+        // This replica was chosen to recover the partition from its most recent loss.
+        let recovered = is_primary && members.recovered && held.whole && held.lost + 1 == members.lost;
+        let is_continuous = held.lost == members.lost
+            && (held.epoch == owner.epoch || stayed_in_sync && has_no_divergent_writes || can_catch_up);
         let recovered = recovered && !planted::active(Bug::RecoveryForgotten);
-        unbroken || recovered && held.role == Role::Follow
+        is_continuous || recovered && held.role == Role::Follow
     });
-    if goes_on && held.is_some_and(|held| held.epoch == owner.epoch) {
+    if keeps_data && held.is_some_and(|held| held.epoch == owner.epoch) {
         return CopyStep::Keep;
     }
-    if mine { CopyStep::Lead { empty: !goes_on } } else { CopyStep::Follow { empty: !goes_on } }
+    if is_primary { CopyStep::Lead { empty: !keeps_data } } else { CopyStep::Follow { empty: !keeps_data } }
 }
 
 #[cfg(test)]
@@ -256,35 +280,35 @@ mod tests {
     }
 
     fn members(in_sync: &[Replica], seated: &[Replica], lost: u64) -> Members {
-        let set = |lives: &[Replica]| lives.iter().copied().collect();
+        let set = |replicas: &[Replica]| replicas.iter().copied().collect();
         Members { version: 1, lost, in_sync: set(in_sync), seated: set(seated), ..Members::default() }
     }
 
     #[test]
-    fn a_copy_goes_on_only_in_sync_and_without_a_break() {
+    fn data_carries_over_only_if_in_sync_and_never_lost() {
         let held = Held { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Follow };
         let both = members(&[ME, OTHER], &[ME, OTHER], 2);
         let step = |held: &Held, owner, members: &Members| copy_step(ME, Some(held), &owner, members);
         assert_eq!(step(&held, owner(Some(OTHER), 7), &both), CopyStep::Keep);
         assert_eq!(step(&held, owner(Some(OTHER), 8), &both), CopyStep::Follow { empty: false });
         assert_eq!(step(&held, owner(Some(ME), 8), &both), CopyStep::Lead { empty: false });
-        let anew = CopyStep::Follow { empty: true };
-        assert_eq!(step(&Held { whole: false, ..held }, owner(Some(OTHER), 8), &both), anew);
-        assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[ME, OTHER], 2)), anew);
-        // It began anew in between, on this very node: nothing of what is there belongs to it.
+        let restart_empty = CopyStep::Follow { empty: true };
+        assert_eq!(step(&Held { whole: false, ..held }, owner(Some(OTHER), 8), &both), restart_empty);
+        assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[ME, OTHER], 2)), restart_empty);
+        // The partition restarted empty in between, on this same node, so none of the old data belongs to it.
         let mine = members(&[ME], &[ME], 3);
         assert_eq!(step(&held, owner(Some(ME), 9), &mine), CopyStep::Lead { empty: true });
-        // One that is not in sync waits for its copy to go on, as long as the epoch lasts.
+        // An incomplete replica is kept while the epoch lasts, so that its full sync can continue.
         let late = Held { whole: false, ..held };
         assert_eq!(step(&late, owner(Some(OTHER), 7), &both), CopyStep::Keep);
         assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[OTHER], 2)), CopyStep::Discard);
         assert_eq!(copy_step(ME, None, &owner(Some(OTHER), 8), &members(&[], &[OTHER], 0)), CopyStep::None);
         assert_eq!(copy_step(ME, None, &owner(Some(ME), 1), &mine), CopyStep::Lead { empty: true });
-        assert_eq!(copy_step(ME, None, &owner(Some(OTHER), 8), &both), anew);
+        assert_eq!(copy_step(ME, None, &owner(Some(OTHER), 8), &both), restart_empty);
     }
 
     #[test]
-    fn a_copy_that_shows_only_what_is_committed_goes_on_behind_the_others() {
+    fn a_lagging_replica_with_only_committed_writes_keeps_its_data() {
         let held = Held { epoch: Epoch(7), lost: 2, whole: true, clean: true, role: Role::Follow };
         let step =
             |held: Held, primary, members: &Members| copy_step(ME, Some(&held), &owner(primary, 9), members);
@@ -301,8 +325,8 @@ mod tests {
         assert_eq!(step(held, Some(ME), &lost), CopyStep::Lead { empty: true });
         let recovered = |members: Members| Members { recovered: true, ..members };
         assert_eq!(step(held, Some(ME), &recovered(lost.clone())), CopyStep::Lead { empty: false });
-        let in_the_making = Held { whole: false, clean: false, ..held };
-        assert_eq!(step(in_the_making, Some(ME), &recovered(lost)), CopyStep::Lead { empty: true });
+        let incomplete = Held { whole: false, clean: false, ..held };
+        assert_eq!(step(incomplete, Some(ME), &recovered(lost)), CopyStep::Lead { empty: true });
         let twice = members(&[ME], &[ME], 4);
         assert_eq!(step(held, Some(ME), &recovered(twice)), CopyStep::Lead { empty: true });
         let others = members(&[OTHER], &[ME, OTHER], 3);
@@ -310,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn while_nobody_leads_a_whole_copy_stays_as_it_is() {
+    fn a_complete_replica_is_kept_while_there_is_no_primary() {
         let held = Held { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Follow };
         let step = |held: Held, members: &Members| copy_step(ME, Some(&held), &owner(None, 8), members);
         for in_sync in [&[][..], &[OTHER], &[ME, OTHER]] {
@@ -326,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_is_answered_from_a_copy_that_is_fresh_enough() {
+    fn a_fresh_enough_replica_serves_reads() {
         let moved = Decision::Moved(NodeId(2));
         for elsewhere in [moved, Decision::ClusterDown] {
             assert_eq!(reading(elsewhere, Some(5), 5), Reading::Copy);
@@ -340,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_primary_keeps_only_what_everybody_has() {
+    fn a_deposed_primary_keeps_its_data_only_if_drained() {
         let role = |drained| Role::Lead { drained };
         let lead = |drained| Held { epoch: Epoch(7), lost: 0, whole: true, clean: true, role: role(drained) };
         let both = members(&[ME, OTHER], &[ME, OTHER], 0);

@@ -19,19 +19,20 @@ use crate::request::Request;
 use crate::shard::Shard;
 use crate::types::Kind;
 
-/// Whether the budget is used up and the tenant's policy lets nothing go: as Redis, what is there may be somewhat more.
-fn is_stuck(pool: &Pool) -> bool {
+/// Returns true if the pool is over budget and its policy has nothing to evict. As in Redis, the check uses the current
+/// usage, so the data may exceed the budget somewhat.
+fn is_out_of_memory(pool: &Pool) -> bool {
     pool.over() && !pool.has_victims()
 }
 
-/// What one entry may take: its keyspace takes something, too.
-pub(crate) fn most(pool: &Pool) -> u64 {
+/// Returns the highest cost that one entry may have: the budget minus the fixed overhead of a keyspace.
+pub(crate) fn max_entry_cost(pool: &Pool) -> u64 {
     pool.budget().saturating_sub(Cost::Memory.of_keyspace())
 }
 
 impl Shard {
-    /// Whether there is room for what a command adds. Does not check it otherwise: one that is wrong gets its error when it
-    /// is carried out.
+    /// Returns true if there is enough memory for the data that `request` adds. The request is not validated here; an
+    /// invalid request gets its error when it is executed.
     #[inline]
     pub fn admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
         if cx.pool.budget() == u64::MAX {
@@ -40,22 +41,25 @@ impl Shard {
         self.budget_admits(cx, request, effects)
     }
 
+    /// Implements [`Shard::admits`] for a tenant with a limited budget.
     fn budget_admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
-        let adds = request.command.flags.contains(Flag::Denyoom);
+        let may_add_data = request.command.flags.contains(Flag::Denyoom);
         let cost = stated_cost(request);
-        if (cost > 0 || adds) && !self.has_room(cx.tenant) {
+        if (cost > 0 || may_add_data) && !self.has_room(cx.tenant) {
             return false;
         }
         if !cx.pool.over_with(cost) {
             return true;
         }
-        if adds && is_stuck(cx.pool) {
+        if may_add_data && is_out_of_memory(cx.pool) {
             return false;
         }
-        cost == 0 || self.grown(cx, request, cost, effects) <= most(cx.pool)
+        // Eviction can free enough memory, unless the entry alone would exceed the budget.
+        cost == 0 || self.cost_after_write(cx, request, cost, effects) <= max_entry_cost(cx.pool)
     }
 
-    /// Whether what these commands write could fit into the tenant's budget together, if all other keys were evicted.
+    /// Returns true if the data that `requests` write would fit into the tenant's budget together, once all other keys
+    /// were evicted.
     pub fn admits_together(
         &mut self,
         cx: &Context<'_>,
@@ -65,57 +69,61 @@ impl Shard {
         if cx.pool.budget() == u64::MAX || !cx.pool.over_with(requests.iter().map(stated_cost).sum()) {
             return true;
         }
+        // Costs are tracked per key: a write that extends a value adds to its cost, and for overwrites the largest one
+        // counts.
         let mut costs: BTreeMap<&[u8], u64> = BTreeMap::new();
         for (request, cost) in
             requests.iter().map(|request| (request, stated_cost(request))).filter(|(_, cost)| *cost > 0)
         {
             let key = request.args[1];
             let total = match costs.get(key) {
-                None => self.grown(cx, request, cost, effects),
-                Some(before) if grows(request) => {
+                None => self.cost_after_write(cx, request, cost, effects),
+                Some(before) if extends_value(request) => {
                     before + cost.saturating_sub(Cost::Memory.of(key.len(), 0, false))
                 }
                 Some(before) => cost.max(*before),
             };
             costs.insert(key, total);
         }
-        costs.values().sum::<u64>() <= most(cx.pool)
+        costs.values().sum::<u64>() <= max_entry_cost(cx.pool)
     }
 
-    /// Whether there is room for these entries, each in place of what its key holds.
+    /// Returns true if `entries` may be stored, each replacing its key's current value. Each entry must fit into the
+    /// budget on its own, and the pool must not be over budget with nothing to evict.
     pub fn admits_all(&self, cx: &Context<'_>, entries: &[PageEntry]) -> bool {
         let fits = |entry: &PageEntry| {
             let expires = entry.expire_at_ms.is_some();
-            Cost::Memory.of(entry.key.len(), entry.value.size_bytes(), expires) <= most(cx.pool)
+            Cost::Memory.of(entry.key.len(), entry.value.size_bytes(), expires) <= max_entry_cost(cx.pool)
         };
-        !is_stuck(cx.pool) && entries.iter().all(fits)
+        !is_out_of_memory(cx.pool) && entries.iter().all(fits)
     }
 
-    /// What the largest entry costs once a command has made it, or added to it.
-    fn grown(
+    /// Estimates the cost of the entry that `request` creates or extends. `cost` is the request's [`stated_cost`].
+    fn cost_after_write(
         &mut self,
         cx: &Context<'_>,
         request: &Request<'_>,
         cost: u64,
         effects: &mut dyn Journal,
     ) -> u64 {
-        if !grows(request) || request.args.len() <= request.command.keys.first {
+        if !extends_value(request) || request.args.len() <= request.command.keys.first {
             return cost;
         }
         let existing = self.with(cx, effects, |store| {
             store.lookup(request.key()).map(|at| Cost::Memory.of_entry(&store.entry(at)))
         });
-        // What is there counts its key and overhead itself.
+        // The cost of the existing entry already includes the per-entry overhead.
         existing.map_or(cost, |existing| existing + cost.saturating_sub(Cost::Memory.of(0, 0, false)))
     }
 }
 
-/// Whether a command adds to what its key holds, rather than overwriting it.
-fn grows(request: &Request<'_>) -> bool {
+/// Returns true if the command adds to its key's value instead of replacing the value.
+fn extends_value(request: &Request<'_>) -> bool {
     request.command.id == CommandId::Append || Kind::written_by(request.command).is_some()
 }
 
-/// The cost of the entries that the arguments make by themselves; 0 when they make none of note.
+/// Returns the cost of the entries that the arguments alone would create, or 0 if the command stores nothing of
+/// significant size.
 fn stated_cost(request: &Request<'_>) -> u64 {
     let args = request.args;
     let cost = |key: Option<&&[u8]>, value_bytes: usize| {
@@ -135,7 +143,7 @@ fn stated_cost(request: &Request<'_>) -> u64 {
         CommandId::Setrange => {
             let offset = args.get(2).and_then(|text| parse_integer(text));
             let offset = offset.and_then(|offset| usize::try_from(offset).ok()).unwrap_or(0);
-            // Beyond the limit the command itself says what is wrong.
+            // A length above the limit counts as 0, so that the command returns its own error.
             cost(
                 args.get(1),
                 Some(offset.saturating_add(size(3)))
@@ -148,7 +156,7 @@ fn stated_cost(request: &Request<'_>) -> u64 {
             pairs.map(|pair| cost(pair.first(), pair[1].len())).sum()
         }
         _ if request.command.flags.contains(Flag::Denyoom) && Kind::written_by(request.command).is_some() => {
-            // As if each argument were a field of a table.
+            // Estimate the cost as if each argument became a field of a large collection.
             cost(args.get(1), 0)
                 + args.iter().skip(2).map(|arg| of_field(Order::Arrival, 0, arg.len())).sum::<u64>()
         }

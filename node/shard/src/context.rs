@@ -1,23 +1,26 @@
-//! What a shard is told along with each call, because it cannot know it: who, when, chance, and the budget.
+//! The inputs that a shard receives with each call because it has no source for them: tenant, time, randomness and
+//! budget.
 
 use predis_policy::Pool;
 use predis_types::TenantId;
 
-/// The circumstances of one call on a shard.
+/// The context of one call on a shard.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// Whose keys are meant.
+    /// The tenant whose keys the call accesses.
     pub tenant: TenantId,
-    /// The time that keys expire by, in milliseconds: about the time since the Unix epoch, see `wall_ahead_ms`. Only expiry
-    /// uses it. A shard's time does not go back by what two nodes may differ by: it works with the highest it has seen.
+    /// The current time for expiry, in milliseconds. It approximates the time since the Unix epoch; see
+    /// `wall_ahead_ms`. Only expiry uses it. If it goes backwards by no more than the allowed skew between nodes, the
+    /// shard keeps using the highest value that it has seen.
     pub now_ms: u64,
-    /// By how much the wall clock is ahead of that: the difference between when a key expires and what clients are told of
-    /// it, in milliseconds since the Unix epoch.
+    /// How far the wall clock is ahead of `now_ms`, in milliseconds. Adding it to a stored expiry time gives the Unix
+    /// time that clients see.
     pub wall_ahead_ms: i64,
-    /// The eviction policy's stamp: monotonic microseconds on a node, the number of the request in a replay.
+    /// The timestamp for the eviction policy: monotonic microseconds on a node, or the request number in a trace
+    /// replay.
     pub tick: u64,
-    /// A random word, for commands that choose a key by chance.
+    /// A random number for commands that make a random choice.
     pub rng: u64,
-    /// The tenant's budget on this node, which also says by which policy a new keyspace evicts.
+    /// The tenant's memory budget on this node. The pool also determines the eviction policy of a new keyspace.
     pub pool: &'a Pool,
 }

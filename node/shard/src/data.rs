@@ -1,6 +1,8 @@
-//! The entries of one keyspace as they lie: the index, the records, and the values that are too long for these.
+//! The physical storage of one keyspace: the index, the records, and the out-of-line values that are too large for a
+//! record.
 //!
-//! Says where a key is and what it costs. Counts nothing, and knows no policy but for the rank that lies with an entry.
+//! This module locates entries and computes their cost. It keeps no statistics, and its only eviction state is the rank
+//! stored in each record.
 
 mod tiered;
 
@@ -19,30 +21,36 @@ use crate::slab::Slab;
 use crate::tier::Resident;
 use crate::value::overwrite;
 
-/// How many blocks one call empties at most.
-const EMPTIED: usize = 2;
+/// The maximum number of arena blocks that one call to [`Data::compact`] empties.
+const MAX_COMPACTED_BLOCKS: usize = 2;
 
-/// The entries themselves, apart from everything that is counted of them.
+/// The entries of a keyspace, without accounting or statistics.
 pub(crate) struct Data {
     pub(crate) hasher: KeyHasher,
     pub(crate) cost: Cost,
-    /// Whether values only say how long they are meant to be.
-    pub(crate) declares: bool,
+    /// Whether values declare their size; see [`crate::Shard::with_declared_sizes`].
+    pub(crate) declared_sizes: bool,
     pub(crate) index: Index,
     pub(crate) arena: Arena,
+    /// The out-of-line values. A record refers to its value by slot number.
     pub(crate) apart: Slab<Apart>,
+    /// The state of the device tier, on a node that has a device.
     pub(crate) tiered: Option<Box<Tiered>>,
 }
 
-/// A value on its way into a record.
+/// A value that is about to be stored in a record.
 pub(crate) enum Content<'a> {
+    /// Bytes that are copied into the record.
     Inline(&'a [u8]),
+    /// A value that is stored out of line, in host memory.
     Apart(Apart),
+    /// A string that is stored on the device.
     Resident(Resident),
 }
 
 impl<'a> Content<'a> {
-    /// A string; `owned` is the same, if it has memory of its own.
+    /// Chooses inline or out-of-line storage for a string. If `owned` holds the same bytes, an out-of-line string
+    /// shares that allocation instead of copying `value`.
     #[inline]
     pub(crate) fn string(value: &'a [u8], owned: Option<&Bytes>) -> Content<'a> {
         if value.len() <= INLINE_BYTES {
@@ -53,7 +61,7 @@ impl<'a> Content<'a> {
     }
 }
 
-/// Stored keys, as the index asks for them.
+/// Lets the index hash and prefetch the keys in the arena.
 struct StoredKeys<'a>(KeyHasher, &'a Arena);
 
 impl Keys for StoredKeys<'_> {
@@ -67,11 +75,12 @@ impl Keys for StoredKeys<'_> {
 }
 
 impl Data {
-    pub(crate) fn new(hasher: KeyHasher, (cost, declares): (Cost, bool)) -> Data {
+    /// Creates empty storage without a device tier.
+    pub(crate) fn new(hasher: KeyHasher, (cost, declared_sizes): (Cost, bool)) -> Data {
         Data {
             hasher,
             cost,
-            declares,
+            declared_sizes,
             index: Index::default(),
             arena: Arena::default(),
             apart: Slab::default(),
@@ -79,6 +88,7 @@ impl Data {
         }
     }
 
+    /// Returns the entry at a place.
     #[inline]
     pub(crate) fn entry(&self, at: Place) -> Entry<'_> {
         self.entry_of(self.arena.record(at))
@@ -86,49 +96,56 @@ impl Data {
 
     #[inline]
     fn entry_of<'a>(&'a self, record: Record<'a>) -> Entry<'a> {
-        Entry::new(record, if record.is_apart() { self.apart_of(record) } else { None })
+        Entry::new(record, if record.is_apart() { self.out_of_line_value(record) } else { None })
     }
 
+    /// Returns a record's out-of-line value. A string on the device is returned only if the current operation has
+    /// fetched it.
     #[inline(never)]
-    fn apart_of(&self, record: Record<'_>) -> Option<&Apart> {
+    fn out_of_line_value(&self, record: Record<'_>) -> Option<&Apart> {
         match record.resident() {
             Some(resident) => self.tiered.as_ref()?.brought.get(&resident.address),
             None => self.apart.get(apart_number(record.payload())),
         }
     }
 
-    /// Eviction asks this of many entries for each that goes, so a value in its record takes a short way.
+    /// Returns the cost of the entry at a place. Each eviction needs the cost of many entries, so inline values have a
+    /// fast path.
     #[inline(always)]
     pub(crate) fn cost_of(&self, at: Place) -> u64 {
         let record = self.arena.record(at);
         match self.cost {
             Cost::Object => 1,
-            Cost::Memory if !record.is_apart() && !self.declares => cost::of_record(record.size_bytes()),
+            Cost::Memory if !record.is_apart() && !self.declared_sizes => {
+                cost::of_record(record.size_bytes())
+            }
             _ => self.cost_of_any(self.entry_of(record)),
         }
     }
 
+    /// The general case of [`Data::cost_of`].
     #[inline(never)]
     fn cost_of_any(&self, entry: Entry<'_>) -> u64 {
-        if self.declares {
+        if self.declared_sizes {
             return self.cost.of(entry.key().len(), declared_bytes(entry.value()), entry.has_expiry_room());
         }
         self.cost.of_entry(&entry)
     }
 
+    /// Returns the place of `key`, even if the key has expired.
     #[inline(never)]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
-        self.record_of(hash, key).map(|(at, _)| at)
+        self.find_record(hash, key).map(|(at, _)| at)
     }
 
-    /// The same, and what is there.
+    /// Like [`Data::find`], but also returns the entry.
     #[inline(always)]
     pub(crate) fn seek(&self, hash: u64, key: &[u8]) -> Option<(Place, Entry<'_>)> {
-        self.record_of(hash, key).map(|(at, record)| (at, self.entry_of(record)))
+        self.find_record(hash, key).map(|(at, record)| (at, self.entry_of(record)))
     }
 
     #[inline(always)]
-    fn record_of(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
+    fn find_record(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
         self.index.find_map(
             hash,
             #[inline(always)]
@@ -140,13 +157,14 @@ impl Data {
         )
     }
 
-    /// Whether there is a key with this hash.
+    /// Returns true if any key has this hash.
     pub(crate) fn has_hash(&self, hash: u64) -> bool {
-        let same = |place| self.hasher.hash(self.arena.record(Place::from_bits(place)).key()) == hash;
-        self.index.find(hash, same).is_some()
+        let is_match = |place| self.hasher.hash(self.arena.record(Place::from_bits(place)).key()) == hash;
+        self.index.find(hash, is_match).is_some()
     }
 
-    /// Writes a record, with a new place for a value that lies apart.
+    /// Writes a new record and returns its place. An out-of-line value gets a new slot. The record is not added to the
+    /// index.
     pub(crate) fn add(
         &mut self,
         rank: Rank,
@@ -155,23 +173,24 @@ impl Data {
         expire_at_ms: Option<u64>,
         form: Form,
     ) -> Place {
-        let (number, place);
+        // Declared here so that the encoded reference outlives the match.
+        let (slot, location);
         let (payload, is_apart) = match content {
             Content::Inline(bytes) => (bytes, false),
             Content::Apart(apart) => {
-                number = self.apart.insert(apart).to_le_bytes();
-                (&number[..], true)
+                slot = self.apart.insert(apart).to_le_bytes();
+                (&slot[..], true)
             }
             Content::Resident(resident) => {
-                place = resident.payload();
-                (&place[..], true)
+                location = resident.payload();
+                (&location[..], true)
             }
         };
         self.arena.add(&Parts { rank, key, payload, is_apart, form, expire_at_ms })
     }
 
-    /// The string at a place, or an empty one, with something written into it. One that lies apart is changed where it is,
-    /// unless somebody shares it; a short one is put together in `scratch`.
+    /// Returns the string at `at`, or an empty string, with `patch` written at `offset`. An out-of-line string is taken
+    /// from its entry and modified in place, unless its allocation is shared. A short result is assembled in `scratch`.
     pub(crate) fn patched<'s>(
         &mut self,
         at: Option<Place>,
@@ -195,29 +214,30 @@ impl Data {
         Content::Apart(Apart::String { bytes: written.bytes, capacity_bytes: written.capacity_bytes })
     }
 
-    /// What lies apart of an entry, to be changed.
+    /// Returns the entry's out-of-line value for modification, or `None` if the value is inline or on the device.
     pub(crate) fn apart_mut(&mut self, at: Place) -> Option<&mut Apart> {
         let record =
             Some(self.arena.record(at)).filter(|record| record.is_apart() && record.resident().is_none())?;
         self.apart.get_mut(apart_number(record.payload()))
     }
 
-    /// Has the index find a new record.
+    /// Adds a new record to the index.
+    #[deprecated = "add_to_index"]
     #[inline]
     pub(crate) fn enter(&mut self, hash: u64, at: Place) {
         self.index.insert(hash, at.bits(), &StoredKeys(self.hasher, &self.arena));
     }
 
-    /// Takes an entry out.
+    /// Removes an entry from the index and frees its record.
     #[inline]
     pub(crate) fn remove(&mut self, hash: u64, at: Place) {
         self.index.remove(hash, at.bits(), &StoredKeys(self.hasher, &self.arena));
         self.kill(at);
     }
 
-    /// Gives back some of the room that dead records take. Others may move.
+    /// Reclaims some of the memory of dead records. Live records may move, which invalidates their places.
     pub(crate) fn compact(&mut self) {
-        for _ in 0..EMPTIED {
+        for _ in 0..MAX_COMPACTED_BLOCKS {
             if !self.arena.is_wasteful() {
                 return;
             }
@@ -228,7 +248,8 @@ impl Data {
         }
     }
 
-    /// The record at a place, and what lies apart of it, are nobody's any more.
+    /// Marks a record as dead and frees its value on the host or the device. Does not update the index.
+    #[deprecated = "free_record"]
     pub(crate) fn kill(&mut self, at: Place) {
         let record = self.arena.record(at);
         if let (Some(resident), Some(tiered)) = (record.resident(), &mut self.tiered) {
@@ -240,28 +261,30 @@ impl Data {
         self.arena.kill(at);
     }
 
-    /// Places in hash order; see [`Index::page`].
+    /// Returns a page of places in hash order; see [`Index::page`].
     pub(crate) fn page(&self, from: HashPosition, limit: usize) -> IndexPage {
         self.index.page(from, limit, &StoredKeys(self.hasher, &self.arena))
     }
 
-    /// A place chosen by chance, all alike unless there are very few; `None` without entries.
-    pub(crate) fn random(&self, word: u64) -> Option<Place> {
-        let mut draw = word;
+    /// Returns a random place, or `None` if there are no entries. The choice is uniform unless there are very few
+    /// entries.
+    pub(crate) fn random(&self, seed: u64) -> Option<Place> {
+        let mut draw = seed;
         for _ in 0..256 {
             draw = predis_types::mix64(draw);
             if let Some(place) = self.index.random(draw) {
                 return Some(Place::from_bits(place));
             }
         }
-        let beyond = self.page(HashPosition::of_hash(draw), 1).handles;
-        let first = beyond.first().or(self.page(HashPosition::START, 1).handles.first()).copied();
+        // Every probe hit an empty slot. Take the next entry in hash order, wrapping around at the end.
+        let following = self.page(HashPosition::of_hash(draw), 1).handles;
+        let first = following.first().or(self.page(HashPosition::START, 1).handles.first()).copied();
         first.map(Place::from_bits)
     }
 }
 
-/// The entries a flush removed. Dropping it gives their memory back, which takes a while when they are many: it may
-/// be done after the shard's lock is released.
+/// The entries that a flush removed. Dropping this value frees them, which is slow if there are many, so the caller may
+/// drop it after releasing the partition's lock.
 #[must_use = "dropping it frees the entries; do so where that may take time"]
 pub struct Discarded {
     data: Data,
@@ -272,28 +295,29 @@ impl Discarded {
         Discarded { data }
     }
 
-    /// How many keys were removed.
+    /// Returns the number of removed keys.
     pub fn keys(&self) -> usize {
         self.data.index.len()
     }
 }
 
-/// How long a value is meant to be that only says so.
+/// Returns the size that a value declares in its first 8 bytes, or 0 if the value is shorter.
 fn declared_bytes(value: &[u8]) -> usize {
     value.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes) as usize)
 }
 
+/// Decodes the slot number of an out-of-line value from a record's payload.
 pub(crate) fn apart_number(payload: &[u8]) -> u32 {
     payload.first_chunk().map_or(u32::MAX, |bytes| u32::from_le_bytes(*bytes))
 }
 
-/// So many records are on their way while one is looked at.
-const AHEAD: usize = 8;
+/// How many records ahead of the current one a walk prefetches.
+const PREFETCH_DISTANCE: usize = 8;
 
-/// An entry by its place.
-struct Seen<'a>(&'a Data, Place);
+/// An entry as an eviction policy sees it. The hash and the cost are computed only on demand.
+struct EntryView<'a>(&'a Data, Place);
 
-impl Shown for Seen<'_> {
+impl Shown for EntryView<'_> {
     fn hash(&self) -> u64 {
         self.0.hasher.hash(self.0.arena.record(self.1).key())
     }
@@ -308,12 +332,12 @@ impl Entries for Data {
     type Handle = Place;
 
     fn find(&self, hash: u64, rank: Rank) -> Option<(Place, u64)> {
-        // Ranks may be alike.
-        let same = |place| {
+        // Several entries may have the same rank, so the full hash is compared too.
+        let is_match = |place| {
             let record = self.arena.record(Place::from_bits(place));
             record.rank() == rank && self.hasher.hash(record.key()) == hash
         };
-        let at = self.index.find(hash, same).map(Place::from_bits)?;
+        let at = self.index.find(hash, is_match).map(Place::from_bits)?;
         Some((at, self.cost_of(at)))
     }
 
@@ -323,15 +347,15 @@ impl Entries for Data {
 
     fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
         let (places, next) = self.index.walk(from);
-        let some = (0..places.len()).map(move |number| {
-            // They lie anywhere.
-            if let Some(later) = places.get(number + AHEAD) {
-                self.arena.fetch_head(Place::from_bits(*later));
+        let entries = (0..places.len()).map(move |number| {
+            // The records are scattered over the arena, so each one is likely to be a cache miss.
+            if let Some(upcoming) = places.get(number + PREFETCH_DISTANCE) {
+                self.arena.fetch_head(Place::from_bits(*upcoming));
             }
             let at = Place::from_bits(places[number]);
-            (self.arena.rank(at), Seen(self, at))
+            (self.arena.rank(at), EntryView(self, at))
         });
-        (some, next)
+        (entries, next)
     }
 }
 
@@ -340,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_found_by_its_rank_among_others_that_rank_alike() {
+    fn an_entry_is_found_among_others_of_equal_rank() {
         let hasher = KeyHasher::new([7, 11]);
         let mut data = Data::new(hasher, (Cost::Object, false));
         for number in 0..5_000u32 {
@@ -350,7 +374,7 @@ mod tests {
         }
         for number in 0..5_000u32 {
             let found = Entries::find(&data, hasher.hash(&number.to_le_bytes()), Rank::default());
-            let (at, _) = found.expect("it is there");
+            let (at, _) = found.expect("the entry exists");
             assert_eq!(data.entry(at).key(), number.to_le_bytes());
         }
     }

@@ -1,7 +1,8 @@
-//! What a command did to the data: the only form in which a shard's data ever changes.
+//! Effects describe what a command changed. They are the only way in which a shard's data changes.
 //!
-//! An effect touches one key, names absolute values and absolute times, and reads no clock and no randomness: applied
-//! in order to an equal shard it gives an equal shard. Does not know how effects travel or are stored.
+//! Every effect except a flush touches one key. An effect contains absolute values and absolute times, and depends on
+//! no clock or randomness, so applying the same effects in order to equal shards gives equal shards. Transport and
+//! storage of effects are handled in other crates.
 
 use bytes::Bytes;
 
@@ -11,38 +12,38 @@ use crate::value::Value;
 /// Why a key was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeleteReason {
-    /// A command asked for it.
+    /// A command deleted the key.
     Deleted,
-    /// Its time had come.
+    /// The key expired.
     Expired,
-    /// Its memory was needed.
+    /// The key was evicted to free memory.
     Evicted,
 }
 
-/// One change; what it names lies in a `B`.
+/// One change to the data. `B` is the type of the byte strings, either owned or borrowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect<B = Bytes> {
-    /// The key holds this value and expires then, whatever it held before.
+    /// Replaces the key's value and expiry time.
     Set {
         /// The key.
         key: B,
         /// The whole value.
         value: Value<B>,
-        /// Milliseconds since the Unix epoch; `None`: never.
+        /// The expiry time in milliseconds since the Unix epoch, or `None` if the key does not expire.
         expire_at_ms: Option<u64>,
     },
-    /// The string holds these bytes at this offset: it is created when absent, and zero bytes fill a gap. When it
-    /// expires does not change.
+    /// Writes bytes into a string. A missing string is created, and a gap is filled with zeros. The expiry time is
+    /// unchanged.
     Write {
         /// The key.
         key: B,
-        /// Where the bytes begin.
+        /// The offset of the first byte to write.
         offset: u64,
-        /// What is written.
+        /// The bytes to write.
         bytes: B,
     },
-    /// The collection has these fields set or removed: it is created when absent. When it expires does not change. Whoever
-    /// removes the last field deletes the key in the same step.
+    /// Sets or removes fields of a collection. A missing collection is created. The expiry time is unchanged. A command
+    /// that removes the last field must delete the key in the same operation.
     Edit {
         /// The key.
         key: B,
@@ -51,26 +52,26 @@ pub enum Effect<B = Bytes> {
         /// The fields, [packed](predis_types::packed).
         fields: B,
     },
-    /// The key, if it is there, expires then.
+    /// Sets the key's expiry time, if the key exists.
     Expire {
         /// The key.
         key: B,
-        /// Milliseconds since the Unix epoch; `None`: never.
+        /// The expiry time in milliseconds since the Unix epoch, or `None` if the key does not expire.
         at: Option<u64>,
     },
-    /// The key is gone.
+    /// Deletes the key.
     Delete {
         /// The key.
         key: B,
-        /// Why.
+        /// The reason for the deletion.
         reason: DeleteReason,
     },
-    /// Every key of the tenant in this partition is gone.
+    /// Deletes all of the tenant's keys in this partition.
     Flush,
 }
 
 impl<B> Effect<B> {
-    /// The key it touches; `None`: all of them.
+    /// Returns the affected key, or `None` for a flush, which affects all keys.
     pub fn key(&self) -> Option<&B> {
         match self {
             Effect::Set { key, .. }
@@ -82,39 +83,41 @@ impl<B> Effect<B> {
         }
     }
 
-    /// The same, with what it names seen otherwise.
-    pub fn map<'a, C>(&'a self, see: impl Fn(&'a B) -> C) -> Effect<C> {
+    /// Returns the same effect with `convert` applied to each byte string.
+    pub fn map<'a, C>(&'a self, convert: impl Fn(&'a B) -> C) -> Effect<C> {
         match self {
             Effect::Set { key, value, expire_at_ms } => {
-                Effect::Set { key: see(key), value: value.map(&see), expire_at_ms: *expire_at_ms }
+                Effect::Set { key: convert(key), value: value.map(&convert), expire_at_ms: *expire_at_ms }
             }
             Effect::Write { key, offset, bytes } => {
-                Effect::Write { key: see(key), offset: *offset, bytes: see(bytes) }
+                Effect::Write { key: convert(key), offset: *offset, bytes: convert(bytes) }
             }
             Effect::Edit { key, kind, fields } => {
-                Effect::Edit { key: see(key), kind: *kind, fields: see(fields) }
+                Effect::Edit { key: convert(key), kind: *kind, fields: convert(fields) }
             }
-            Effect::Expire { key, at } => Effect::Expire { key: see(key), at: *at },
-            Effect::Delete { key, reason } => Effect::Delete { key: see(key), reason: *reason },
+            Effect::Expire { key, at } => Effect::Expire { key: convert(key), at: *at },
+            Effect::Delete { key, reason } => Effect::Delete { key: convert(key), reason: *reason },
             Effect::Flush => Effect::Flush,
         }
     }
 }
 
 impl Effect {
-    /// The same, as it is carried out and told.
+    /// Returns the effect with borrowed byte strings, which is the form that is applied and recorded.
     pub fn borrowed(&self) -> Effect<&[u8]> {
         self.map(|bytes| &bytes[..])
     }
 }
 
-/// Whoever takes note of effects as they happen.
+/// Receives the effects of an operation as they are applied.
 pub trait Journal {
-    /// This was done. What it names is gone when this returns, but for `owned`: the value of a set, if that is long and has
-    /// memory of its own.
+    /// Records an effect that has been applied. The effect's byte strings are valid only during this call. For an
+    /// [`Effect::Set`] of a large string with its own allocation, `owned` holds the value and may be kept without
+    /// copying.
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>);
 
-    /// A command went over so many fields, long ones counting as several: work that the length of its request does not bound.
+    /// Reports that a command visited this many fields, where a large field counts as several. This measures work that
+    /// is not bounded by the size of the request.
     fn worked(&mut self, _fields: usize) {}
 }
 
@@ -131,37 +134,38 @@ impl Journal for Effects {
     }
 }
 
-/// Effects in the order they happened. What one call on a shard adds belongs together and is applied as one.
+/// A list of effects in the order in which they were applied. The effects of one call on a shard form one atomic
+/// change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects(Vec<Effect>);
 
 impl Effects {
-    /// No effects.
+    /// Creates an empty list.
     pub fn new() -> Self {
         Effects::default()
     }
 
-    /// Adds one at the end.
+    /// Appends an effect.
     pub fn push(&mut self, effect: Effect) {
         self.0.push(effect);
     }
 
-    /// How many there are.
+    /// Returns the number of effects.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Returns true if there are no effects.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All of them; `&effects.as_slice()[mark..]` are those added since `mark = effects.len()`.
+    /// Returns all effects. `&effects.as_slice()[mark..]` holds the effects added since `mark = effects.len()`.
     pub fn as_slice(&self) -> &[Effect] {
         &self.0
     }
 
-    /// Forgets all and keeps the room, for the next command.
+    /// Removes all effects and keeps the allocation for the next command.
     pub fn clear(&mut self) {
         self.0.clear();
     }

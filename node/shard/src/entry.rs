@@ -1,6 +1,6 @@
-//! An entry as commands see it: a key with its value and when it expires.
+//! [`Entry`] is a command's view of a stored key, with its value and expiry time.
 //!
-//! Read where it lies. Knows nothing of where entries are found.
+//! An entry borrows the record and reads it in place. Finding entries is the job of the index.
 
 use bytes::Bytes;
 use predis_policy::Rank;
@@ -13,24 +13,24 @@ use crate::tier::Resident;
 use crate::types::Kind;
 use crate::value::Value;
 
-/// A value that is too long to be moved around.
+/// An out-of-line value: one that is too large to be stored, and moved, with its record.
 pub(crate) enum Apart {
     /// A string, and the size of its allocation.
-    String {
-        bytes: Bytes,
-        capacity_bytes: usize,
-    },
+    String { bytes: Bytes, capacity_bytes: usize },
+    /// A large collection.
     Table(Box<Table>),
 }
 
-/// One entry.
+/// A borrowed view of one key and its value.
 #[derive(Clone, Copy)]
 pub(crate) struct Entry<'a> {
     record: Record<'a>,
     apart: Option<&'a Apart>,
 }
 
-/// Whether a key that expires then is gone at this time. At its very millisecond it still lives, as in Redis.
+/// Returns true if the expiry time has passed. As in Redis, a key still exists during the millisecond of its expiry
+/// time.
+#[deprecated = "has_expired"]
 pub(crate) fn is_over(expire_at_ms: u64, now_ms: u64) -> bool {
     let late_ms = if planted::active(Bug::ExpiryLate) { 2_000 } else { 0 };
     now_ms > expire_at_ms.saturating_add(late_ms)
@@ -45,13 +45,14 @@ impl<'a> Entry<'a> {
         self.record.key()
     }
 
-    /// The string, for commands on strings.
+    /// Returns the string value, or a WRONGTYPE error if the value is a collection.
     #[inline]
     pub(crate) fn string(&self) -> Result<&'a [u8], CommandError> {
         if self.form().is_string() { Ok(self.value()) } else { Err(CommandError::WrongType) }
     }
 
-    /// The length of the string, wherever it lies.
+    /// Returns the length of the string without fetching it from the device, or a WRONGTYPE error if the value is a
+    /// collection.
     #[inline]
     pub(crate) fn string_len(&self) -> Result<usize, CommandError> {
         if !self.form().is_string() {
@@ -60,105 +61,109 @@ impl<'a> Entry<'a> {
         Ok(self.away().map_or_else(|| self.value().len(), |resident| resident.value_bytes))
     }
 
-    /// Its value, if that lies in its record.
+    /// Returns the value if it is stored inline, in the record.
     #[inline]
     pub(crate) fn inline(&self) -> Option<&'a [u8]> {
         (!self.record.is_apart()).then(|| self.record.payload())
     }
 
-    /// Where its string lies, if that is on the device.
+    /// Returns the string's location if the string is stored on the device.
     #[inline]
     pub(crate) fn resident(&self) -> Option<Resident> {
         self.record.resident()
     }
 
-    /// The same, unless it was brought for this step: then alone its bytes can be read.
+    /// Like [`Entry::resident`], but returns `None` once the current operation has fetched the string. The string's
+    /// bytes may be read only when this method returns `None`.
+    #[deprecated = "unfetched"]
     #[inline]
     pub(crate) fn away(&self) -> Option<Resident> {
         self.record.resident().filter(|_| self.apart.is_none())
     }
 
-    /// The fields, for commands on this type.
+    /// Returns the fields of a collection of type `kind`, or a WRONGTYPE error for any other value.
     pub(crate) fn fields(&self, kind: Kind) -> Result<Fields<'a>, CommandError> {
-        if self.form() == Form::of(kind) { Ok(self.any_fields()) } else { Err(CommandError::WrongType) }
+        if self.form() == Form::of(kind) { Ok(self.fields_unchecked()) } else { Err(CommandError::WrongType) }
     }
 
-    fn any_fields(&self) -> Fields<'a> {
+    fn fields_unchecked(&self) -> Fields<'a> {
         self.table().map_or_else(|| Fields::Leaf(Leaf(self.record.payload())), Fields::Table)
     }
 
-    /// The table of a large collection.
+    /// Returns the table if the value is a large collection.
     #[inline]
     pub(crate) fn table(&self) -> Option<&'a Table> {
         if let Some(Apart::Table(table)) = self.apart { Some(table) } else { None }
     }
 
-    /// The bytes of a long string.
+    /// Returns the bytes of an out-of-line string.
     #[inline]
-    fn long(&self) -> Option<&'a Bytes> {
-        debug_assert!(self.away().is_none(), "a string is brought before it is read");
+    fn out_of_line_string(&self) -> Option<&'a Bytes> {
+        debug_assert!(self.away().is_none(), "a string must be fetched from the device before it is read");
         if let Some(Apart::String { bytes, .. }) = self.apart { Some(bytes) } else { None }
     }
 
-    /// The bytes of a value that is known to be a string.
+    /// Returns the bytes of a value that the caller knows to be a string.
     #[inline]
     pub(crate) fn value(&self) -> &'a [u8] {
-        self.long().map_or_else(|| self.record.payload(), |bytes| &bytes[..])
+        self.out_of_line_string().map_or_else(|| self.record.payload(), |bytes| &bytes[..])
     }
 
-    /// The string, to be kept: a long one shares its bytes.
+    /// Returns the string as owned bytes. An out-of-line string is shared, and an inline string is copied.
     pub(crate) fn to_bytes(self) -> Bytes {
-        self.long().map_or_else(|| Bytes::copy_from_slice(self.record.payload()), Bytes::clone)
+        self.out_of_line_string().map_or_else(|| Bytes::copy_from_slice(self.record.payload()), Bytes::clone)
     }
 
-    /// The value of any type, to be kept. A collection is copied whole.
+    /// Returns an owned value of any type. A collection is copied in full.
     pub(crate) fn to_value(self) -> Value {
         match self.form().kind() {
             None => Value::String(self.to_bytes()),
-            Some(kind) => Value::Collection(kind, self.any_fields().pack().into()),
+            Some(kind) => Value::Collection(kind, self.fields_unchecked().pack().into()),
         }
     }
 
-    /// Some of the string.
+    /// Returns a range of the string as owned bytes.
+    #[deprecated = "substring"]
     pub(crate) fn part(self, span: std::ops::Range<usize>) -> Bytes {
-        match self.long() {
+        match self.out_of_line_string() {
             Some(bytes) => bytes.slice(span),
             None => Bytes::copy_from_slice(&self.record.payload()[span]),
         }
     }
 
-    /// The name TYPE gives its value.
+    /// Returns the type name that TYPE reports.
     pub(crate) fn type_name(&self) -> &'static str {
         self.form().kind().map_or("string", Kind::name)
     }
 
-    /// What its value is.
+    /// Returns the type of the value.
     #[inline]
     pub(crate) fn form(&self) -> Form {
         self.record.form()
     }
 
-    /// When the key expires, in milliseconds since the Unix epoch.
+    /// Returns the expiry time, in milliseconds since the Unix epoch.
     pub(crate) fn expire_at_ms(&self) -> Option<u64> {
         self.record.expire_at_ms()
     }
 
-    /// Whether the key is gone at this time.
+    /// Returns true if the key has expired at `now_ms`.
     pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
         self.expire_at_ms().is_some_and(|at| is_over(at, now_ms))
     }
 
-    /// Where its policy has it.
+    /// Returns the rank that the eviction policy assigned to the entry.
     pub(crate) fn rank(&self) -> Rank {
         self.record.rank()
     }
 
-    /// The size of its record.
+    /// Returns the size of the record in bytes.
     pub(crate) fn record_bytes(&self) -> usize {
         self.record.size_bytes()
     }
 
-    /// The memory that the value's bytes hold, without a table. The same on the device, so that a key costs alike on all nodes.
+    /// Returns the bytes of memory that the value occupies, excluding a collection's table. A string on the device
+    /// counts its full length, so that a key has the same cost on every node.
     pub(crate) fn value_memory_bytes(&self) -> usize {
         match self.apart {
             Some(Apart::String { capacity_bytes, .. }) => *capacity_bytes,
@@ -166,7 +171,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Whether its record has room for an expiry.
+    /// Returns true if the record has a field for an expiry time.
     pub(crate) fn has_expiry_room(&self) -> bool {
         self.record.has_expiry_room()
     }

@@ -3,7 +3,7 @@
 use predis_resp::{CommandId, Reply};
 
 use crate::error::CommandError;
-use crate::out::Out;
+use crate::reply_writer::Out;
 use crate::request::Request;
 use crate::responder::Responder;
 use crate::store::Store;

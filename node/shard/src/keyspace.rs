@@ -1,12 +1,13 @@
-//! One tenant's keys in one partition: index, records, eviction state, counters.
+//! [`Keyspace`] holds one tenant's keys in one partition: the index, the records, the eviction state and the counters.
 //!
 //! ```text
 //!   key --hash--> Index --place--> Arena: records          data changes only in `apply`
-//!                                    |        '--number--> long values
+//!                                    |        '--slot number--> out-of-line values
 //!                                 Evictor --> Pool (shared by the tenant's partitions)
 //! ```
-//! The pool always holds the sum of all costs. A place is good until its entry changes; others are moved by
-//! [`Keyspace::settle`] alone. Does not know commands or replies, and judges no expiry by itself.
+//! The pool always holds the sum of all costs. A place is valid until its entry changes or
+//! [`Keyspace::finish_operation`] compacts the arena; nothing else moves a record. A keyspace does not handle commands
+//! or replies, and its lookups do not check expiry.
 
 mod apply;
 mod databases;
@@ -28,8 +29,8 @@ use crate::expiring::Expiring;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
 use crate::machine::Lines;
+use crate::prefetch_directory::Signposts;
 use crate::record;
-use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
 use crate::tier::DeviceFailed;
 use crate::watched::Watched;
@@ -38,33 +39,35 @@ use crate::watched::Watched;
 pub(crate) struct Keyspace {
     data: Data,
     evictor: Evictor,
+    /// The total cost of the entries.
     used: u64,
-    /// What the pool was told that it takes besides its entries; `None` while it has none.
-    standing: Option<u64>,
+    /// The fixed overhead that the keyspace has charged to the pool, or `None` while the keyspace is empty.
+    overhead: Option<u64>,
     expiring: Expiring,
-    /// Since a key was first watched.
+    /// The state for WATCH, allocated when a key is first watched.
     watched: Option<Box<Watched>>,
-    /// Since a field was first given an expiry.
+    /// Tracks hashes with expiring fields. Allocated when a field first gets an expiry time.
     due_fields: Option<Box<due_fields::DueFields>>,
     databases: databases::Databases,
     pub(crate) counters: Counters,
 }
 
 impl Keyspace {
-    /// An empty keyspace; costs are counted by this model, of values that may only say how long they are.
+    /// Creates an empty keyspace. For `declared_sizes`, see [`crate::Shard::with_declared_sizes`].
     pub(crate) fn new(
         hasher: KeyHasher,
-        cost: (Cost, bool),
+        cost: Cost,
+        declared_sizes: bool,
         kind: PolicyKind,
         tiered: Option<Box<Tiered>>,
     ) -> Self {
-        let mut data = Data::new(hasher, cost);
+        let mut data = Data::new(hasher, (cost, declared_sizes));
         data.tiered = tiered;
         Keyspace {
             data,
             evictor: Evictor::new(kind),
             used: 0,
-            standing: None,
+            overhead: None,
             expiring: Expiring::default(),
             watched: None,
             due_fields: None,
@@ -73,104 +76,107 @@ impl Keyspace {
         }
     }
 
-    /// Watches the key with this hash; a number for [`Keyspace::is_unchanged`].
+    /// Starts watching the key with this hash. Returns a version to pass to [`Keyspace::is_unchanged`].
     pub(crate) fn watch(&mut self, hash: u64, tick: u64) -> u64 {
         self.watched.get_or_insert_default().watch(hash, tick)
     }
 
-    /// Whether a key that was watched is known not to have changed since then.
+    /// Returns true if a watched key is known not to have changed since [`Keyspace::watch`] returned `since`.
     pub(crate) fn is_unchanged(&self, hash: u64, since: u64) -> bool {
         self.watched.as_ref().is_some_and(|watched| watched.is_unchanged(hash, since))
     }
 
-    /// The number of keys, expired ones that nobody has met yet included.
+    /// Returns the number of keys, including expired keys that have not been removed yet.
     pub(crate) fn len(&self) -> usize {
         self.data.index.len()
     }
 
-    /// What index and records have allocated, in bytes; long values not counted.
+    /// Returns the bytes allocated for the index and for the records, in that order. Out-of-line values are not
+    /// included.
     pub(crate) fn allocated_bytes(&self) -> (usize, usize) {
         (self.data.index.allocated_bytes(), self.data.arena.allocated_bytes())
     }
 
-    /// Whether there is room for more keys, however large the budget.
-    pub(crate) fn has_room(&self) -> bool {
+    /// Returns true if the arena can hold more records. This limit is independent of the budget.
+    pub(crate) fn has_key_capacity(&self) -> bool {
         self.data.arena.has_room()
     }
 
-    /// The entry at a place that [`Keyspace::find`] or a page gave.
+    /// Returns the entry at a place obtained from [`Keyspace::find`] or from a page.
     pub(crate) fn entry(&self, at: Place) -> Entry<'_> {
         self.data.entry(at)
     }
 
-    /// What it has on a node with a device.
+    /// Returns the state of the device tier, on a node that has a device.
     #[inline]
     pub(crate) fn tiered(&self) -> Option<&Tiered> {
         self.data.tiered.as_deref()
     }
 
-    /// Brings these keys' strings from the device until the step ends.
+    /// Fetches the strings of `keys` from the device. They stay readable until the current operation ends.
+    #[deprecated = "fetch_from_device"]
     pub(crate) fn bring<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), DeviceFailed> {
         let places: Vec<Place> = keys.filter_map(|key| self.find(self.hash(key), key)).collect();
         self.data.bring(&places)
     }
 
-    /// The hash of a key.
+    /// Returns the hash of a key.
     pub(crate) fn hash(&self, key: &[u8]) -> u64 {
         self.data.hasher.hash(key)
     }
 
-    /// The place of the key with this hash, expired or not.
+    /// Returns the place of `key`, even if the key has expired.
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
         self.data.find(hash, key)
     }
 
-    /// Prefetches what a search for the key reads first; its hash, for [`Keyspace::record_lines`].
+    /// Prefetches the key's index bucket. Returns the key's hash, which can be passed to [`Keyspace::record_lines`].
     pub(crate) fn prefetch(&self, key: &[u8]) -> u64 {
         let hash = self.data.hasher.hash(key);
         self.data.index.prefetch(hash);
         hash
     }
 
-    /// Where the record lies that most likely is that of the key with this hash.
+    /// Returns the cache lines of the record that most likely belongs to the key with this hash. No key is compared, so
+    /// the record itself is not read.
     #[inline]
     pub(crate) fn record_lines(&self, hash: u64) -> Option<Lines> {
         let place = self.data.index.find(hash, |_| true)?;
         Some(self.data.arena.lines(Place::from_bits(place)))
     }
 
-    /// Whether the entry has room for an expiry: others live for as long as nobody deletes them.
+    /// Returns true if the record has a field for an expiry time. An entry without that field never expires.
     #[inline]
     pub(crate) fn may_expire(&self, at: Place) -> bool {
         record::may_expire(self.data.arena.bytes(at))
     }
 
-    /// The same, and what is there.
+    /// Like [`Keyspace::find`], but also returns the entry.
     #[inline(always)]
     pub(crate) fn seek(&self, hash: u64, key: &[u8]) -> Option<(Place, Entry<'_>)> {
         self.data.seek(hash, key)
     }
 
-    /// Notes that the entry whose key has this hash is changed: that is a use.
+    /// Reports a write of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
     pub(crate) fn touch(&mut self, cx: &Context<'_>, hash: u64, at: Place) {
-        let before = self.data.arena.rank(at);
-        let now = self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), before, cx.tick);
-        if now != before {
-            self.data.set_rank(at, now);
+        let old_rank = self.data.arena.rank(at);
+        let new_rank = self.evictor.written(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, cx.tick);
+        if new_rank != old_rank {
+            self.data.set_rank(at, new_rank);
         }
     }
 
-    /// Notes that an entry with this rank was read.
+    /// Reports a read of the entry to the eviction policy, and stores the entry's new rank.
     #[inline(always)]
-    pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, before: Rank) {
-        let now = self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), before, cx.tick);
-        if now != before {
-            self.data.set_rank(at, now);
+    pub(crate) fn hit(&mut self, cx: &Context<'_>, hash: u64, at: Place, old_rank: Rank) {
+        let new_rank = self.evictor.hit(cx.pool, (hash, &|| self.data.cost_of(at)), old_rank, cx.tick);
+        if new_rank != old_rank {
+            self.data.set_rank(at, new_rank);
         }
     }
 
-    /// Tells the evictor what an application says of an entry, for so many ticks.
+    /// Passes an application's hint about an entry to the eviction policy. The hint is valid for `ticks` ticks.
     pub(crate) fn hint(
         &mut self,
         cx: &Context<'_>,
@@ -181,13 +187,14 @@ impl Keyspace {
         self.evictor.hint((hash, self.data.arena.rank(at)), hint, cx.tick..cx.tick.saturating_add(ticks))
     }
 
-    /// Tells the evictor of an entry's history elsewhere.
+    /// Passes the access history that an entry had elsewhere to the eviction policy, and stores the entry's new rank.
+    #[deprecated = "restore_history"]
     pub(crate) fn recall(&mut self, cx: &Context<'_>, (hash, at): (u64, Place), history: History) {
         let rank = self.evictor.recall(cx.pool, (hash, self.data.arena.rank(at)), history, cx.tick);
         self.data.set_rank(at, rank);
     }
 
-    /// Lets the evictor judge its next candidate of a class; a victim is removed, and returned with what it cost.
+    /// Lets the policy evaluate its next candidate in `class`. A victim is removed, and its key and cost are returned.
     pub(crate) fn evict(&mut self, cx: &Context<'_>, class: usize) -> Eviction<(Bytes, u64)> {
         match self.evictor.evict(cx.pool, class, cx.tick, &mut self.data) {
             Eviction::Victim(at) => {
@@ -203,23 +210,23 @@ impl Keyspace {
         }
     }
 
-    /// Removes every key.
+    /// Removes every key and returns the entries, so that the caller can free them later.
     pub(crate) fn clear(&mut self, cx: &Context<'_>) -> Discarded {
         if let Some(watched) = &mut self.watched {
             watched.flushed(|hash| self.data.has_hash(hash));
         }
         self.evictor.clear(cx.pool);
         (self.used, self.expiring, self.due_fields, self.databases) = Default::default();
-        let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declares));
+        let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declared_sizes));
         empty.tiered = self.tiered().map(Tiered::anew);
         Discarded::new(std::mem::replace(&mut self.data, empty))
     }
 
-    /// Takes leave of the old pool. Where that had another policy, the new one is told about every entry, in hash order:
-    /// ticks rise with the hash up to the given one, so that the partitions of a tenant that all do this are still
-    /// evicted from evenly.
+    /// Moves the keyspace from `old_pool` to `cx.pool`. If the policy differs, every entry is registered with the new
+    /// policy in hash order. The assigned ticks rise with the hash, up to `cx.tick`, so that eviction remains spread
+    /// evenly over the tenant's partitions when all of them change policy.
     pub(crate) fn change_pool(&mut self, cx: &Context<'_>, old_pool: &Pool) {
-        old_pool.release(self.standing.take().unwrap_or_default());
+        old_pool.release(self.overhead.take().unwrap_or_default());
         if self.evictor.move_to(cx.pool, old_pool) {
             return;
         }
@@ -236,34 +243,37 @@ impl Keyspace {
         }
     }
 
-    /// To be called after every change, when nobody holds a place any more: tells the pool who is next, says where the index
-    /// is, and gives back room that dead records take.
+    /// Ends an operation: drops the strings fetched from the device, publishes the eviction candidates and the index
+    /// addresses, and reclaims the memory of dead records. Call this after every change, once no place is in use,
+    /// because records may move.
+    #[deprecated = "finish_operation"]
     #[inline]
-    pub(crate) fn settle(&mut self, pool: &Pool, partition: usize, signposts: &Signposts) {
+    pub(crate) fn settle(&mut self, pool: &Pool, partition: usize, directory: &Signposts) {
         if let Some(tiered) = &mut self.data.tiered {
             tiered.end_step();
         }
         if self.evictor.has_news() {
             pool.publish(partition, &mut self.evictor);
         }
-        if self.standing.is_none() != self.data.index.is_empty() {
-            self.stand(pool);
+        // The keyspace has gained its first key or lost its last one.
+        if self.overhead.is_none() != self.data.index.is_empty() {
+            self.toggle_overhead(pool);
         }
         if self.data.index.has_moved() {
-            signposts.set_up(&self.data.index);
+            directory.publish(&self.data.index);
         }
         if self.data.arena.is_wasteful() {
             self.data.compact();
         }
     }
 
-    /// What the keyspace counts against its tenant's budget.
+    /// Returns the cost that the keyspace counts against its tenant's budget.
     #[inline]
     pub(crate) fn cost(&self) -> u64 {
-        self.used + self.standing.unwrap_or_default()
+        self.used + self.overhead.unwrap_or_default()
     }
 
-    /// Makes the next [`Keyspace::settle`] publish the eviction candidates, even if they have not changed.
+    /// Makes the next [`Keyspace::finish_operation`] publish the eviction candidates, even if they have not changed.
     pub(crate) fn republish(&mut self) {
         self.evictor.republish();
     }
@@ -272,61 +282,64 @@ impl Keyspace {
     pub(crate) fn defragment(
         &mut self,
         step: usize,
-        leaves: &dyn Fn(usize) -> bool,
-        signposts: &Signposts,
+        should_move: &dyn Fn(usize) -> bool,
+        directory: &Signposts,
     ) -> bool {
-        let goes_on = self.data.defragment(step, leaves);
-        // Once, at the end: it takes long for a large index, and a post that is out of date does no harm.
-        if !goes_on {
-            signposts.set_up(&self.data.index);
+        let has_more = self.data.defragment(step, should_move);
+        // Publish only after the last step: publishing is slow for a large index, and a stale address is harmless.
+        if !has_more {
+            directory.publish(&self.data.index);
         }
-        goes_on
+        has_more
     }
 
-    /// Tells the pool what a keyspace takes as such, from its first key to its last.
+    /// Charges the keyspace's fixed overhead to the pool when it gains its first key, and releases the overhead when it
+    /// loses its last key.
     #[cold]
-    fn stand(&mut self, pool: &Pool) {
-        match self.standing.take() {
-            Some(standing) => pool.release(standing),
-            None => pool.hold(*self.standing.insert(self.data.cost.of_keyspace())),
+    fn toggle_overhead(&mut self, pool: &Pool) {
+        match self.overhead.take() {
+            Some(overhead) => pool.release(overhead),
+            None => pool.hold(*self.overhead.insert(self.data.cost.of_keyspace())),
         }
     }
 
-    /// Places in hash order; see [`crate::index::Index::page`].
+    /// Returns a page of places in hash order; see [`crate::index::Index::page`].
     pub(crate) fn page(&self, from: HashPosition, limit: usize) -> IndexPage {
         self.data.page(from, limit)
     }
 
-    /// Every place, in no particular order.
+    /// Returns the places of all entries, in no particular order.
     pub(crate) fn places(&self) -> impl Iterator<Item = Place> + '_ {
         self.data.index.handles().map(Place::from_bits)
     }
 
-    /// A place chosen by chance, all alike unless there are very few; `None` without entries.
-    pub(crate) fn random(&self, word: u64) -> Option<Place> {
-        self.data.random(word)
+    /// Returns a random place, or `None` if there are no entries. The choice is uniform unless there are very few
+    /// entries.
+    pub(crate) fn random(&self, seed: u64) -> Option<Place> {
+        self.data.random(seed)
     }
 
-    /// No key expires before; found at once, and not always as late as it could be.
+    /// Returns a lower bound on the earliest expiry time. The bound is cached, so it is cheap but not always tight.
     #[inline]
     pub(crate) fn no_expiry_before_ms(&self) -> u64 {
         self.expiring.none_before_ms()
     }
 
-    /// When the first key or field expires, at the earliest.
+    /// Returns a lower bound on the earliest expiry time of any key or hash field.
     pub(crate) fn first_expiry_ms(&self) -> Option<u64> {
-        let of_keys = self.data.arena.first_expiry_ms().filter(|_| self.expiring.keys() > 0);
-        of_keys.into_iter().chain(self.due_fields.as_ref().and_then(|due| due.first_ms())).min()
+        let first_key_ms = self.data.arena.first_expiry_ms().filter(|_| self.expiring.keys() > 0);
+        first_key_ms.into_iter().chain(self.due_fields.as_ref().and_then(|due| due.first_ms())).min()
     }
 
-    /// Up to `limit` keys whose time has come.
+    /// Returns up to `limit` expired keys without removing them.
+    #[deprecated = "expired_keys"]
     pub(crate) fn due(&mut self, now_ms: u64, limit: usize) -> Vec<Vec<u8>> {
         let due = self.data.arena.due(now_ms, limit, |at| is_over(at, now_ms));
         self.expiring.look_again(self.first_expiry_ms());
         due.into_iter().map(|at| self.data.entry(at).key().to_vec()).collect()
     }
 
-    /// Counts and sums.
+    /// Returns the keyspace's statistics.
     pub(crate) fn stats(&self) -> Stats {
         Stats {
             keys: self.len() as u64,

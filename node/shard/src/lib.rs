@@ -1,15 +1,15 @@
-//! Data types, commands to (reply, effects), index, expiry; pure.
+//! The storage and command execution for one partition: data types, commands, the index and expiry.
 //!
-//! A [`Shard`] is one partition's data as a synchronous structure: no socket, clock, lock or task of its own. A
-//! command runs as `(shard, context, args) -> (reply, effects)`, and effects are the only way in which data changes:
+//! A [`Shard`] holds one replica of a partition. It is a synchronous structure with no socket, clock, lock or task of
+//! its own. A command executes as `(shard, context, args) -> (reply, effects)`, and data changes only through effects:
 //!
 //! ```text
 //!   execute --> commands/* --look up--> Keyspace <--apply-- Effect <-- a replication stream
 //!                   |                      ^
-//!                   +-------- Effect ------+----> Effects (what a replica is sent)
+//!                   +-------- Effect ------+----> Effects (sent to replicas)
 //! ```
-//! One hash-order iterator serves SCAN, snapshots, moves and backups. Does not know the cluster, the network,
-//! replication or how partitions are placed; eviction policies come from `predis-policy`.
+//! One iterator over the keys in hash order serves SCAN, snapshots, partition moves and backups. This crate does not
+//! depend on the cluster, the network, replication or partition placement. Eviction policies come from `predis-policy`.
 
 mod admission;
 mod arena;
@@ -31,17 +31,17 @@ mod hashing;
 mod index;
 mod keyspace;
 mod keyspaces;
-mod looking;
 mod machine;
-mod out;
 mod page;
+mod prefetch_directory;
+mod read_only;
 mod record;
 mod renaming;
+mod reply_writer;
 mod request;
 mod responder;
 mod same;
 mod shard;
-mod signposts;
 mod slab;
 mod stats;
 mod store;
@@ -68,11 +68,11 @@ pub use events::{Event, events};
 pub use hashing::{HashPosition, KeyHasher, POSITION_BITS};
 pub use keyspace::Met;
 pub use machine::Lines;
-pub use out::{Gap, Long, Out};
 pub use page::{Page, PageEntry, Unread};
+pub use prefetch_directory::Signposts;
+pub use reply_writer::{Gap, Long, Out};
 pub use request::Request;
 pub use shard::{Evicted, Shard};
-pub use signposts::Signposts;
 pub use stats::{Counters, Stats};
 pub use tier::{DeviceFailed, Resident, Space, Tier};
 pub use tuning::Tuning;

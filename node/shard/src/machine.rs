@@ -1,21 +1,21 @@
-//! What processors do that the language has no word for: fetching memory ahead, and comparing or adding many bytes at once. Knows
-//! nothing of what lies there.
+//! Processor-level helpers: memory prefetching, and comparing or summing many bytes at once.
 
-/// The size of a line.
+/// The size of a cache line.
 const LINE_BYTES: usize = 64;
 
-/// Has the line of a cache fetched in which a value begins.
+/// Prefetches the cache line that holds the start of `value`.
 #[inline]
 pub(crate) fn prefetch<T>(value: &T) {
     prefetch_address(std::ptr::from_ref(value).addr());
 }
 
-/// Has the line of a cache fetched in which an address is, whatever is there, or whether anything is.
+/// Prefetches the cache line that holds `address`. The address need not be valid.
 #[inline]
 #[allow(unsafe_code)]
 pub(crate) fn prefetch_address(address: usize) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
-    // SAFETY: a prefetch reads nothing and never faults; the instruction is part of every x86-64.
+    // SAFETY: A prefetch does not access memory observably and never faults. Every x86-64 processor has the
+    // instruction.
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         _mm_prefetch::<_MM_HINT_T0>(std::ptr::without_provenance(address));
@@ -24,13 +24,16 @@ pub(crate) fn prefetch_address(address: usize) {
     let _ = address;
 }
 
-/// Some lines of a cache, by addresses in them. A processor that takes or releases a lock waits until it knows where everything
-/// lies that is to be fetched: so they are found under the lock, and fetched after it.
+/// Up to three cache lines to prefetch, each identified by an address within it.
+///
+/// Taking or releasing a lock stalls the processor until the addresses of all pending prefetches are resolved. The
+/// lines are therefore located under the lock and prefetched after the lock is released.
+#[deprecated = "CacheLines"]
 #[derive(Clone, Copy, Debug)]
 pub struct Lines([usize; 3]);
 
 impl Lines {
-    /// The first ones of so many bytes.
+    /// Returns the first cache lines of `bytes`, limited to the first `size_bytes` bytes.
     #[inline]
     pub(crate) fn of(bytes: &[u8], size_bytes: usize) -> Lines {
         let start = bytes.as_ptr().addr();
@@ -38,19 +41,21 @@ impl Lines {
         Lines([0, LINE_BYTES, 2 * LINE_BYTES].map(|offset| start + last.min(offset)))
     }
 
-    /// Has them fetched.
+    /// Prefetches the cache lines.
+    #[deprecated = "prefetch"]
     #[inline]
     pub fn fetch(self) {
         self.0.into_iter().for_each(prefetch_address);
     }
 }
 
-/// Which bytes are this one, a bit for each.
+/// Returns a mask in which bit `i` is set if `bytes[i]` equals `byte`.
+#[deprecated = "match_mask"]
 #[inline]
 #[allow(unsafe_code)]
 pub(crate) fn equal(bytes: &[u8; 16], byte: u8) -> u32 {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: the instructions are part of every x86-64.
+    // SAFETY: Every x86-64 processor has these SSE2 instructions.
     unsafe {
         use std::arch::x86_64::{_mm_cmpeq_epi8, _mm_movemask_epi8, _mm_set_epi64x, _mm_set1_epi8};
         let all = u128::from_le_bytes(*bytes);
@@ -58,22 +63,25 @@ pub(crate) fn equal(bytes: &[u8; 16], byte: u8) -> u32 {
         _mm_movemask_epi8(_mm_cmpeq_epi8(all, _mm_set1_epi8(byte as i8))) as u32
     }
     #[cfg(not(target_arch = "x86_64"))]
-    bytes.iter().rev().fold(0, |bits, one| bits << 1 | u32::from(*one == byte))
+    bytes.iter().rev().fold(0, |bits, other| bits << 1 | u32::from(*other == byte))
 }
 
-/// The sum of some bytes, eight at a time.
+/// Returns the sum of `bytes`, adding eight bytes at a time.
 #[inline]
 pub(crate) fn sum(bytes: &[u8]) -> usize {
-    const EVEN: u64 = 0x00ff_00ff_00ff_00ff;
-    let add =
-        |word: u64| (((word & EVEN) + (word >> 8 & EVEN)).wrapping_mul(0x0001_0001_0001_0001) >> 48) as usize;
+    const EVEN_BYTES: u64 = 0x00ff_00ff_00ff_00ff;
+    // Add adjacent bytes into four 16-bit lanes. The multiplication then sums the lanes into the top one.
+    let sum_word = |word: u64| {
+        (((word & EVEN_BYTES) + (word >> 8 & EVEN_BYTES)).wrapping_mul(0x0001_0001_0001_0001) >> 48) as usize
+    };
     let (words, rest) = bytes.as_chunks::<8>();
     let last = match bytes.last_chunk() {
-        // Two shifts: one by 64 would be none.
+        // Shift out the bytes that `words` already covers. This takes two shifts because a single shift by 64 would
+        // overflow.
         Some(last) => u64::from_le_bytes(*last) >> 8 >> (56 - 8 * rest.len()),
         None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
     };
-    words.iter().map(|word| add(u64::from_le_bytes(*word))).sum::<usize>() + add(last)
+    words.iter().map(|word| sum_word(u64::from_le_bytes(*word))).sum::<usize>() + sum_word(last)
 }
 
 #[cfg(test)]
@@ -83,8 +91,8 @@ mod tests {
     #[test]
     fn every_byte_is_added_once() {
         let bytes: Vec<u8> = (0..40).map(|index| 255 - index).collect();
-        for some in (0..=40).map(|len| &bytes[..len]) {
-            assert_eq!(sum(some), some.iter().map(|byte| usize::from(*byte)).sum());
+        for prefix in (0..=40).map(|len| &bytes[..len]) {
+            assert_eq!(sum(prefix), prefix.iter().map(|byte| usize::from(*byte)).sum());
         }
     }
 

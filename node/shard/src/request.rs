@@ -1,18 +1,19 @@
-//! A command as it was asked for, and what is known of its arguments: the hash of a key, the memory of a value.
+//! A parsed request, and the key and value arguments that commands take from it.
 
 use bytes::Bytes;
 use predis_resp::{CommandSpec, LONG_BYTES};
 
-/// A command as a client sent it.
+/// A client's command with its arguments.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// One of those that [`crate::Shard::executes`].
+    /// The command. [`crate::Shard::executes`] must be true for it.
     pub command: &'static CommandSpec,
-    /// Its arguments, its name first; whoever looked the command up need not have checked how many.
+    /// The arguments, starting with the command name. Their number need not have been checked.
     pub args: &'a [&'a [u8]],
-    /// The same arguments, if each has memory of its own; otherwise empty. Of these a long value is kept, not copied.
+    /// The same arguments as `args` if the caller owns them, and otherwise empty. A large owned value is stored without
+    /// being copied.
     pub owned: &'a [Bytes],
-    /// The hash of its first key.
+    /// The hash of the first key.
     pub hash: u64,
 }
 
@@ -23,28 +24,28 @@ pub(crate) struct Key<'a> {
     pub(crate) hash: u64,
 }
 
-/// A value that is to be stored.
+/// An argument that is to be stored as a value.
 #[derive(Clone, Copy)]
 pub(crate) struct Arg<'a> {
     pub(crate) bytes: &'a [u8],
-    /// The same bytes, if they are long and have memory of their own.
+    /// The same bytes, if they are large and have their own allocation, which the shard can then share.
     pub(crate) owned: Option<&'a Bytes>,
 }
 
 impl<'a> Request<'a> {
-    /// Its first key; it must have one.
+    /// Returns the first key. The request must have one.
     #[inline]
     pub(crate) fn key(&self) -> Key<'a> {
         Key { bytes: self.args[self.command.keys.first], hash: self.hash }
     }
 
-    /// All its keys.
+    /// Returns all keys of the request.
     pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let args = self.args;
         self.command.keys_of(args).map(move |index| args[index])
     }
 
-    /// The argument at `index`, as a value.
+    /// Returns the argument at `index` as a value to store.
     #[inline]
     pub(crate) fn value(&self, index: usize) -> Arg<'a> {
         Arg {

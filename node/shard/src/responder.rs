@@ -4,7 +4,7 @@ use bytes::Bytes;
 use predis_resp::{Aggregate, Reply, encode_array_len, encode_bulk, encode_ok};
 
 use crate::entry::Entry;
-use crate::out::Out;
+use crate::reply_writer::Out;
 use crate::request::Request;
 
 /// A reply that may borrow strings from the keyspace, so that they are copied only once, into the output buffer.
@@ -85,7 +85,7 @@ impl Responder<'_, '_> {
     #[inline(always)]
     pub(crate) fn send_entry(&mut self, entry: Option<Entry<'_>>) {
         match self {
-            Responder::Client(out) => out.put(entry),
+            Responder::Client(out) => out.write_entry(entry),
             Responder::Value(value) => store_entry(value, entry),
         }
     }

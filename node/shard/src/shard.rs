@@ -1,7 +1,7 @@
-//! One partition's data: a keyspace per tenant, and everything the node may ask of it.
+//! [`Shard`] holds one replica of a partition, with one keyspace per tenant, and is the entry point of this crate.
 //!
-//! Everything that changes data takes a [`Context`] and records effects; the caller holds a lock for as long as a
-//! call takes. Does not know what a command does, nor which partitions there are beside its own.
+//! Every method that changes data takes a [`Context`] and records its effects. The caller holds the partition's lock
+//! for the whole call. Commands are implemented elsewhere, and a shard has no access to other partitions.
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use crate::hashing::{HashPosition, KeyHasher};
 use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
 use crate::machine::Lines;
-use crate::out::Out;
+use crate::prefetch_directory::Signposts;
+use crate::reply_writer::Out;
 use crate::request::Request;
-use crate::signposts::Signposts;
 use crate::stats::{Counters, Stats};
 use crate::store::Store;
 use crate::table;
@@ -30,128 +30,136 @@ use crate::tier::Tier;
 use crate::time::PartitionTime;
 use crate::tuning::Tuning;
 
-/// What came of asking for a victim.
+/// The result of one eviction attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Evicted {
-    /// This key went, and the cost it had.
+    /// A key was evicted.
     Key {
         /// The key.
         key: Bytes,
-        /// Its cost, in the unit of the shard's [`Cost`].
+        /// The cost of the evicted entry, in the unit of the shard's [`Cost`].
         cost: u64,
     },
-    /// The policy kept its candidate: choose again.
+    /// The policy kept its candidate. The caller should choose a victim again.
     Again,
-    /// There is nothing of this class here: choose again.
+    /// The shard has no candidate of the requested class. The caller should choose a victim again.
     Empty,
 }
 
-/// The data of one partition.
+/// The data of one replica of a partition.
 pub struct Shard {
     partition: PartitionId,
     pub(crate) hasher: KeyHasher,
     cost: Cost,
-    declares: bool,
+    /// Whether values declare their size; see [`Shard::with_declared_sizes`].
+    declared_sizes: bool,
     pub(crate) time: PartitionTime,
-    /// No key of any tenant expires before.
+    /// A lower bound on the earliest expiry time of any tenant's keys.
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
-    pub(crate) signposts: Arc<Signposts>,
+    pub(crate) prefetch_directory: Arc<Signposts>,
     tuning: Arc<Tuning>,
 }
 
 impl Shard {
-    /// An empty shard. The hasher is the cluster's: all replicas of a partition must have the same.
+    /// Creates an empty shard. All replicas of a partition must use the same `hasher`, which is a property of the
+    /// cluster.
     pub fn new(partition: PartitionId, hasher: KeyHasher) -> Self {
         Shard {
             partition,
             hasher,
             cost: Cost::Memory,
-            declares: false,
+            declared_sizes: false,
             time: PartitionTime::default(),
             no_expiry_before_ms: NEVER,
             tenants: Keyspaces::default(),
             tier: None,
-            signposts: Arc::default(),
+            prefetch_directory: Arc::default(),
             tuning: Arc::default(),
         }
     }
 
-    /// Counts costs by another model than memory. To be called while the shard is empty.
+    /// Sets the cost model, which is [`Cost::Memory`] by default. The shard must be empty.
     #[must_use]
     pub fn with_cost(mut self, cost: Cost) -> Self {
         self.cost = cost;
         self
     }
 
-    /// Takes the first 8 bytes of a value, little endian, for how long it is meant to be: so a replay need not have what
-    /// it stores.
+    /// Treats the first 8 bytes of each value as the value's size, in little-endian order, when costs are computed. A
+    /// trace replay can then account for large values without storing them.
     #[must_use]
     pub fn with_declared_sizes(mut self) -> Self {
-        self.declares = true;
+        self.declared_sizes = true;
         self
     }
 
-    /// Says there where its index is. To be called while the shard is empty.
+    /// Sets the directory in which the shard publishes the addresses of its index. The shard must be empty.
+    #[deprecated = "with_prefetch_directory"]
     #[must_use]
-    pub fn with_signposts(mut self, signposts: Arc<Signposts>) -> Self {
-        self.signposts = signposts;
+    pub fn with_signposts(mut self, prefetch_directory: Arc<Signposts>) -> Self {
+        self.prefetch_directory = prefetch_directory;
         self
     }
 
-    /// Goes by these settings.
+    /// Sets the tuning parameters.
     #[must_use]
     pub fn with_tuning(mut self, tuning: Arc<Tuning>) -> Self {
         self.tuning = tuning;
         self
     }
 
-    /// Keeps its strings there. To be called while the shard is empty.
+    /// Sets the device tier that stores the shard's strings. The shard must be empty.
     #[must_use]
     pub fn with_tier(mut self, tier: Option<Arc<dyn Tier>>) -> Self {
         self.tier = tier;
         self
     }
 
-    /// The number by which the device knows the tenant's keys here.
+    /// Returns the number that identifies the tenant's keyspace on the device, or `None` without a keyspace or a
+    /// device.
     pub fn space(&self, tenant: TenantId) -> Option<u32> {
         Some(self.tenants.get(tenant)?.tiered()?.space.number)
     }
 
-    /// Whether strings may lie on the host that belong on the device.
+    /// Returns true if host memory may still hold strings that belong on the device.
+    #[deprecated = "needs_tier_sweep"]
     pub fn is_unsettled(&self) -> bool {
         self.tenants.all().filter_map(Keyspace::tiered).any(|tiered| tiered.rounds > 0)
     }
 
-    /// Which partition this is.
+    /// Returns the partition that this shard is a replica of.
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
 
-    /// The partition's time, in milliseconds: the highest it was ever told, so that a key which was gone does not come back.
+    /// Returns the partition's time in milliseconds. Clock skew between nodes does not move this time backwards, so an
+    /// expired key does not reappear.
     pub fn time_ms(&self) -> u64 {
         self.time.ms()
     }
 
-    /// Where a key stands in hash order.
+    /// Returns the position of `key` in hash order.
     pub fn position(&self, key: &[u8]) -> HashPosition {
         HashPosition::of_hash(self.hasher.hash(key))
     }
 
-    /// Whether a command is one that [`Shard::execute`] carries out; all others concern the node or many partitions.
+    /// Returns true if [`Shard::execute`] implements `command`. All other commands concern the node or several
+    /// partitions.
     #[inline]
     pub fn executes(command: CommandId) -> bool {
         table::lookup(command).is_some()
     }
 
-    /// Whether a command may take some ten milliseconds.
+    /// Returns true if `command` may run for tens of milliseconds.
     pub fn takes_long(command: CommandId) -> bool {
         command == CommandId::Lcs
     }
 
-    /// Runs `work` on the tenant's keyspace, which is made on first use, at the partition's time; then publishes the
-    /// policy's tails.
+    /// Advances the partition's time and runs `work` on the tenant's keyspace, which is created on first use.
+    /// Afterwards, publishes the keyspace's eviction candidates.
+    #[deprecated = "with_store"]
     #[inline]
     pub(crate) fn with<R>(
         &mut self,
@@ -166,10 +174,12 @@ impl Shard {
     #[cold]
     fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
         let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
-        Box::new(Keyspace::new(self.hasher, (self.cost, self.declares), cx.pool.kind(), tiered))
+        Box::new(Keyspace::new(self.hasher, self.cost, self.declared_sizes, cx.pool.kind(), tiered))
     }
 
-    /// Runs `work` at a time; if the data is `frozen`, it must stay as it is.
+    /// Runs `work` on the tenant's keyspace at `now_ms`, without advancing the partition's time. If `frozen` is true,
+    /// expired keys are hidden but not removed, and `work` must not change the data.
+    #[deprecated = "with_store_at"]
     #[inline]
     pub(crate) fn at<R>(
         &mut self,
@@ -194,20 +204,20 @@ impl Shard {
             tuning: &self.tuning,
         };
         let result = work(&mut store);
-        store.keyspace.settle(cx.pool, usize::from(self.partition.0), &self.signposts);
+        store.keyspace.settle(cx.pool, usize::from(self.partition.0), &self.prefetch_directory);
         self.no_expiry_before_ms = self.no_expiry_before_ms.min(store.keyspace.no_expiry_before_ms());
         result
     }
 
-    /// A request of these arguments, each in memory of somebody else.
+    /// Builds a request from borrowed arguments and hashes its first key.
     pub fn request<'a>(&self, command: &'static CommandSpec, args: &'a [&'a [u8]]) -> Request<'a> {
         let hash = args.get(command.keys.first).map_or(0, |key| self.hasher.hash(key));
         Request { command, args, owned: &[], hash }
     }
 
-    /// Runs one command of those that [`Shard::executes`]. Its effects are carried out and told to `effects`;
-    /// together they are one atomic step. `args` begin with the name; whoever looked the command up need not have
-    /// checked its arity.
+    /// Executes one command for which [`Shard::executes`] is true and returns the reply. The command's effects are
+    /// applied to the shard and recorded in `effects`; together they form one atomic operation. `args` starts with the
+    /// command name. The arity is checked here.
     pub fn execute<A: AsRef<[u8]>>(
         &mut self,
         cx: &Context<'_>,
@@ -220,12 +230,14 @@ impl Shard {
         self.reply(cx, &request, effects)
     }
 
-    /// The same of a request.
+    /// Like [`Shard::execute`], but takes a prepared [`Request`].
+    #[deprecated = "execute_request"]
     pub fn reply(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> Reply {
         self.with(cx, effects, |store| execute::reply(store, request))
     }
 
-    /// The same, with the reply written to `out`.
+    /// Executes `request` and encodes the reply directly into `out`.
+    #[deprecated = "execute_into"]
     pub fn answer(
         &mut self,
         cx: &Context<'_>,
@@ -236,21 +248,22 @@ impl Shard {
         self.with(cx, effects, |store| execute::encode_reply(store, request, out));
     }
 
-    /// Where the record lies that most likely is that of the key with this hash.
+    /// Returns the cache lines of the record that most likely belongs to the key with this hash, for prefetching.
     #[inline]
     pub fn record_lines(&self, tenant: TenantId, hash: u64) -> Option<Lines> {
         self.tenants.get(tenant)?.record_lines(hash)
     }
 
-    /// Carries out an effect as a replica does. `cx.now_ms` is the time at which the primary had it; `owned` is the value of a
-    /// set, if that is long and may stay in the memory where it is.
+    /// Applies a replicated effect. `cx.now_ms` is the time at which the primary produced the effect. For an
+    /// [`Effect::Set`] of a large string, `owned` may hold the value, which is then shared instead of copied.
     pub fn apply(&mut self, cx: &Context<'_>, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let hash = effect.key().map_or(0, |key| self.hasher.hash(key));
         self.with(cx, &mut Effects::new(), |store| store.keyspace.apply(&store.cx, hash, effect, owned));
     }
 
-    /// Lets the tenant's policy judge its next candidate of a class, one of [`predis_policy::CLASSES`]. The node asks
-    /// the partition and class that [`Pool::victim`] names, for as long as the pool is over its budget.
+    /// Lets the tenant's policy evaluate its next eviction candidate in `class`, one of [`predis_policy::CLASSES`].
+    /// While a pool is over budget, the node calls this method for the partition and class that [`Pool::victim`]
+    /// returns.
     pub fn evict(&mut self, cx: &Context<'_>, class: usize, effects: &mut dyn Journal) -> Evicted {
         self.with(cx, effects, |store| match store.keyspace.evict(&store.cx, class) {
             Eviction::Victim((key, cost)) => {
@@ -262,12 +275,13 @@ impl Shard {
         })
     }
 
-    /// Offers the tenant's keys for eviction again, after [`Pool::withdraw`].
+    /// Publishes the tenant's eviction candidates again after [`Pool::withdraw`].
     pub fn republish(&mut self, cx: &Context<'_>) {
         self.with(cx, &mut Effects::new(), |store| store.keyspace.republish());
     }
 
-    /// Removes up to `limit` of the tenant's keys whose time has come; how many it removed.
+    /// Removes up to `limit` of the tenant's expired keys and returns how many were removed. Also removes expired hash
+    /// fields.
     pub fn expire(&mut self, cx: &Context<'_>, limit: usize, effects: &mut dyn Journal) -> usize {
         self.with(cx, effects, |store| {
             crate::types::field_expiry::remove_due(store, limit);
@@ -281,51 +295,55 @@ impl Shard {
         })
     }
 
-    /// When the first key of any tenant expires, at the earliest; `None`: none does. Whoever removes what is due has it
-    /// [looked for again](Shard::look_for_expiries).
+    /// Returns a lower bound on the earliest expiry time of any tenant's keys, or `None` if no key expires. After
+    /// removing expired keys, call [`Shard::refresh_first_expiry`] to raise the bound.
     pub fn first_expiry_ms(&self) -> Option<u64> {
         Some(self.no_expiry_before_ms).filter(|at| *at != NEVER)
     }
 
-    /// Looks through all tenants for when the first key expires.
+    /// Recomputes [`Shard::first_expiry_ms`] from the keyspaces of all tenants.
+    #[deprecated = "refresh_first_expiry"]
     pub fn look_for_expiries(&mut self) {
         let first = self.tenants.all().map(Keyspace::no_expiry_before_ms).min();
         self.no_expiry_before_ms = first.unwrap_or(NEVER);
     }
 
-    /// When the tenant's next key expires, at the earliest, in milliseconds since the Unix epoch. It is due once that time
-    /// is past.
+    /// Returns a lower bound on the tenant's next expiry time, in milliseconds since the Unix epoch. A key expires once
+    /// its expiry time is in the past.
     pub fn next_expiry_ms(&self, tenant: TenantId) -> Option<u64> {
         self.tenants.get(tenant)?.first_expiry_ms()
     }
 
-    /// The keys of all databases, expired ones that nobody has met yet included.
+    /// Returns the number of the tenant's keys in all databases, including expired keys that have not been removed yet.
     pub fn len(&self, tenant: TenantId) -> usize {
         self.tenants.get(tenant).map_or(0, |keyspace| keyspace.len())
     }
 
-    /// Whether the tenant has no key here.
+    /// Returns true if the tenant has no keys in this shard.
     pub fn is_empty(&self, tenant: TenantId) -> bool {
         self.len(tenant) == 0
     }
 
-    /// The tenants that were ever used here and not dropped, ascending.
+    /// Returns the tenants that have a keyspace in this shard, in ascending order. A keyspace exists from its first use
+    /// until the tenant is dropped.
     pub fn tenants(&self) -> impl Iterator<Item = TenantId> + '_ {
         self.tenants.tenants()
     }
 
-    /// What the tenant's index and records have allocated, in bytes; long values not counted.
+    /// Returns the bytes allocated for the tenant's index and for its records, in that order. Out-of-line values are
+    /// not included.
     pub fn allocated_bytes(&self, tenant: TenantId) -> (usize, usize) {
         self.tenants.get(tenant).map_or((0, 0), |keyspace| keyspace.allocated_bytes())
     }
 
-    /// Whether the tenant can have more keys here, however large its budget.
+    /// Returns true if the tenant's arena can hold more records. This limit is independent of the tenant's budget.
+    #[deprecated = "has_key_capacity"]
     #[inline]
     pub fn has_room(&self, tenant: TenantId) -> bool {
-        self.tenants.get(tenant).is_none_or(|keyspace| keyspace.has_room())
+        self.tenants.get(tenant).is_none_or(|keyspace| keyspace.has_key_capacity())
     }
 
-    /// Counts and sums of a tenant.
+    /// Returns the tenant's statistics for this shard.
     pub fn stats(&self, tenant: TenantId) -> Stats {
         self.tenants.get(tenant).map(|keyspace| keyspace.stats()).unwrap_or_default()
     }
@@ -337,8 +355,8 @@ impl Shard {
         }
     }
 
-    /// FLUSHALL of one partition. The entries are handed out, so that freeing them need not be waited
-    /// for under the lock.
+    /// Executes FLUSHALL for this partition. The removed entries are returned so that the caller can free them after
+    /// releasing the lock.
     pub fn flush(&mut self, cx: &Context<'_>, effects: &mut dyn Journal) -> Discarded {
         self.with(cx, effects, |store| {
             let discarded = store.keyspace.clear(&store.cx);
@@ -349,20 +367,22 @@ impl Shard {
         })
     }
 
-    /// Takes a tenant's keys out of this node: as a flush, but the partition lives on elsewhere, so there is no effect.
+    /// Removes the tenant's keyspace from this shard. Unlike [`Shard::flush`], this records no effect, because the
+    /// partition continues to exist on other nodes.
     pub fn drop_tenant(&mut self, cx: &Context<'_>) -> Discarded {
         let discarded = self.with(cx, &mut Effects::new(), |store| store.keyspace.clear(&store.cx));
         self.tenants.remove(cx.tenant);
         discarded
     }
 
-    /// Whether the tenant has a key, or had until its time came.
+    /// Returns true if the tenant has `key`, even if the key has expired and has not been removed yet.
+    #[deprecated = "contains_key"]
     pub fn has(&self, tenant: TenantId, key: &[u8]) -> bool {
         self.tenants.get(tenant).is_some_and(|keyspace| keyspace.find(keyspace.hash(key), key).is_some())
     }
 
-    /// Puts the tenant under the policy and budget of `cx.pool`, and takes its entries off `old_pool`. Under another policy
-    /// than before recency and frequency start anew, in hash order.
+    /// Moves the tenant's entries from `old_pool` to the policy and budget of `cx.pool`. If the policy changes, recency
+    /// and frequency are reset, and the entries are ranked in hash order.
     pub fn set_policy(&mut self, cx: &Context<'_>, old_pool: &Pool) {
         self.with(cx, &mut Effects::new(), |store| store.keyspace.change_pool(&store.cx, old_pool));
     }

@@ -1,7 +1,7 @@
-//! What a command may do to the keys of its tenant: look up, note a use, and commit effects.
+//! [`Store`] is a command's only access to its tenant's keys: it looks keys up, records accesses and commits effects.
 //!
-//! The one way from a command to the data. Keys whose time has come are removed as they are met, which is an effect
-//! like any other; and an effect is carried out by the same function on a primary and on a replica.
+//! A lookup that finds an expired key removes the key, which is an ordinary effect. Primaries and replicas apply
+//! effects with the same function.
 
 use bytes::Bytes;
 
@@ -15,36 +15,37 @@ use crate::request::{Arg, Key};
 use crate::tuning::Tuning;
 use crate::value::Value;
 
-/// One step's hold on a keyspace.
+/// Exclusive access to a keyspace for the duration of one operation.
 pub(crate) struct Store<'a> {
-    /// With the partition's time, not merely the caller's.
+    /// The caller's context, with `now_ms` replaced by the partition's time.
     pub(crate) cx: Context<'a>,
     pub(crate) keyspace: &'a mut Keyspace,
     pub(crate) effects: &'a mut dyn Journal,
-    /// Whether nothing may change: the data is a replica's, and only its primary expires keys.
+    /// Whether the data must not change, so that expired keys are hidden but not removed. For example, a replica leaves
+    /// expiry to its primary.
     pub(crate) frozen: bool,
-    /// Whether the policy hears of hits.
+    /// Whether hits are reported to the eviction policy.
     pub(crate) touches: bool,
     pub(crate) tuning: &'a Tuning,
 }
 
 impl Store<'_> {
-    /// The partition's time, in milliseconds since the Unix epoch.
+    /// Returns the partition's time, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> u64 {
         self.cx.now_ms
     }
 
-    /// The same by the wall clock.
+    /// Returns the partition's time converted to the wall clock, which is the time that clients see.
     pub(crate) fn wall_ms(&self) -> u64 {
         self.cx.now_ms.saturating_add_signed(self.cx.wall_ahead_ms)
     }
 
-    /// The key of these bytes.
+    /// Hashes `bytes` and returns them as a key.
     pub(crate) fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
         Key { bytes, hash: self.keyspace.hash(bytes) }
     }
 
-    /// Prefetches the buckets and records of these keys, all at once instead of one after the other.
+    /// Hashes `keys` and prefetches first all their buckets, then all their records, so that the cache misses overlap.
     pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Vec<Key<'k>> {
         let keys: Vec<Key<'k>> =
             keys.map(|bytes| Key { bytes, hash: self.keyspace.prefetch(bytes) }).collect();
@@ -52,14 +53,15 @@ impl Store<'_> {
         keys
     }
 
-    /// Where the key is, if it lives; good until something is committed. Neither counts nor touches.
+    /// Returns the place of `key` if the key exists and has not expired. The place is valid until the next commit. Does
+    /// not count a hit or miss, and does not notify the eviction policy.
     pub(crate) fn lookup(&mut self, key: Key<'_>) -> Option<Place> {
         let at = self.keyspace.find(key.hash, key.bytes)?;
-        self.alive(at).then_some(at)
+        self.check_live(at).then_some(at)
     }
 
-    /// Whether the entry lives; it is removed when it does not, if anything may change.
-    pub(crate) fn alive(&mut self, at: Place) -> bool {
+    /// Returns true if the entry has not expired. An expired entry is removed, unless the store is frozen.
+    pub(crate) fn check_live(&mut self, at: Place) -> bool {
         if !self.keyspace.may_expire(at) || !self.entry(at).is_expired(self.cx.now_ms) {
             return true;
         }
@@ -72,29 +74,29 @@ impl Store<'_> {
         false
     }
 
-    /// Looks up on behalf of a reading command: counts a hit or a miss, does not touch.
+    /// Like [`Store::lookup`], but counts a hit or a miss. Does not notify the eviction policy.
     pub(crate) fn peek(&mut self, key: Key<'_>) -> Option<Place> {
         let found = self.lookup(key);
         self.keyspace.counters.count_read(found.is_some());
         found
     }
 
-    /// As [`Store::peek`], and notes the use.
+    /// Like [`Store::peek`], but also reports the access to the eviction policy.
     pub(crate) fn read(&mut self, key: Key<'_>) -> Option<Place> {
-        self.read_as(key, |found| found.map(|(at, _)| at))
+        self.read_with(key, |found| found.map(|(at, _)| at))
     }
 
-    /// The same; of what is there makes what the caller wants of it, where it lies.
+    /// Like [`Store::read`], but passes the entry to `visit` in place and returns the result of `visit`.
     #[inline]
-    pub(crate) fn read_as<R>(
+    pub(crate) fn read_with<R>(
         &mut self,
         key: Key<'_>,
-        make: impl FnOnce(Option<(Place, Entry<'_>)>) -> R,
+        visit: impl FnOnce(Option<(Place, Entry<'_>)>) -> R,
     ) -> R {
         match self.keyspace.seek(key.hash, key.bytes) {
             Some((at, entry)) if !entry.is_expired(self.cx.now_ms) => {
                 let (rank, is_resident) = (entry.rank(), entry.resident().is_some());
-                let made = make(Some((at, entry)));
+                let result = visit(Some((at, entry)));
                 if is_resident {
                     self.keyspace.counters.device_hits += 1;
                 }
@@ -102,27 +104,28 @@ impl Store<'_> {
                 if self.touches {
                     self.keyspace.hit(&self.cx, key.hash, at, rank);
                 }
-                return made;
+                return result;
             }
-            Some((at, _)) => drop(self.alive(at)),
+            // The key has expired: remove it if possible, and count a miss.
+            Some((at, _)) => drop(self.check_live(at)),
             None => {}
         }
         self.keyspace.counters.count_read(false);
         self.cx.pool.miss(key.hash);
-        make(None)
+        visit(None)
     }
 
-    /// Notes a use of a key that is there.
+    /// Reports a write access to an existing key to the eviction policy.
     pub(crate) fn touch(&mut self, key: Key<'_>, at: Place) {
         self.keyspace.touch(&self.cx, key.hash, at);
     }
 
-    /// The entry at a place.
+    /// Returns the entry at a place.
     pub(crate) fn entry(&self, at: Place) -> Entry<'_> {
         self.keyspace.entry(at)
     }
 
-    /// Stores a string.
+    /// Sets `key` to a string, replacing any previous value and expiry time.
     pub(crate) fn set<'v>(&mut self, key: Key<'_>, value: impl Into<Arg<'v>>, expire_at_ms: Option<u64>) {
         let Arg { bytes, owned } = value.into();
         self.commit(
@@ -132,28 +135,28 @@ impl Store<'_> {
         );
     }
 
-    /// Writes into a string.
+    /// Writes `bytes` into the string at `offset`. The string is created or padded with zeros if necessary.
     pub(crate) fn write(&mut self, key: Key<'_>, offset: u64, bytes: &[u8]) {
         self.commit(key.hash, Effect::Write { key: key.bytes, offset, bytes }, None);
     }
 
-    /// Has a key that is there expire then.
+    /// Sets the expiry time of an existing key. `None` makes the key persistent.
     pub(crate) fn expire(&mut self, key: Key<'_>, at: Option<u64>) {
         self.commit(key.hash, Effect::Expire { key: key.bytes, at }, None);
     }
 
-    /// Deletes a key that is there.
+    /// Deletes an existing key on behalf of a command.
     pub(crate) fn delete(&mut self, key: Key<'_>) {
         self.remove(key, DeleteReason::Deleted);
     }
 
-    /// Deletes a key that is there, for this reason.
+    /// Deletes an existing key and records `reason` in the effect.
     pub(crate) fn remove(&mut self, key: Key<'_>, reason: DeleteReason) {
         self.commit(key.hash, Effect::Delete { key: key.bytes, reason }, None);
     }
 
-    /// Carries out an effect on a key with this hash and records it; `owned` is the value of a set, if that has memory of
-    /// its own.
+    /// Applies `effect` to the key with this hash and records the effect in the journal. For an [`Effect::Set`],
+    /// `owned` holds the value if the value has its own allocation.
     pub(crate) fn commit(&mut self, hash: u64, effect: Effect<&[u8]>, owned: Option<&Bytes>) {
         self.keyspace.apply(&self.cx, hash, &effect, owned);
         self.effects.record(&effect, owned);

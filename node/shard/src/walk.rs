@@ -34,7 +34,7 @@ fn key_at(
     accept: impl Fn(&[u8]) -> bool,
 ) -> Option<Bytes> {
     let (found, key) = Database::split(store.entry(at).key());
-    (found == database && accept(key)).then(|| Bytes::copy_from_slice(key)).filter(|_| store.alive(at))
+    (found == database && accept(key)).then(|| Bytes::copy_from_slice(key)).filter(|_| store.check_live(at))
 }
 
 /// Up to `limit` such keys, in hash order from a position on.
@@ -74,7 +74,7 @@ impl Shard {
         self.with(cx, effects, |store| {
             let page = store.keyspace.page(from, options.count);
             let keys = page.handles.into_iter().map(Place::from_bits).filter_map(|at| {
-                let is_wanted = store.alive(at) && options.accept(&store.entry(at));
+                let is_wanted = store.check_live(at) && options.accept(&store.entry(at));
                 is_wanted.then(|| key_at(store, database, at, |_| true))?
             });
             ScanPage { keys: keys.collect(), next: page.next }

@@ -1,35 +1,35 @@
-//! From a request's arguments to the command it means, and Redis's words when it means none.
+//! Finds the command that a request names, and produces Redis's error messages if there is none.
 //!
-//! Knows nothing of who may call what.
+//! Permissions are checked elsewhere.
 
 use crate::table::{command_named, subcommand_named};
 use crate::{CommandSpec, Reply};
 
-/// How much of what a client sent is quoted back to it, in bytes.
+/// The maximum number of bytes of a client's input that an error message quotes.
 const QUOTED_BYTES: usize = 128;
 
-/// A request that names no command.
+/// The error for a request that names no known command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
-    /// There is no such command.
+    /// The command does not exist.
     #[error("ERR unknown command '{name}', with args beginning with: {args}")]
     UnknownCommand {
-        /// The beginning of the name.
+        /// The command name, truncated.
         name: String,
-        /// The beginning of the arguments, each in quotes and followed by a space.
+        /// The first arguments, truncated. Each is quoted and followed by a space.
         args: String,
     },
-    /// There is such a command, but it has no such subcommand.
+    /// The command exists, but the subcommand does not.
     #[error("ERR unknown subcommand '{subcommand}'. Try {container} HELP.")]
     UnknownSubcommand {
-        /// The beginning of the subcommand's name.
+        /// The subcommand name, truncated.
         subcommand: String,
-        /// The container's name in capitals.
+        /// The name of the container command, in uppercase.
         container: String,
     },
 }
 
-/// A command that was called with too many or too few arguments.
+/// The error for a command with too many or too few arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR wrong number of arguments for '{name}' command")]
 pub struct WrongArity {
@@ -49,11 +49,11 @@ impl From<WrongArity> for Reply {
     }
 }
 
-/// The command that a request means: a container's subcommand when there is a second argument. A container
-/// called alone is itself, and its arity then says that something is missing.
+/// Returns the command that `args` names. For a container command such as CLIENT, the second argument selects the
+/// subcommand. Without a second argument the container itself is returned, and its arity check then fails.
 ///
 /// # Errors
-/// [`LookupError`], which has Redis's words; also for a request without arguments.
+/// Returns a [`LookupError`] with Redis's message if the command or subcommand is unknown, or if `args` is empty.
 #[inline]
 pub fn lookup<A: AsRef<[u8]>>(args: &[A]) -> Result<&'static CommandSpec, LookupError> {
     let name = args.first().map_or(&b""[..], AsRef::as_ref);
@@ -71,8 +71,8 @@ pub fn lookup<A: AsRef<[u8]>>(args: &[A]) -> Result<&'static CommandSpec, Lookup
     }
 }
 
-/// The command or subcommand with this full name, in whatever case: `get`, `client|id`. What COMMAND INFO and
-/// COMMAND DOCS take.
+/// Returns the command or subcommand with this full name, such as `get` or `client|id`, ignoring case. COMMAND INFO and
+/// COMMAND DOCS take names in this form.
 pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     match name.iter().position(|byte| *byte == b'|') {
         None => command_named(name),
@@ -93,7 +93,7 @@ fn unknown_command<A: AsRef<[u8]>>(name: &[u8], args: &[A]) -> LookupError {
     LookupError::UnknownCommand { name: quotable(name, QUOTED_BYTES), args: quoted }
 }
 
-/// The first `limit` bytes as text that fits on one line.
+/// Returns the first `limit` bytes as text, with line breaks replaced by spaces.
 fn quotable(bytes: &[u8], limit: usize) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(limit)]).replace(['\r', '\n'], " ")
 }

@@ -1,14 +1,14 @@
-//! The request decoder: bytes in any pieces become commands, each a list of its arguments.
+//! The request decoder, which turns a byte stream into commands. The stream may arrive in pieces of any size.
 //!
 //! ```text
-//!   consumed | *2 $3 GET $3 ke|              the buffer, while a command is half arrived
-//!            ^ 0     ^ ranges ^ position     nothing is consumed before a command is whole
+//!   consumed | *2 $3 GET $3 ke|              the buffer while a command is incomplete
+//!            ^ 0     ^ ranges ^ position     nothing is consumed until the command is complete
 //! ```
-//! A whole command is cut off the buffer in one piece and its arguments are slices of that piece. Nothing is
-//! read twice: positions survive between calls. Nothing is reserved for what was announced and has not come.
-//! Like Redis, it does not look at the two bytes that follow a length or a bulk string.
+//! A complete command is split off the buffer in one piece, and its arguments are slices of that piece. The decoder
+//! keeps its position between calls, so it does not parse input again. It reserves no memory for data that has been
+//! announced but has not arrived. Like Redis, it does not validate the two bytes that follow a length or a bulk string.
 //!
-//! Knows nothing of which commands there are.
+//! The decoder does not depend on the command table.
 
 mod long;
 mod plain;
@@ -18,76 +18,80 @@ use bytes::{Buf, Bytes, BytesMut};
 pub use long::LONG_BYTES;
 use plain::read_plain;
 
-/// Above this many arguments the scratch list is given back after the command.
-const KEPT_RANGES: usize = 1024;
+/// The capacity to which `ranges` shrinks after each command, so that one huge command does not pin memory.
+const RETAINED_RANGES: usize = 1024;
 
-/// What [`RequestDecoder::read`] found.
+/// The result of [`RequestDecoder::read`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// The next command has not arrived as a whole.
+    /// The next command is incomplete.
     Partial,
-    /// A command that is so many bytes long; or nothing, which is to be skipped, if it added no arguments.
+    /// A complete command of this many bytes. If no arguments were added, the command is empty and should be skipped.
     Whole(usize),
-    /// A line of words, or a request with a long argument: for [`RequestDecoder::decode`].
+    /// An inline command, or a request with a large argument. The caller must read it with [`RequestDecoder::decode`].
     Owned,
 }
 
-/// What lies at the front of a buffer.
+/// What [`RequestDecoder::scan`] found at the start of the buffer.
 enum Scanned {
     Partial,
-    /// An empty command of this length.
-    Nothing(usize),
-    /// A whole one, up to `position`.
+    /// An empty command of this many bytes.
+    Empty(usize),
+    /// A complete multibulk command that ends at `position`.
     Command,
-    Line,
+    /// The start of an inline command.
+    Inline,
 }
 
 /// Decodes one connection's requests, multibulk and inline.
 #[derive(Debug)]
 pub struct RequestDecoder {
     limits: Limits,
-    /// Where parsing of the current command stands, from the start of the buffer.
+    /// The buffer offset at which parsing of the current command continues.
     position: usize,
-    /// Up to where no line end was found.
+    /// The buffer offset at which the search for a line end continues.
     scanned: usize,
-    /// Arguments of the current command that are still to come; 0 between commands.
-    missing: usize,
-    /// The announced length of the argument that is arriving.
+    /// The number of arguments of the current command that have yet to arrive, or 0 between commands.
+    remaining_args: usize,
+    /// The announced length of the argument that is currently arriving.
     bulk_len: Option<usize>,
-    /// Start and end of every argument that has arrived.
+    /// The start and end offsets of each complete argument.
     ranges: Vec<(usize, usize)>,
-    /// Arguments that have memory of their own, since one of them is long, and how many bytes of the request came until then.
-    taken: Vec<Bytes>,
-    taken_bytes: usize,
+    /// The arguments that were moved out of the buffer because the request has a large argument.
+    detached_args: Vec<Bytes>,
+    /// The number of request bytes that are no longer in the buffer. They count towards the request size limit.
+    detached_bytes: usize,
+    /// The first protocol error, which every later call returns again.
     failed: Option<ProtocolError>,
 }
 
 impl RequestDecoder {
-    /// A decoder at the start of a connection.
+    /// Creates a decoder for a new connection.
     pub fn new(limits: Limits) -> Self {
         RequestDecoder {
             limits,
             position: 0,
             scanned: 0,
-            missing: 0,
+            remaining_args: 0,
             bulk_len: None,
             ranges: Vec::new(),
-            taken: Vec::new(),
-            taken_bytes: 0,
+            detached_args: Vec::new(),
+            detached_bytes: 0,
             failed: None,
         }
     }
 
-    /// Changes what the peer may send from the next length on, as when it has authenticated.
+    /// Replaces the limits, for example after the peer has authenticated. The new limits apply from the next length
+    /// that is parsed.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
-    /// Reads the next command where it lies, at the front of `buf`: its name and arguments are added to `args`. When it has
-    /// not arrived as a whole, what arrives next is to be appended to the same bytes, and this to be called again.
+    /// Parses the command at the start of `buf` without copying it, and appends its name and arguments to `args`. If
+    /// the command is incomplete, the caller must append further input to the same bytes and call this method again.
     ///
     /// # Errors
-    /// The breach of the protocol, now and in every later call.
+    /// Returns an error if the input violates the protocol. Every later call returns the same error.
     #[inline]
     pub fn read<'b>(&mut self, buf: &'b [u8], args: &mut Vec<&'b [u8]>) -> Result<Read, ProtocolError> {
         if self.is_between()
@@ -95,20 +99,21 @@ impl RequestDecoder {
         {
             return Ok(Read::Whole(size_bytes));
         }
-        self.read_with_care(buf, args)
+        self.read_slow(buf, args)
     }
 
-    fn read_with_care<'b>(&mut self, buf: &'b [u8], args: &mut Vec<&'b [u8]>) -> Result<Read, ProtocolError> {
+    /// Handles everything that the fast path does not: incomplete, inline and unusual requests, and errors.
+    fn read_slow<'b>(&mut self, buf: &'b [u8], args: &mut Vec<&'b [u8]>) -> Result<Read, ProtocolError> {
         if let Some(error) = self.failed {
             return Err(error);
         }
-        if self.has_long() {
+        if self.has_detached_args() {
             return Ok(Read::Owned);
         }
         let read = self.scan(buf).map(|scanned| match scanned {
             Scanned::Partial => Read::Partial,
-            Scanned::Nothing(size_bytes) => Read::Whole(size_bytes),
-            Scanned::Line => Read::Owned,
+            Scanned::Empty(size_bytes) => Read::Whole(size_bytes),
+            Scanned::Inline => Read::Owned,
             Scanned::Command => {
                 args.extend(self.ranges.iter().map(|&(start, end)| &buf[start..end]));
                 Read::Whole(self.begin_next())
@@ -118,20 +123,22 @@ impl RequestDecoder {
         read
     }
 
-    /// Whether nothing of the next command was looked at yet.
+    /// Returns true if the decoder has not started to parse the next command and has not failed.
+    #[deprecated = "is_between_commands"]
     #[inline]
     pub fn is_between(&self) -> bool {
-        self.scanned == 0 && self.missing == 0 && self.failed.is_none() && !self.has_long()
+        self.scanned == 0 && self.remaining_args == 0 && self.failed.is_none() && !self.has_detached_args()
     }
 
-    /// Takes the next command off the front of `buf`: its name and arguments, never empty. `None` when it has
-    /// not arrived as a whole; append what arrives next to `buf`, change nothing in it, and call again.
+    /// Removes the next command from `buf` and returns its name and arguments, which are never an empty list. Returns
+    /// `None` if the command is incomplete; the caller must then append further input to `buf`, leave the existing
+    /// bytes unchanged, and call this method again.
     ///
-    /// The arguments share the memory of `buf`, so whoever keeps one for long should copy it; but for long ones, which have
-    /// their own.
+    /// The arguments share the allocation of `buf`, so a caller that keeps one for long should copy it. Arguments of at
+    /// least [`LONG_BYTES`] have their own allocation.
     ///
     /// # Errors
-    /// The breach of the protocol, now and in every later call.
+    /// Returns an error if the input violates the protocol. Every later call returns the same error.
     pub fn decode(&mut self, buf: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         if let Some(error) = self.failed {
             return Err(error);
@@ -147,9 +154,9 @@ impl RequestDecoder {
         loop {
             match self.scan(buf)? {
                 Scanned::Partial => return Ok(None),
-                Scanned::Nothing(size_bytes) => buf.advance(size_bytes),
+                Scanned::Empty(size_bytes) => buf.advance(size_bytes),
                 Scanned::Command => return Ok(Some(self.take_command(buf))),
-                Scanned::Line => match self.read_inline(buf)? {
+                Scanned::Inline => match self.read_inline(buf)? {
                     None => return Ok(None),
                     // An empty line is skipped.
                     Some(args) if args.is_empty() => {}
@@ -159,23 +166,24 @@ impl RequestDecoder {
         }
     }
 
-    /// Looks how much of the next command has arrived.
+    /// Parses as much of the next command as has arrived, without consuming input.
     fn scan(&mut self, buf: &[u8]) -> Result<Scanned, ProtocolError> {
-        if self.missing == 0 && !self.has_long() {
+        if self.remaining_args == 0 && !self.has_detached_args() {
             match buf.first() {
                 None => return Ok(Scanned::Partial),
                 Some(b'*') => match self.read_count(buf)? {
                     Some(0) => {}
-                    Some(empty) => return Ok(Scanned::Nothing(empty)),
+                    Some(empty) => return Ok(Scanned::Empty(empty)),
                     None => return Ok(Scanned::Partial),
                 },
-                Some(_) => return Ok(Scanned::Line),
+                Some(_) => return Ok(Scanned::Inline),
             }
         }
         Ok(if self.read_bulks(buf)? { Scanned::Command } else { Scanned::Partial })
     }
 
-    /// Reads a `*N` line. `None` when it has not arrived; of an empty multibulk the length, to be forgotten, otherwise 0.
+    /// Parses a `*N` line. Returns `None` if the line is incomplete, the number of bytes to skip if the command is
+    /// empty, and 0 otherwise.
     fn read_count(&mut self, buf: &[u8]) -> Result<Option<usize>, ProtocolError> {
         let Some(end) = self.find_line_end(buf, ProtocolError::TooBigMultibulkCount)? else {
             return Ok(None);
@@ -187,15 +195,15 @@ impl RequestDecoder {
         }
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         self.check_args(count)?;
-        self.missing = count;
+        self.remaining_args = count;
         self.position = end + 2;
         self.scanned = self.position;
         Ok(Some(0))
     }
 
-    /// Reads arguments until the command is whole (`true`) or the buffer ends (`false`).
+    /// Parses arguments. Returns true if the command is complete, and false if the buffer ends first.
     fn read_bulks(&mut self, buf: &[u8]) -> Result<bool, ProtocolError> {
-        while self.missing > 0 {
+        while self.remaining_args > 0 {
             let len = match self.bulk_len {
                 Some(len) => len,
                 None => match self.read_bulk_len(buf)? {
@@ -211,12 +219,12 @@ impl RequestDecoder {
             self.position = end + 2;
             self.scanned = self.position;
             self.bulk_len = None;
-            self.missing -= 1;
+            self.remaining_args -= 1;
         }
         Ok(true)
     }
 
-    /// Reads a `$N` line. `None` when it has not arrived.
+    /// Parses a `$N` line and checks the length against the limits. Returns `None` if the line is incomplete.
     fn read_bulk_len(&mut self, buf: &[u8]) -> Result<Option<usize>, ProtocolError> {
         let Some(end) = self.find_line_end(buf, ProtocolError::TooBigBulkCount)? else { return Ok(None) };
         if buf[self.position] != b'$' {
@@ -232,8 +240,8 @@ impl RequestDecoder {
                 ProtocolError::UnauthenticatedBulkLength
             });
         }
-        // The length line's end and the bulk's own are two bytes each.
-        if len.saturating_add(self.taken_bytes + end + 4) > self.limits.max_request_bytes {
+        // The 4 accounts for the CRLF after the length and the CRLF after the bulk string.
+        if len.saturating_add(self.detached_bytes + end + 4) > self.limits.max_request_bytes {
             return Err(ProtocolError::TooBigRequest);
         }
         self.position = end + 2;
@@ -241,9 +249,10 @@ impl RequestDecoder {
         Ok(Some(len))
     }
 
-    /// Finds the CR that ends the line at `position`, once the byte after it is there too.
+    /// Returns the offset of the CR that ends the line at `position`, once the byte after the CR has arrived too. Fails
+    /// with `too_big` if the line exceeds the limit.
     fn find_line_end(&mut self, buf: &[u8], too_big: ProtocolError) -> Result<Option<usize>, ProtocolError> {
-        // A line may hold `max_inline_bytes` before its CR, however it was cut into pieces.
+        // A line may hold `max_inline_bytes` before its CR, regardless of how the input was split into pieces.
         let longest = self.position.saturating_add(self.limits.max_inline_bytes);
         let bound = buf.len().min(longest.saturating_add(1));
         match find_byte(b'\r', buf.get(self.scanned..bound).unwrap_or_default()) {
@@ -259,7 +268,7 @@ impl RequestDecoder {
         }
     }
 
-    /// Reads one line of words. `None` when it has not arrived; empty when there is no word on it.
+    /// Parses an inline command. Returns `None` if the line is incomplete, and an empty list if the line is blank.
     fn read_inline(&mut self, buf: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         let bound = buf.len().min(self.limits.max_inline_bytes.saturating_add(1));
         let Some(offset) = memchr::memchr(b'\n', buf.get(self.scanned..bound).unwrap_or_default()) else {
@@ -291,34 +300,36 @@ impl RequestDecoder {
         }
     }
 
+    /// Removes the complete command from `buf` and returns its arguments.
     fn take_command(&mut self, buf: &mut BytesMut) -> Vec<Bytes> {
-        if self.has_long() {
-            return self.take_long(buf);
+        if self.has_detached_args() {
+            return self.take_detached_command(buf);
         }
         let frame = buf.split_to(self.position).freeze();
-        let args = self.ranges.iter().map(|&(start, end)| long::cut(&frame, start..end)).collect();
+        let args =
+            self.ranges.iter().map(|&(start, end)| long::extract_argument(&frame, start..end)).collect();
         self.begin_next();
         args
     }
 
-    /// Forgets the command that is whole; how long it was.
+    /// Resets the parse offsets for the next command. Returns the number of bytes that were parsed.
     fn begin_next(&mut self) -> usize {
         self.ranges.clear();
-        self.ranges.shrink_to(KEPT_RANGES);
+        self.ranges.shrink_to(RETAINED_RANGES);
         self.scanned = 0;
         std::mem::take(&mut self.position)
     }
 }
 
-/// The first place of `byte`. Lengths are short lines, found faster by looking than by a vector search, which
-/// is left for what looks like an attack.
+/// Returns the offset of the first occurrence of `byte`. Length lines are short, so a simple loop finds their end
+/// faster than a vectorized search. The vectorized search handles only abnormally long lines, which may be an attack.
 fn find_byte(byte: u8, haystack: &[u8]) -> Option<usize> {
-    const NEAR: usize = 16;
-    let near = haystack.len().min(NEAR);
-    haystack[..near]
+    const SCALAR_BYTES: usize = 16;
+    let prefix_len = haystack.len().min(SCALAR_BYTES);
+    haystack[..prefix_len]
         .iter()
         .position(|b| *b == byte)
-        .or_else(|| memchr::memchr(byte, &haystack[near..]).map(|offset| near + offset))
+        .or_else(|| memchr::memchr(byte, &haystack[prefix_len..]).map(|offset| prefix_len + offset))
 }
 
 #[cfg(test)]
@@ -342,7 +353,7 @@ mod tests {
         assert_eq!(decoder.decode(&mut buf), Ok(None));
         let position = decoder.position;
         assert_eq!(position, buf.len());
-        // Line ends inside the bulk would lead a second look astray.
+        // The line ends inside the bulk string would mislead a decoder that parsed it again.
         for _ in 0..9 {
             buf.extend_from_slice(&b"\r\n$1\r\n*1\r\n".repeat(100));
             assert_eq!(decoder.decode(&mut buf), Ok(None));
@@ -367,6 +378,6 @@ mod tests {
         let mut buf = BytesMut::from(&b"*100000\r\n"[..]);
         buf.extend_from_slice(&b"$0\r\n\r\n".repeat(100_000));
         assert_eq!(decoder.decode(&mut buf).unwrap().unwrap().len(), 100_000);
-        assert!(decoder.ranges.capacity() <= KEPT_RANGES);
+        assert!(decoder.ranges.capacity() <= RETAINED_RANGES);
     }
 }

@@ -100,7 +100,7 @@ impl Store<'_> {
         fields: &[u8],
         expire_at_ms: Option<u64>,
     ) -> Result<(), CommandError> {
-        let limit = crate::admission::most(self.cx.pool);
+        let limit = crate::admission::max_entry_cost(self.cx.pool);
         let cost =
             |(name, value): Field<'_>| cost::of_field(kind.order(), name.len(), value.map_or(0, <[u8]>::len));
         // A field takes two packed bytes at least, and then costs less than a hundred.

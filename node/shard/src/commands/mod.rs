@@ -1,7 +1,7 @@
-//! The commands on keys, one family a file, and what several families read the same way.
+//! The commands on keys, with one file per family, and the helpers that several families share.
 //!
-//! A command looks, decides, and commits effects; it checks everything that can fail before the first one. Knows
-//! neither tenants nor budgets.
+//! A command looks up its keys, decides what to do, and commits effects. It checks everything that can fail before it
+//! commits the first effect. Commands do not deal with tenants or budgets.
 
 pub(crate) mod bit_field;
 pub(crate) mod bits;
@@ -28,7 +28,7 @@ use crate::error::CommandError;
 use crate::request::Key;
 use crate::store::Store;
 
-/// The string at a place as a reply, to be kept when it is changed; nothing where there is none.
+/// Returns the string at `at` as an owned reply, which stays valid if the key changes. Returns nil for `None`.
 fn bulk(store: &Store<'_>, at: Option<Place>) -> Result<Reply, CommandError> {
     let Some(at) = at else { return Ok(Reply::Null) };
     let entry = store.entry(at);
@@ -36,50 +36,50 @@ fn bulk(store: &Store<'_>, at: Option<Place>) -> Result<Reply, CommandError> {
     Ok(Reply::Bulk(entry.to_bytes()))
 }
 
-/// An argument that must be a 64-bit integer.
+/// Parses an argument as a 64-bit integer.
 pub(crate) fn integer(text: &[u8]) -> Result<i64, CommandError> {
     parse_integer(text).ok_or(CommandError::NotAnInteger)
 }
 
-/// A length as a reply's integer.
+/// Converts a length to a reply integer, saturating at `i64::MAX`.
 pub(crate) fn length(len: usize) -> i64 {
     i64::try_from(len).unwrap_or(i64::MAX)
 }
 
-/// An argument that must be a number.
+/// Parses an argument as a floating-point number.
 pub(crate) fn double(text: &[u8]) -> Result<f64, CommandError> {
     parse_double(text).ok_or(CommandError::NotAFloat)
 }
 
-/// An argument that must be an integer from `least` on; `rule` is the error of any other.
-pub(crate) fn at_least(least: i64, text: &[u8], rule: &'static str) -> Result<usize, CommandError> {
+/// Parses an argument as an integer of at least `min`. Any other argument fails with the error text `message`.
+pub(crate) fn at_least(min: i64, text: &[u8], message: &'static str) -> Result<usize, CommandError> {
     parse_integer(text)
-        .filter(|number| *number >= least)
+        .filter(|number| *number >= min)
         .map(|number| number as usize)
-        .ok_or(CommandError::Other(rule))
+        .ok_or(CommandError::Other(message))
 }
 
-/// An option in capitals; one that is longer than any is cut.
+/// Returns an option name in uppercase, truncated to 16 bytes, which is longer than any valid option.
 pub(crate) fn word(arg: &[u8]) -> SmallVec<[u8; 16]> {
     arg.iter().take(16).map(u8::to_ascii_uppercase).collect()
 }
 
-/// Takes the next argument, which must be there.
+/// Removes and returns the first of `args`, or returns a syntax error if there is none.
 pub(crate) fn next<'a>(args: &mut &[&'a [u8]]) -> Result<&'a [u8], CommandError> {
     args.split_off_first().copied().ok_or(CommandError::Syntax)
 }
 
-/// Refuses with this line unless something holds.
-pub(crate) fn ensure(holds: bool, rule: &'static str) -> Result<(), CommandError> {
-    if holds { Ok(()) } else { Err(CommandError::Other(rule)) }
+/// Fails with the error text `message` unless `condition` is true.
+pub(crate) fn ensure(condition: bool, message: &'static str) -> Result<(), CommandError> {
+    if condition { Ok(()) } else { Err(CommandError::Other(message)) }
 }
 
-/// A key's string as by [`Store::read`]; empty where there is none.
+/// Looks up a string with [`Store::read`]. A missing key reads as an empty string.
 fn read_string<'s>(store: &'s mut Store<'_>, key: Key<'_>) -> Result<&'s [u8], CommandError> {
     store.read(key).map_or(Ok(&[]), |at| store.entry(at).string())
 }
 
-/// The same as by [`Store::lookup`].
+/// Looks up a string with [`Store::lookup`]. A missing key reads as an empty string.
 fn lookup_string<'s>(store: &'s mut Store<'_>, key: Key<'_>) -> Result<&'s [u8], CommandError> {
     store.lookup(key).map_or(Ok(&[]), |at| store.entry(at).string())
 }

@@ -86,7 +86,7 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     let to = store.key(&to);
     let Some(at) = source(store, request.key(), to, replaces)? else { return Ok(Reply::Integer(0)) };
     // If both cannot be stored together, every other key would be evicted, and then one of the two.
-    if Cost::Memory.of_entry(&store.entry(at)).saturating_mul(2) > admission::most(store.cx.pool) {
+    if Cost::Memory.of_entry(&store.entry(at)).saturating_mul(2) > admission::max_entry_cost(store.cx.pool) {
         return Err(CommandError::OutOfMemory);
     }
     duplicate(store, at, to).map(|()| Reply::Integer(1))

@@ -1,4 +1,4 @@
-//! GET, GETDEL, GETEX, MGET, STRLEN.
+//! The commands that read strings: GET, GETDEL, GETEX, MGET and STRLEN.
 
 use predis_resp::Reply;
 
@@ -15,7 +15,7 @@ pub(crate) fn get(
     request: &Request<'_>,
     responder: &mut Responder<'_, '_>,
 ) -> Result<(), CommandError> {
-    store.read_as(
+    store.read_with(
         request.key(),
         #[inline(always)]
         |found| {
@@ -37,7 +37,7 @@ pub(crate) fn mget(
 ) -> Result<(), CommandError> {
     responder.begin_array(request.args.len() - 1);
     for key in store.prefetch(request.args[1..].iter().copied()) {
-        store.read_as(key, |found| {
+        store.read_with(key, |found| {
             responder.send_entry(found.map(|(_, entry)| entry).filter(|entry| entry.form().is_string()))
         });
     }
@@ -60,49 +60,53 @@ pub(crate) fn getdel(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     Ok(old)
 }
 
-/// What GETEX is to do about expiry.
-enum Change<'a> {
+/// The change that GETEX makes to a key's expiry time.
+enum ExpiryChange<'a> {
     Keep,
     Persist,
     Until(Deadline<'a>),
 }
 
-/// The options of GETEX. Of one given twice the last counts; different ones exclude each other.
-fn getex_options<'a>(options: &[&'a [u8]]) -> Result<Change<'a>, CommandError> {
-    let mut change = Change::Keep;
+/// Parses the options of GETEX. If an option is repeated, the last occurrence applies. Different options are mutually
+/// exclusive.
+fn parse_getex_options<'a>(options: &[&'a [u8]]) -> Result<ExpiryChange<'a>, CommandError> {
+    let mut change = ExpiryChange::Keep;
     let mut rest = options.iter();
     while let Some(option) = rest.next() {
         let unit = Unit::named(option);
         change = match (unit, change) {
-            (None, Change::Keep | Change::Persist) if option.eq_ignore_ascii_case(b"PERSIST") => {
-                Change::Persist
+            (None, ExpiryChange::Keep | ExpiryChange::Persist) if option.eq_ignore_ascii_case(b"PERSIST") => {
+                ExpiryChange::Persist
             }
-            (Some(unit), Change::Keep) => deadline(unit, rest.next())?,
-            (Some(unit), Change::Until(before)) if before.unit == unit => deadline(unit, rest.next())?,
+            (Some(unit), ExpiryChange::Keep) => deadline(unit, rest.next())?,
+            (Some(unit), ExpiryChange::Until(previous)) if previous.unit == unit => {
+                deadline(unit, rest.next())?
+            }
             _ => return Err(CommandError::Syntax),
         };
     }
     Ok(change)
 }
 
-fn deadline<'a>(unit: Unit, argument: Option<&&'a [u8]>) -> Result<Change<'a>, CommandError> {
+fn deadline<'a>(unit: Unit, argument: Option<&&'a [u8]>) -> Result<ExpiryChange<'a>, CommandError> {
     let argument = argument.ok_or(CommandError::Syntax)?;
-    Ok(Change::Until(Deadline { unit, argument }))
+    Ok(ExpiryChange::Until(Deadline { unit, argument }))
 }
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`
 pub(crate) fn getex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let change = getex_options(&request.args[2..])?;
+    let change = parse_getex_options(&request.args[2..])?;
     let key = request.key();
     let Some(at) = store.read(key) else { return Ok(Reply::Null) };
     let value = bulk(store, Some(at))?;
     let current = store.entry(at).expire_at_ms();
     let wanted = match change {
-        Change::Keep => current,
-        Change::Persist => None,
-        Change::Until(deadline) => Some(deadline.at_ms(&store.cx, "getex")?),
+        ExpiryChange::Keep => current,
+        ExpiryChange::Persist => None,
+        ExpiryChange::Until(deadline) => Some(deadline.at_ms(&store.cx, "getex")?),
     };
     if wanted != current {
+        // An expiry time that has already passed deletes the key.
         match wanted {
             Some(at) if at <= store.now_ms() => store.delete(key),
             at => store.expire(key, at),

@@ -1,4 +1,4 @@
-//! SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX.
+//! The commands that replace strings: SET, SETNX, SETEX, PSETEX, GETSET, MSET and MSETNX.
 
 use predis_resp::{Reply, WrongArity};
 
@@ -20,7 +20,8 @@ struct SetOptions<'a> {
 }
 
 impl<'a> SetOptions<'a> {
-    /// Of a time given twice in one unit the last counts; NX excludes XX, and KEEPTTL and the units each other.
+    /// Parses the options of SET. If an expiry option is repeated, the last occurrence applies. NX and XX are mutually
+    /// exclusive, and so are EX, PX, EXAT, PXAT and KEEPTTL.
     fn parse(options: &[&'a [u8]]) -> Result<SetOptions<'a>, CommandError> {
         let mut parsed = SetOptions::default();
         let mut rest = options.iter();
@@ -36,7 +37,7 @@ impl<'a> SetOptions<'a> {
                 parsed.keep_ttl = true;
             } else if let Some(unit) = Unit::named(option)
                 && !parsed.keep_ttl
-                && parsed.deadline.as_ref().is_none_or(|before| before.unit == unit)
+                && parsed.deadline.as_ref().is_none_or(|previous| previous.unit == unit)
             {
                 let argument = rest.next().ok_or(CommandError::Syntax)?;
                 parsed.deadline = Some(Deadline { unit, argument });
@@ -47,15 +48,15 @@ impl<'a> SetOptions<'a> {
         Ok(parsed)
     }
 
-    /// Whether the key must be looked at before it is overwritten.
-    fn looks(&self) -> bool {
+    /// Returns true if the existing key must be looked up before it is overwritten.
+    fn needs_lookup(&self) -> bool {
         self.nx || self.xx || self.get || self.keep_ttl
     }
 }
 
-/// Stores a value until a time; a time that has passed leaves no key behind.
+/// Stores a value with an optional expiry time. If that time has already passed, deletes the key instead.
 #[inline(always)]
-fn put(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_ms: Option<u64>) {
+fn set_or_expire(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_ms: Option<u64>) {
     if expire_at_ms.is_some_and(|at| at <= store.now_ms()) {
         if store.lookup(key).is_some() {
             store.delete(key);
@@ -82,34 +83,35 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
         Some(deadline) => Some(deadline.at_ms(&store.cx, "set")?),
         None => None,
     };
-    let mut answer = ReplyRef::Ok;
-    if options.looks() {
+    let mut reply = ReplyRef::Ok;
+    if options.needs_lookup() {
         let found = if options.get { store.peek(key) } else { store.lookup(key) };
         if options.get {
-            // Copied: it is overwritten before it is said.
-            answer = bulk(store, found)?.into();
+            // The reply must own the old value, because the key is overwritten before the reply is written.
+            reply = bulk(store, found)?.into();
         }
         if (options.nx && found.is_some()) || (options.xx && found.is_none()) {
-            return Ok(if options.get { answer } else { Reply::Null.into() });
+            return Ok(if options.get { reply } else { Reply::Null.into() });
         }
         if options.keep_ttl {
             expire_at_ms = found.and_then(|at| store.entry(at).expire_at_ms());
         }
     }
-    put(store, key, request.value(2), expire_at_ms);
-    Ok(answer)
+    set_or_expire(store, key, request.value(2), expire_at_ms);
+    Ok(reply)
 }
 
 /// `SETNX key value`
 pub(crate) fn setnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let absent = store.lookup(request.key()).is_none();
     if absent {
-        put(store, request.key(), request.value(2), None);
+        set_or_expire(store, request.key(), request.value(2), None);
     }
     Ok(Reply::Integer(i64::from(absent)))
 }
 
-fn set_until(
+/// Implements SETEX and PSETEX. `name` is the command name for error messages.
+fn set_with_ttl(
     store: &mut Store<'_>,
     request: &Request<'_>,
     unit: Unit,
@@ -117,30 +119,30 @@ fn set_until(
 ) -> Result<Reply, CommandError> {
     let deadline = Deadline { unit, argument: request.args[2] };
     let at_ms = deadline.at_ms(&store.cx, name)?;
-    put(store, request.key(), request.value(3), Some(at_ms));
+    set_or_expire(store, request.key(), request.value(3), Some(at_ms));
     Ok(Reply::ok())
 }
 
 /// `SETEX key s value`
 pub(crate) fn setex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    set_until(store, request, Unit::Ex, "setex")
+    set_with_ttl(store, request, Unit::Ex, "setex")
 }
 
 /// `PSETEX key ms value`
 pub(crate) fn psetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    set_until(store, request, Unit::Px, "psetex")
+    set_with_ttl(store, request, Unit::Px, "psetex")
 }
 
 /// `GETSET key value`
 pub(crate) fn getset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let found = store.peek(request.key());
     let reply = bulk(store, found)?;
-    put(store, request.key(), request.value(2), None);
+    set_or_expire(store, request.key(), request.value(2), None);
     Ok(reply)
 }
 
-/// The keys of MSET and MSETNX.
-fn keys<'a>(
+/// Returns the prefetched keys of MSET or MSETNX, or an arity error if the last key has no value.
+fn mset_keys<'a>(
     store: &Store<'_>,
     request: &Request<'a>,
     name: &'static str,
@@ -153,23 +155,23 @@ fn keys<'a>(
     }
 }
 
-/// Stores the value behind each of these keys.
+/// Sets each key to the argument that follows the key in the request.
 fn store_all(store: &mut Store<'_>, request: &Request<'_>, keys: Vec<Key<'_>>) {
-    for (key, value) in keys.into_iter().zip((2..).step_by(2)) {
-        put(store, key, request.value(value), None);
+    for (key, value_index) in keys.into_iter().zip((2..).step_by(2)) {
+        set_or_expire(store, key, request.value(value_index), None);
     }
 }
 
 /// `MSET key value [key value ...]`
 pub(crate) fn mset(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let keys = keys(store, request, "mset")?;
+    let keys = mset_keys(store, request, "mset")?;
     store_all(store, request, keys);
     Ok(Reply::ok())
 }
 
 /// `MSETNX key value [key value ...]`
 pub(crate) fn msetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let keys = keys(store, request, "msetnx")?;
+    let keys = mset_keys(store, request, "msetnx")?;
     let absent = !keys.iter().any(|key| store.lookup(*key).is_some());
     if absent {
         store_all(store, request, keys);

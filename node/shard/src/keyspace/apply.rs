@@ -199,8 +199,8 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
     ) -> bool {
         let before = if expire_at_ms.is_some() { self.data.entry(at).expire_at_ms() } else { None };
-        let fits =
-            !self.data.declares && record::overwrite(self.data.arena.bytes_mut(at), value, expire_at_ms);
+        let fits = !self.data.declared_sizes
+            && record::overwrite(self.data.arena.bytes_mut(at), value, expire_at_ms);
         if fits && expire_at_ms.is_some() {
             self.data.arena.note_expiry(at, expire_at_ms);
             self.expires(cx, (hash, at), before, expire_at_ms);

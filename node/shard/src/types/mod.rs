@@ -55,7 +55,8 @@ impl Kind {
     pub(crate) const STREAM: Kind = Kind(5);
     pub(crate) const EXPIRING_HASH: Kind = Kind(6);
 
-    /// The version of the metadata from which on members know all types, and numbered databases.
+    /// The first version of the cluster metadata in which members support all types and numbered databases.
+    #[deprecated = "METADATA_VERSION"]
     pub const LEVEL: u32 = 6;
 
     /// The type with this number, if this version knows one.

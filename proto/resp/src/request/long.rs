@@ -1,65 +1,73 @@
-//! Arguments that are too long for the buffer that the others arrive in.
+//! Decoding of arguments that are too large for the connection's input buffer.
 //!
 //! ```text
-//!   *3 $3 SET $3 key $100000000 v...        is_long() -> take_out(): the buffer has nothing but v...
-//!                                           the rest is gathered elsewhere -> put_in() -> decode() goes on behind it
+//!   *3 $3 SET $3 key $100000000 v...     begin_large_argument() leaves only v... in the buffer
+//!                                        the caller reads the rest into a separate allocation
+//!                                        finish_large_argument() takes it, and decode() continues
 //! ```
-//! Whoever reads the connection gathers it, piece by piece as it comes, and gives it back in memory of its own.
+//! The code that reads the connection collects the argument piece by piece as it arrives.
 
 use super::RequestDecoder;
 use bytes::{Buf, Bytes, BytesMut};
 use std::ops::Range;
 
-/// An argument is long from here on, and has memory of its own.
+/// The size from which an argument counts as large and gets its own allocation.
 pub const LONG_BYTES: usize = 256 * 1024;
 
-/// An argument of a request that lies here.
-pub(super) fn cut(frame: &Bytes, span: Range<usize>) -> Bytes {
+/// Returns the argument at `span` of a request. A large argument is copied into its own allocation, and any other
+/// argument shares `frame`.
+pub(super) fn extract_argument(frame: &Bytes, span: Range<usize>) -> Bytes {
     if span.len() >= LONG_BYTES { Bytes::copy_from_slice(&frame[span]) } else { frame.slice(span) }
 }
 
 impl RequestDecoder {
-    /// Whether a long argument is arriving.
+    /// Returns true if a large argument is currently arriving.
+    #[deprecated = "is_reading_large_argument"]
     pub fn is_long(&self) -> bool {
         self.bulk_len.is_some_and(|len| len >= LONG_BYTES)
     }
 
-    /// The length of the long argument that is arriving, in bytes. What has come of it is all that `buf` has afterwards.
-    /// [`RequestDecoder::put_in`] is to follow before anything else is read.
+    /// If a large argument is arriving, returns its length in bytes and removes everything before the argument from
+    /// `buf`. The caller must then read the argument and its CRLF, and call [`RequestDecoder::finish_large_argument`]
+    /// before decoding anything else.
+    #[deprecated = "begin_large_argument"]
     pub fn take_out(&mut self, buf: &mut BytesMut) -> Option<usize> {
         let len = self.bulk_len.filter(|_| self.is_long())?;
-        self.keep_args(buf);
+        self.detach_args(buf);
         buf.advance(self.position);
         self.begin_next();
         Some(len)
     }
 
-    /// The long argument has come.
+    /// Adds the complete large argument, without its CRLF, to the current request.
+    #[deprecated = "finish_large_argument"]
     pub fn put_in(&mut self, arg: Bytes) {
-        self.taken_bytes += arg.len();
-        self.taken.push(arg);
-        self.missing = self.missing.saturating_sub(1);
+        self.detached_bytes += arg.len();
+        self.detached_args.push(arg);
+        self.remaining_args = self.remaining_args.saturating_sub(1);
         self.bulk_len = None;
     }
 
-    /// Whether the request that is arriving has, or had, a long argument: [`RequestDecoder::decode`] alone reads it then.
-    pub(super) fn has_long(&self) -> bool {
-        !self.taken.is_empty()
+    /// Returns true if arguments of the current request were moved out of the buffer because of a large argument. Only
+    /// [`RequestDecoder::decode`] can read such a request.
+    pub(super) fn has_detached_args(&self) -> bool {
+        !self.detached_args.is_empty()
     }
 
-    /// Keeps the arguments that have arrived in memory of their own.
-    fn keep_args(&mut self, buf: &[u8]) {
-        self.taken_bytes += self.position;
-        self.taken.extend(self.ranges.iter().map(|&(start, end)| Bytes::copy_from_slice(&buf[start..end])));
+    /// Copies the complete arguments out of `buf`, each into its own allocation.
+    fn detach_args(&mut self, buf: &[u8]) {
+        self.detached_bytes += self.position;
+        self.detached_args
+            .extend(self.ranges.iter().map(|&(start, end)| Bytes::copy_from_slice(&buf[start..end])));
     }
 
-    /// All arguments of the request that is whole now.
-    pub(super) fn take_long(&mut self, buf: &mut BytesMut) -> Vec<Bytes> {
-        self.keep_args(buf);
+    /// Removes the rest of a complete request with large arguments from `buf`, and returns all arguments.
+    pub(super) fn take_detached_command(&mut self, buf: &mut BytesMut) -> Vec<Bytes> {
+        self.detach_args(buf);
         buf.advance(self.position);
         self.begin_next();
-        self.taken_bytes = 0;
-        std::mem::take(&mut self.taken)
+        self.detached_bytes = 0;
+        std::mem::take(&mut self.detached_args)
     }
 }
 
@@ -68,7 +76,8 @@ mod tests {
     use super::*;
     use crate::{Limits, Read, encode_command};
 
-    /// Reads all requests of a stream that comes in pieces of this size, gathering long arguments.
+    /// Decodes all requests of a stream that arrives in pieces of `piece` bytes, collecting large arguments as a server
+    /// does.
     fn read_all(stream: &[u8], piece: usize) -> Vec<Vec<Bytes>> {
         let mut decoder = RequestDecoder::new(Limits::default());
         let (mut buf, mut read) = (BytesMut::new(), Vec::new());

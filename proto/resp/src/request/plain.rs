@@ -1,18 +1,18 @@
-//! Requests as nearly all are, read in one go where they lie. Everything else is the decoder's.
+//! The decoder's fast path, which parses a complete, ordinary multibulk request in one pass without copying.
 
 use crate::Limits;
 
-/// Reads a command as nearly all are: whole, with short and plain lengths within the limits; how long it is. `None`, and
-/// nothing added, for any other, which is then read with care.
+/// Parses a complete command whose lengths are short decimal numbers within the limits, and returns its size in bytes.
+/// For any other input, returns `None` and leaves `args` unchanged, so that the general decoder can take over.
 #[inline]
 pub(super) fn read_plain<'b>(buf: &'b [u8], limits: &Limits, args: &mut Vec<&'b [u8]>) -> Option<usize> {
-    let (count, mut position) = plain_line(buf, 0, b'*')?;
-    let known = args.len();
+    let (count, mut position) = parse_length_line(buf, 0, b'*')?;
+    let initial_len = args.len();
     if count > limits.max_args {
         return None;
     }
     for _ in 0..count {
-        let Some((len, start)) = plain_line(buf, position, b'$') else { break };
+        let Some((len, start)) = parse_length_line(buf, position, b'$') else { break };
         let end = start + len;
         if len > limits.max_bulk_bytes || end + 2 > buf.len() {
             break;
@@ -20,17 +20,17 @@ pub(super) fn read_plain<'b>(buf: &'b [u8], limits: &Limits, args: &mut Vec<&'b 
         args.push(&buf[start..end]);
         position = end + 2;
     }
-    if args.len() - known < count || position > limits.max_request_bytes {
-        args.truncate(known);
+    if args.len() - initial_len < count || position > limits.max_request_bytes {
+        args.truncate(initial_len);
         return None;
     }
     Some(position)
 }
 
-/// The number on a line that begins with `kind`, and where the next line begins; `None` unless it is one of up to 8 digits
-/// that does not begin with a zero.
+/// Parses a length line that starts with `kind`, and returns the number and the offset of the next line. Returns `None`
+/// unless the number has at most 8 digits and no leading zero, and at least 10 bytes are available at `at`.
 #[inline]
-fn plain_line(buf: &[u8], at: usize, kind: u8) -> Option<(usize, usize)> {
+fn parse_length_line(buf: &[u8], at: usize, kind: u8) -> Option<(usize, usize)> {
     let line: &[u8; 10] = buf.get(at..)?.first_chunk()?;
     if line[0] != kind || line[1] == b'0' {
         return None;
