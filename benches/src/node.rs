@@ -2,8 +2,8 @@
 
 use bytes::BytesMut;
 use predis_engine::{
-    Caller, Engine, EngineConfig, KeyCommand, Lease, PREFETCH_GROUP, PartitionUpdate, ReplicaReply,
-    ReplyBuffer, Request, steady::SteadyTime,
+    Assignment, Caller, Engine, EngineConfig, KeyCommand, Lease, PREFETCH_GROUP, PartitionUpdate,
+    ReplicaReply, ReplyBuffer, Request, steady::SteadyTime,
 };
 use predis_node::system::SystemClock;
 use predis_policy::PolicyKind;
@@ -50,7 +50,7 @@ impl Node {
             memory_bytes: None,
             time: Arc::new(SteadyTime::new(clock.clone())),
             probe: Arc::new(NoProbe),
-            hand_over: HandOverConfig::default(),
+            switchover: HandOverConfig::default(),
             stream: StreamConfig::default(),
             sink: None,
             device: None,
@@ -60,7 +60,8 @@ impl Node {
         let [seated, in_sync] = [seated, in_sync].map(|lives| lives.iter().copied().collect::<BTreeSet<_>>());
         let owner = Ownership { primary: Some(PRIMARY), epoch: Epoch(1) };
         let members = Members { version: 1, seated, in_sync, ..Members::default() };
-        shards.replicas.update(1, count.iter().map(|partition| (partition, owner, members.clone())));
+        let assignment = |partition| Assignment { partition, owner, members: members.clone() };
+        shards.replicas.update(1, count.iter().map(assignment));
         Node { shards, count }
     }
 

@@ -174,19 +174,19 @@ impl Lives {
     /// One life; returns when it is over, with whether the node stops.
     async fn live(&mut self, serving: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = serving.identity.incarnation;
-        let front = serving.new_server();
+        let server = serving.new_server();
         let mut agents = self.agents(&serving);
         let (over, life) = watch::channel(false);
         let mut accepting = JoinSet::new();
-        accepting.spawn(front.clone().serve(
+        accepting.spawn(server.clone().serve(
             ListenerKind::Cluster,
             Box::new(self.resp.clone()),
             life.clone(),
         ));
         for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
-            accepting.spawn(front.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), life.clone()));
+            accepting.spawn(server.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), life.clone()));
         }
-        self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), front })));
+        self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), server })));
         tracing::info!(%incarnation, "serving");
 
         let mut stop = self.stop.clone();
@@ -278,7 +278,7 @@ impl Lives {
             memory_bytes: self.status.tunables().memory_bytes(),
             time: self.time.clone(),
             probe: self.io.probe.clone(),
-            hand_over: self.config.profile.hand_over,
+            switchover: self.config.profile.hand_over,
             stream: self.config.profile.stream,
             device: self.io.device.clone(),
             sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),

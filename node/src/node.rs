@@ -37,8 +37,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(5);
 pub struct Running {
     /// The state shared by fronts and agents.
     pub serving: Arc<NodeState>,
-    /// The RESP front.
-    pub front: Arc<Server>,
+    /// The RESP server.
+    pub server: Arc<Server>,
 }
 
 /// How far a node has come; feeds readiness and metrics.

@@ -14,8 +14,8 @@ use std::time::Duration;
 const CLIENTS_OWN: [&str; 4] = ["MOVED", "CROSSSLOT", "WRONGTYPE", "EXECABORT"];
 
 /// This node's.
-pub(crate) fn of(Running { front, serving }: &Running) -> VitalsReply {
-    let (stats, mut latency) = (front.stats(), vec![0; BUCKETS]);
+pub(crate) fn of(Running { server, serving }: &Running) -> VitalsReply {
+    let (stats, mut latency) = (server.stats(), vec![0; BUCKETS]);
     for id in CommandId::ALL.iter().filter(|id| Shard::executes(**id)) {
         latency.iter_mut().zip(stats.latency(*id).buckets).for_each(|(sum, count)| *sum += count);
     }

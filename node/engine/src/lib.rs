@@ -26,10 +26,10 @@ mod tests;
 
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
-    Batch, Executor, Found, KeyCommand, KeyspaceCommand, KeyspaceReply, OUT_OF_MEMORY, OwnedCommand,
-    PREFETCH_GROUP, Program, Rejection, Release, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, Standby,
-    Suppressed, Transaction, TransactionCommand, TransactionEvent, TransactionReplies, WatchVersion,
-    time_reply,
+    Batch, Executor, KeyCommand, KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest, LookupResult,
+    OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP, Program, Rejection, Release, ReplicaReadiness, ReplyBarrier,
+    ReplyBuffer, SCRIPT_LIMIT_US, Suppressed, Transaction, TransactionCommand, TransactionEvent,
+    TransactionReplies, WatchVersion, time_reply,
 };
 pub use lease::Lease;
 pub use memory::{
@@ -37,10 +37,10 @@ pub use memory::{
     ShadowReport, Tiers,
 };
 pub use partitions::{Caller, LongScript, Partitions, ReplicationQueue};
-pub use replicas::{ReplicaPosition, Replicas, Saved, SwitchoverAction};
+pub use replicas::{Assignment, ReplicaPosition, Replicas, SavedReplica, SwitchoverAction};
 pub use replication::{
-    AckCount, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page, PartitionUpdate, ReplicaReply,
-    Replication, ReplicationCounts, ReplicationProgress,
+    AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page,
+    PartitionUpdate, ReplicaReply, Replication, ReplicationCounts, ReplicationProgress,
 };
 
 pub use predis_shard::Request;
@@ -68,7 +68,7 @@ pub struct EngineConfig {
     /// Receives the events that the simulator's invariants check.
     pub probe: Arc<dyn Probe>,
     /// The timeouts of switchovers.
-    pub hand_over: HandOverConfig,
+    pub switchover: HandOverConfig,
     /// The timeouts and buffer limits of replication streams.
     pub stream: StreamConfig,
     /// Receives all changes to keys, for client tracking and keyspace notifications.
@@ -118,7 +118,7 @@ impl Engine {
             memory_bytes,
             time,
             probe,
-            hand_over,
+            switchover,
             stream,
             sink,
             device,
@@ -143,14 +143,14 @@ impl Engine {
                 partitions.clone(),
                 replication.clone(),
                 memory.clone(),
-                hand_over,
+                switchover,
                 previous.map(|previous| &previous.replicas),
             ),
             executor: Executor::new(
                 partitions.clone(),
                 replication.clone(),
                 memory.clone(),
-                hand_over.hold_us,
+                switchover.hold_us,
             ),
             tiers: Tiers::new(memory.clone()),
             backup: Backup::new(partitions.clone(), &replication),

@@ -109,7 +109,7 @@ impl SteadyTime {
     pub fn adopt_from_member(&self, steady_ms: u64) {
         if steady_ms > 0 && !self.is_synchronized() {
             let now_us = self.clock.mono_us();
-            self.sync_with_leader(steady_ms, (now_us, now_us), false);
+            self.sync_with_leader(steady_ms, now_us, now_us, false);
         }
     }
 
@@ -153,11 +153,11 @@ impl SteadyTime {
     }
 
     /// Synchronizes with `leader_ms`, the steady time in the leader's reply to a request that was sent at `sent_us` and
-    /// answered at `received_us` on the monotonic clock.
+    /// completed at `received_us` on the monotonic clock.
     ///
     /// A node without keys adopts the leader's time at once. A node with keys approaches it in small steps, so that no time
     /// to live changes noticeably.
-    pub fn sync_with_leader(&self, leader_ms: u64, (sent_us, received_us): (u64, u64), has_keys: bool) {
+    pub fn sync_with_leader(&self, leader_ms: u64, sent_us: u64, received_us: u64, has_keys: bool) {
         // As in NTP, assume that the leader read its clock halfway through the round trip.
         let midpoint_us = sent_us.midpoint(received_us);
         let local_us = midpoint_us.saturating_add_signed(self.offset_us.load(Relaxed));
@@ -263,14 +263,14 @@ mod tests {
         let (clock, time) = setup();
         clock.advance_ms(200);
         let leader_ms = START_MS + 100 + 10_000;
-        time.sync_with_leader(leader_ms, (0, 200_000), false);
+        time.sync_with_leader(leader_ms, 0, 200_000, false);
         assert_eq!(time.now_ms(), START_MS + 10_200);
         advance(&clock, &time, 100);
         assert_eq!(time.at(0).wall_ahead_ms, -10_000, "EXPIREAT timestamps keep their meaning");
         let before = time.now_ms();
-        time.sync_with_leader(before + 1_000, (300_000, 300_000), true);
+        time.sync_with_leader(before + 1_000, 300_000, 300_000, true);
         assert_eq!(time.now_ms(), before + 5);
-        time.sync_with_leader(before + 40, (300_000, 300_000), true);
+        time.sync_with_leader(before + 40, 300_000, 300_000, true);
         assert_eq!(time.now_ms(), before + 5, "a difference within the tolerance is not corrected");
     }
 }

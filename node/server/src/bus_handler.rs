@@ -46,7 +46,9 @@ impl Server {
             (Topic::FlushScripts, _) => self.scripts.flush(tenant),
             (Topic::KillScripts, kind) => {
                 let functions = kind.map(|kind| kind == "function");
-                reply.counts.extend(context.engine.executor.kill_scripts(tenant, functions));
+                let counts = context.engine.executor.kill_scripts(tenant, functions);
+                // The sender reads the counts by position, so their order must not change.
+                reply.counts.extend([counts.killed, counts.unkillable, counts.of_other_kind]);
             }
 
             // Client-side caching.

@@ -62,15 +62,23 @@ pub(crate) struct Subscriptions {
     size_bytes: usize,
 }
 
+/// The number of subscriptions of each kind that one client has.
+pub(crate) struct SubscriptionCounts {
+    pub(crate) channels: usize,
+    pub(crate) patterns: usize,
+    pub(crate) sharded: usize,
+}
+
 impl Subscriptions {
     /// Returns the numbers of subscribed channels, patterns and sharded channels.
-    pub(crate) fn counts(&self) -> [usize; 3] {
-        self.names.each_ref().map(BTreeMap::len)
+    pub(crate) fn counts(&self) -> SubscriptionCounts {
+        let [channels, patterns, sharded] = self.names.each_ref().map(BTreeMap::len);
+        SubscriptionCounts { channels, patterns, sharded }
     }
 
     /// Builds the push that confirms a subscription or its end. As in Redis, sharded channels are counted separately.
     fn confirmation(&self, kind: SubscriptionKind, word: &str, name: Option<Bytes>) -> Reply {
-        let [channels, patterns, sharded] = self.counts();
+        let SubscriptionCounts { channels, patterns, sharded } = self.counts();
         let count = if kind == SubscriptionKind::Sharded { sharded } else { channels + patterns };
         kind.build_push(word, [name.map_or(Reply::Null, Reply::Bulk), Reply::Integer(count as i64)])
     }

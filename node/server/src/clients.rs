@@ -23,7 +23,8 @@ impl Clients {
     pub(crate) fn register(
         self: &Arc<Self>,
         listener_kind: ListenerKind,
-        (addr, local_addr): (SocketAddr, SocketAddr),
+        addr: SocketAddr,
+        local_addr: SocketAddr,
         now_us: u64,
         limit: usize,
     ) -> Option<Registration> {
@@ -69,7 +70,7 @@ mod tests {
     fn the_limit_counts_open_connections_and_ids_are_never_reused() {
         let clients = Arc::new(Clients::default());
         let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
-        let register = || clients.register(ListenerKind::Cluster, (addr, addr), 0, 2);
+        let register = || clients.register(ListenerKind::Cluster, addr, addr, 0, 2);
         let first = register().unwrap();
         let second = register().unwrap();
         assert!(register().is_none());

@@ -6,10 +6,10 @@
 //! Commands are sampled, and the ring is allocated, only while a consumer has drained events recently. A request never
 //! waits: an event that finds the ring full is dropped and counted. This module does not interpret events.
 
-use crate::Server;
+use crate::{Server, insight::Executed};
 use arc_swap::ArcSwapOption;
 use crossbeam_queue::ArrayQueue;
-use predis_resp::{CommandId, CommandSpec, parse_integer};
+use predis_resp::{CommandId, parse_integer};
 use predis_types::{Rng, SplitMix64, TenantId, mix64};
 use std::sync::{
     Arc,
@@ -21,6 +21,15 @@ const RING_CAPACITY: usize = 1 << 20;
 
 /// Sampling stops if events have not been drained for this long.
 const IDLE_TIMEOUT_US: u64 = 600_000_000;
+
+/// The numbers of events that have left the collector.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EventCounts {
+    /// The events that a consumer has received.
+    pub drained: u64,
+    /// The events that found the ring full, or were still in it when it was freed.
+    pub dropped: u64,
+}
 
 /// One sampled command on keys. It corresponds to `AccessEvent` in `admin.proto`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +77,8 @@ impl Collector {
     }
 
     /// Returns the number of events that were drained and the number that were dropped.
-    pub fn counts(&self) -> (u64, u64) {
-        (self.drained.load(Relaxed), self.dropped.load(Relaxed))
+    pub fn counts(&self) -> EventCounts {
+        EventCounts { drained: self.drained.load(Relaxed), dropped: self.dropped.load(Relaxed) }
     }
 
     /// Stops sampling and frees the ring if it has not been drained for [`IDLE_TIMEOUT_US`]. Its events count as dropped.
@@ -136,15 +145,15 @@ impl SamplingCountdown {
 }
 
 impl Server {
-    /// Records the event for a sampled command that this node executed. `reply` begins with the command's encoded reply.
+    /// Records the event for a sampled command that this node executed.
     #[cold]
     pub(crate) fn record_access_event<A: AsRef<[u8]>>(
         &self,
         tenant: TenantId,
-        (spec, args): (&CommandSpec, &[A]),
-        reply: &[u8],
+        executed: Executed<'_, A>,
         nanos: u64,
     ) {
+        let Executed { spec, args, reply } = executed;
         let Some((key, rest)) = args.get(spec.keys.first..).and_then(<[A]>::split_first) else { return };
         let engine = &self.context.engine;
         let key_hash = engine.partitions.hash(key.as_ref());
@@ -214,10 +223,13 @@ mod tests {
                 scope.spawn(|| (0..RING_CAPACITY / 4 + 5).for_each(|_| collector.push(event)));
             }
         });
-        assert_eq!((collector.drain(1, 3, 0), collector.counts()), (vec![event; 3], (3, 20)));
+        assert_eq!(
+            (collector.drain(1, 3, 0), collector.counts()),
+            (vec![event; 3], EventCounts { drained: 3, dropped: 20 })
+        );
         collector.expire(IDLE_TIMEOUT_US);
-        assert_eq!(collector.counts(), (3, 20));
+        assert_eq!(collector.counts(), EventCounts { drained: 3, dropped: 20 });
         collector.expire(IDLE_TIMEOUT_US + 1);
-        assert_eq!(collector.counts(), (3, RING_CAPACITY as u64 + 17));
+        assert_eq!(collector.counts(), EventCounts { drained: 3, dropped: RING_CAPACITY as u64 + 17 });
     }
 }

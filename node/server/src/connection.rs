@@ -551,7 +551,7 @@ impl Connection {
 }
 
 /// Sends an error to a client that cannot be served, for example because of `maxclients`, and closes its connection.
-pub(crate) async fn turn_away(mut stream: BoxedStream, error: String) {
+pub(crate) async fn reject_connection(mut stream: BoxedStream, error: String) {
     let mut reply = BytesMut::new();
     Reply::error(error).encode(Protocol::Resp2, &mut reply);
     if let Ok(Ok(())) = tokio::time::timeout(LINGER, stream.write_all(&reply)).await {

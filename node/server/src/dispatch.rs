@@ -230,7 +230,7 @@ mod tests {
             ("nonsense a", "ERR unknown command 'nonsense', with args beginning with: 'a' "),
             ("cluster nonsense", "ERR unknown subcommand 'nonsense'. Try CLUSTER HELP."),
         ] {
-            let Plan::Rejected { error, .. } = planned(line) else { panic!("{line} is refused") };
+            let Plan::Rejected { error, .. } = planned(line) else { panic!("{line} is rejected") };
             assert_eq!(error.to_string(), message);
         }
     }
@@ -313,11 +313,11 @@ mod tests {
     fn roles_bound_every_command() {
         for role in [Role::ReadOnly, Role::ReadWrite, Role::Operator, Role::Admin] {
             every_command(Some(&identity(role, Spread)), |spec, plan| {
-                let refused = matches!(plan, Plan::Rejected { error: Error::NoPermission { .. }, .. });
+                let is_rejected = matches!(plan, Plan::Rejected { error: Error::NoPermission { .. }, .. });
                 // A container's call became its HELP.
                 let meant =
                     find(format!("{}|help", spec.name).as_bytes()).map_or(spec.role, |help| help.role);
-                assert_eq!(refused, meant > role, "{} for {role:?}", spec.name);
+                assert_eq!(is_rejected, meant > role, "{} for {role:?}", spec.name);
             });
         }
     }

@@ -37,7 +37,8 @@ impl Server {
     /// Fails if two libraries or two functions would have the same name.
     pub fn plan_library_change(
         &self,
-        (tenant, state): (TenantId, &ClusterState),
+        tenant: TenantId,
+        state: &ClusterState,
         added: &[Library],
         should_remove: impl Fn(&Library) -> bool,
     ) -> Result<Option<Action>, String> {

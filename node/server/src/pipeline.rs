@@ -343,13 +343,8 @@ impl<'p> Pipeline<'p> {
         insight::observe(connection, buffered.len(), nanos_each * count / 1000, command);
         connection.trace = None;
         connection.countdown.advance(buffered.len(), &connection.server.collector, |index| {
-            if let Some(Executed { spec, args, reply }) = command(index) {
-                connection.server.record_access_event(
-                    connection.session.tenant(),
-                    (spec, args),
-                    reply,
-                    nanos_each,
-                );
+            if let Some(executed) = command(index) {
+                connection.server.record_access_event(connection.session.tenant(), executed, nanos_each);
             }
         });
 

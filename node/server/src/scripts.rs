@@ -106,9 +106,9 @@ impl Server {
         tenant: TenantId,
         work: impl FnOnce(&mut Machine) -> Result<T, String>,
     ) -> Result<T, String> {
-        let mut vm = self.context.engine.executor.machine(tenant)?;
+        let mut vm = self.context.engine.executor.acquire_vm(tenant)?;
         let result = work(&mut vm);
-        self.context.engine.executor.keep(tenant, vm);
+        self.context.engine.executor.release_vm(tenant, vm);
         result
     }
 

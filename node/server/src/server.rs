@@ -171,12 +171,12 @@ impl Server {
         }
     }
 
-    /// Starts the task of a new connection, or turns the client away if a connection limit has been reached.
+    /// Starts the task of a new connection, or rejects the client if a connection limit has been reached.
     fn spawn_connection(self: &Arc<Self>, tasks: &mut JoinSet<()>, kind: ListenerKind, incoming: Incoming) {
         let Incoming { stream, addr, peer } = incoming;
         let local_addr = self.listening[kind as usize].get().copied().unwrap_or(addr);
         let now_us = self.context.clock.mono_us();
-        let registration = self.clients.register(kind, (addr, local_addr), now_us, self.max_clients());
+        let registration = self.clients.register(kind, addr, local_addr, now_us, self.max_clients());
         let admitted = registration.ok_or_else(|| "ERR max number of clients reached".to_owned()).and_then(
             |registration| {
                 // If the cluster does not require authentication, a client starts as the default user, within that tenant's limits.
@@ -197,7 +197,7 @@ impl Server {
             }
             Err(error) => {
                 self.stats.count_rejected_connection();
-                tasks.spawn(connection::turn_away(stream, error));
+                tasks.spawn(connection::reject_connection(stream, error));
             }
         }
     }

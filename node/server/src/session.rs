@@ -15,9 +15,9 @@ use futures_util::task::AtomicWaker;
 use pending_writes::PendingWrites;
 use predis_access::{ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
-use predis_engine::Caller;
+use predis_engine::{Caller, ChangePosition};
 use predis_resp::{CommandId, Protocol, Reply, Role};
-use predis_types::{Database, Epoch, PartitionId, Secret, Sequence, TenantId, lock};
+use predis_types::{Database, PartitionId, Secret, TenantId, lock};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -573,12 +573,12 @@ impl Session {
 
     /// Removes and returns the partitions in which the client's writes may not have reached every replica. Each comes with
     /// the position that an earlier WAIT waited for, or with `None` if the client has written to the partition since.
-    pub(crate) fn take_pending_writes(&self) -> BTreeMap<PartitionId, Option<(Epoch, Sequence)>> {
+    pub(crate) fn take_pending_writes(&self) -> BTreeMap<PartitionId, Option<ChangePosition>> {
         std::mem::take(&mut *lock(&self.pending_writes)).partitions()
     }
 
     /// Records for the next WAIT that some replica of `partition` has not reached `position` yet.
-    pub(crate) fn record_unreplicated(&self, partition: PartitionId, position: (Epoch, Sequence)) {
+    pub(crate) fn record_unreplicated(&self, partition: PartitionId, position: ChangePosition) {
         lock(&self.pending_writes).add_unreplicated(partition, position);
     }
 

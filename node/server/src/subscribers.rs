@@ -23,7 +23,7 @@ impl Subscribers {
 }
 
 impl EffectSink for Subscribers {
-    fn listens(&self) -> bool {
+    fn is_listening(&self) -> bool {
         self.tracking.client_count() > 0
             || self.tracking.remote.has_prefixes()
             || self.channels.has_notifications.load(Relaxed)
@@ -47,18 +47,18 @@ impl EffectSink for Subscribers {
         self.tracking.on_flush(partition, tenant);
     }
 
-    fn read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], tracking_id: u64) {
+    fn key_read(&self, partition: PartitionId, tenant: TenantId, key: &[u8], tracking_id: u64) {
         self.tracking.on_read(partition, tenant, key, tracking_id);
     }
 
-    fn gone(&self, partition: PartitionId) {
+    fn shard_dropped(&self, partition: PartitionId) {
         self.tracking.on_shard_dropped(partition);
         for invalidation in self.tracking.remote.full_invalidations() {
             self.channels.bus.broadcast(&invalidation);
         }
     }
 
-    fn is_notified(&self, tenant: TenantId) -> bool {
+    fn wants_notifications(&self, tenant: TenantId) -> bool {
         self.channels.notification_classes.load().contains_key(&tenant)
     }
 

@@ -64,6 +64,16 @@ pub struct Tracking {
     pub(crate) remote: RemoteTracking,
 }
 
+/// The size of the tracking state, as INFO reports it.
+pub(crate) struct TrackingTotals {
+    /// The number of tracked keys.
+    pub(crate) keys: usize,
+    /// The number of (key, reader) pairs.
+    pub(crate) items: usize,
+    /// The number of distinct BCAST prefixes.
+    pub(crate) prefixes: usize,
+}
+
 impl Tracking {
     /// Creates empty tracking tables.
     pub fn new(partitions: PartitionCount) -> Arc<Tracking> {
@@ -237,7 +247,7 @@ impl Tracking {
     }
 
     /// Returns the numbers of tracked keys, of (key, reader) pairs and of distinct BCAST prefixes, for INFO.
-    pub(crate) fn totals(&self) -> [usize; 3] {
+    pub(crate) fn totals(&self) -> TrackingTotals {
         let clients = self.clients.load();
         let prefixes: BTreeSet<&Bytes> =
             clients.values().flat_map(|client| client.mode.broadcast.iter().flatten()).collect();
@@ -247,7 +257,7 @@ impl Tracking {
             keys += table.readers.len();
             readers += table.reader_count;
         }
-        [keys, readers, prefixes.len()]
+        TrackingTotals { keys, items: readers, prefixes: prefixes.len() }
     }
 
     /// Evicts and invalidates keys until `table` is within its equal share of the limits. If `tenant` is given, only that

@@ -2,7 +2,7 @@
 
 use crate::regions;
 use crate::state::NodeState;
-use predis_engine::MoveEviction;
+use predis_engine::{Assignment, MoveEviction};
 use predis_meta::{Ack, ClusterState, Mode, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
@@ -119,7 +119,11 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     let partitions = (0..).map(PartitionId).zip(state.partitions());
     let partitions = partitions.filter(|(id, now)| known.get(usize::from(id.0)) != Some(*now));
     let home = regions::home(state);
-    let owners = partitions.map(|(id, p)| (id, ownership(p), members(state, p, home)));
+    let owners = partitions.map(|(id, p)| Assignment {
+        partition: id,
+        owner: ownership(p),
+        members: members(state, p, home),
+    });
     serving.engine.replicas.update(published.index, owners);
     if let Some(topology) = topology::from_metadata(published) {
         serving.set_topology(topology);

@@ -133,7 +133,7 @@ impl LeaseAgent {
             renew_reply::Result::Granted(granted) => {
                 if reply.steady_ms > 0 {
                     let has_keys = self.serving.lease.is_valid();
-                    self.serving.time.sync_with_leader(reply.steady_ms, (now_us, came_us), has_keys);
+                    self.serving.time.sync_with_leader(reply.steady_ms, now_us, came_us, has_keys);
                 } else {
                     self.serving.time.adopt_wall_clock();
                 }

@@ -235,11 +235,11 @@ impl backup_server::Backup for Backup {
         let permit = Permit::of(&request)?;
         let WriteLibraryRequest { token, tenant, text, replace } = request.into_inner();
         self.check(true, token)?;
-        let (front, tenant) = (&self.running()?.front, TenantId(tenant));
-        let new = front.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
+        let (server, tenant) = (&self.running()?.server, TenantId(tenant));
+        let new = server.parse_libraries(tenant, &[text]).map_err(Status::invalid_argument)?;
         let goes = |old: &Library| old.script.sha == new[0].script.sha || replace && old.name == new[0].name;
         let change = |state: &ClusterState, _| {
-            front.plan_library_change((tenant, state), &new, goes).map_err(Status::already_exists)
+            server.plan_library_change(tenant, state, &new, goes).map_err(Status::already_exists)
         };
         self.admin.change(&permit, change).await.map(|_| Response::new(WriteLibraryReply {}))
     }
@@ -272,13 +272,13 @@ impl Backup {
                 Status::unavailable(say("too few replicas are in sync to accept writes"))
             }
             Some(Rejection::ClusterDown) => {
-                Status::unavailable(say("no primary is serving it at the moment"))
+                Status::unavailable(say("the partition is currently unavailable"))
             }
             Some(Rejection::Suppressed) => Status::aborted(say(
                 "its primary changed, or too few replicas are in sync: the keys may or may not have been \
                  written",
             )),
-            _ => Status::aborted(say("a switchover is in progress")),
+            _ => Status::aborted(say("the partition is moving to another primary")),
         }
     }
 }

@@ -254,7 +254,7 @@ impl Node for Membership {
 
     async fn insights(&self, request: Request<InsightsRequest>) -> Result<Response<InsightsReply>, Status> {
         let running = self.0.status.running().ok_or_else(|| Status::unavailable("this node is not up"))?;
-        let insight = &running.front.insight;
+        let insight = &running.server.insight;
         let spans = if request.get_ref().take_spans { insight.spans.take() } else { Vec::new() };
         let reply = predis_proto::admin::InsightsReply {
             keys: insight.keys.hot_and_big_keys(&running.serving),

@@ -201,9 +201,11 @@ impl models_server::Models for Models {
         if !(1..=1_000_000).contains(&one_in) {
             return Err(Status::invalid_argument(format!("one_in: must be 1 to 1000000, got {one_in}")));
         }
-        let collector = &running.front.collector;
+        let collector = &running.server.collector;
         let events = collector.drain(one_in, EVENTS_AT_ONCE, running.serving.clock.mono_us());
-        let (more, (taken, dropped)) = (events.len() == EVENTS_AT_ONCE, collector.counts());
+        let more = events.len() == EVENTS_AT_ONCE;
+        let counts = collector.counts();
+        let (taken, dropped) = (counts.drained, counts.dropped);
         let events = events.into_iter().map(|event| AccessEvent {
             at_us: event.at_us,
             tenant_id: event.tenant.0,

@@ -98,7 +98,7 @@ impl Replica for Replication {
         self.shared.meta.admit(&request)?;
         let (running, mut answers) = (self.running_in(&request.get_ref().cluster)?, Vec::new());
         for note in request.into_inner().notes {
-            answers.push(running.front.handle_bus_message(&note).await);
+            answers.push(running.server.handle_bus_message(&note).await);
             tokio::task::coop::consume_budget().await;
         }
         Ok(Response::new(RelayReply { answers }))

@@ -40,7 +40,7 @@ impl<B, R, S: Service<http::Request<B>, Response = http::Response<R>, Future: Se
             let code =
                 tonic::Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
             if !matches!(code, Code::Unauthenticated | Code::Unimplemented) {
-                running.front.span(
+                running.server.span(
                     parent,
                     &name,
                     running.serving.clock.mono_us() - since_us,

@@ -30,13 +30,17 @@ impl Lives {
         let Ok(serving) = serving else {
             return predis_server::reject_all_commands(&self.resp, self.proxy.as_ref()).await;
         };
-        let front = serving.new_server();
+        let server = serving.new_server();
         // Nobody tells it to stop: it is dropped.
         let (_stop, stopped) = watch::channel(false);
         let mut doors = JoinSet::new();
-        doors.spawn(front.clone().serve(ListenerKind::Cluster, Box::new(self.resp.clone()), stopped.clone()));
+        doors.spawn(server.clone().serve(
+            ListenerKind::Cluster,
+            Box::new(self.resp.clone()),
+            stopped.clone(),
+        ));
         for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
-            doors.spawn(front.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), stopped.clone()));
+            doors.spawn(server.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), stopped.clone()));
         }
         loop {
             let now = Arc::new(published.borrow_and_update().clone());

@@ -27,8 +27,8 @@ const TIER_METRICS: &[Metric] = &[
     catalog::GPU_CAPACITY_BYTES,
 ];
 
-pub(super) fn write(page: &mut Page, serving: &NodeState, front: &Server) {
-    for MetricFamily { name, label, samples, .. } in families(front) {
+pub(super) fn write(page: &mut Page, serving: &NodeState, server: &Server) {
+    for MetricFamily { name, label, samples } in families(server) {
         let metric = TIER_METRICS.iter().find(|metric| metric.name.strip_prefix("predis_") == Some(name));
         debug_assert!(metric.is_some(), "predis_{name} is missing from TIER_METRICS");
         let Some(metric) = metric else { continue };

@@ -11,10 +11,10 @@ pub(super) fn write(page: &mut Page, running: &Running) {
     let memory = &running.serving.engine.memory;
     let state = running.serving.meta.published().state;
     models(page, running, &state);
-    let (taken, dropped) = running.front.collector.counts();
+    let events = running.server.collector.counts();
     page.family(
         &catalog::ACCESS_EVENTS_TOTAL,
-        &[([("result", "taken")], taken), ([("result", "dropped")], dropped)],
+        &[([("result", "taken")], events.drained), ([("result", "dropped")], events.dropped)],
     );
     let judged =
         state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.shadow_report(tenant.id)?)));

@@ -39,8 +39,8 @@ pub fn render(status: &Status) -> String {
         replication(&mut page, &running);
         keys(&mut page, &running);
         learning::write(&mut page, &running);
-        device::write(&mut page, &running.serving, &running.front);
-        let dropped = running.front.insight.spans.dropped.load(std::sync::atomic::Ordering::Relaxed);
+        device::write(&mut page, &running.serving, &running.server);
+        let dropped = running.server.insight.spans.dropped.load(std::sync::atomic::Ordering::Relaxed);
         page.family(&catalog::SPANS_DROPPED_TOTAL, &[([], dropped)]);
         clients(&mut page, &running);
         commands(&mut page, &running);
@@ -138,15 +138,15 @@ fn replication(page: &mut Page, running: &Running) {
     page.family(&catalog::REPLICATION_LAG_ENTRIES, &[(&[][..], progress.lag)]);
     page.family(&catalog::REPLICATION_COPIES_BEING_MADE, &[(&[][..], progress.full_syncs)]);
     page.family(&catalog::REPLICATION_LOG_BYTES, &[(&[][..], progress.log_bytes)]);
-    let standby = shards.executor.standby();
+    let replicas = shards.executor.replica_readiness();
     page.family(
         &catalog::REPLICA_COPIES,
         &[
-            (&[("readable", "yes")][..], standby.readable),
-            (&[("readable", "no")][..], standby.copies - standby.readable),
+            (&[("readable", "yes")][..], replicas.readable),
+            (&[("readable", "no")][..], replicas.total - replicas.readable),
         ],
     );
-    if let Some(stale_us) = standby.stale_us {
+    if let Some(stale_us) = replicas.stale_us {
         page.family(&catalog::REPLICA_STALENESS_SECONDS, &[(&[][..], stale_us as f64 / 1e6)]);
     }
     let counts = shards.replication.counts();
@@ -220,9 +220,9 @@ fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
 }
 
 fn clients(page: &mut Page, running: &Running) {
-    let stats = running.front.stats();
+    let stats = running.server.stats();
     page.family(&catalog::NOTES_DROPPED_TOTAL, &[(&[][..], running.serving.channels.bus.dropped())]);
-    page.family(&catalog::CONNECTED_CLIENTS, &[(&[][..], running.front.client_count())]);
+    page.family(&catalog::CONNECTED_CLIENTS, &[(&[][..], running.server.client_count())]);
     page.family(
         &catalog::CONNECTIONS_TOTAL,
         &[
@@ -253,7 +253,7 @@ fn clients(page: &mut Page, running: &Running) {
 
 fn commands(page: &mut Page, running: &Running) {
     let metric = &catalog::COMMAND_DURATION_SECONDS;
-    let stats = running.front.stats();
+    let stats = running.server.stats();
     page.header(metric);
     for id in CommandId::ALL.iter().copied() {
         let latency = stats.latency(id);

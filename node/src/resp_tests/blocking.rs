@@ -5,7 +5,7 @@ use super::*;
 
 /// A client that waits with a command.
 async fn waiting(rig: &Rig, line: &str) -> Client {
-    let blocked = || rig.front.sessions().iter().filter(|session| session.is_blocked()).count();
+    let blocked = || rig.server.sessions().iter().filter(|session| session.is_blocked()).count();
     let (mut client, before) = (rig.client(), blocked());
     client.send(line).await;
     while blocked() == before {

@@ -154,7 +154,7 @@ async fn a_client_that_does_not_read_can_be_killed() {
     let sent = tokio::time::timeout(Duration::from_millis(50), write.write_all(&out)).await;
     assert!(sent.is_ok(), "what it sends is read all the same");
     assert_eq!(operator.call("CLIENT KILL ID 1").await, Reply::Integer(1));
-    while rig.front.client_count() > 1 {
+    while rig.server.client_count() > 1 {
         tokio::task::yield_now().await;
     }
 }

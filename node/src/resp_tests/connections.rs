@@ -14,7 +14,7 @@ async fn stopping_closes_every_connection_and_says_what_was_asked_before() {
     rig.stop.send(true).unwrap();
     assert!(idle.is_closed().await && busy.is_closed().await);
     rig.served.await.unwrap();
-    assert_eq!(rig.front.client_count(), 0);
+    assert_eq!(rig.server.client_count(), 0);
 }
 
 #[tokio::test]
@@ -26,11 +26,14 @@ async fn connections_beyond_the_limit_are_refused_in_redis_s_words() {
     assert_eq!(c.reply().await, Reply::error("ERR max number of clients reached"));
     assert!(c.is_closed().await);
     drop(a);
-    while rig.front.client_count() == 2 {
+    while rig.server.client_count() == 2 {
         tokio::task::yield_now().await;
     }
     assert_eq!(rig.client().call("PING").await, Reply::simple("PONG"));
-    assert_eq!((rig.front.stats().connections_rejected(), rig.front.stats().connections_received()), (1, 3));
+    assert_eq!(
+        (rig.server.stats().connections_rejected(), rig.server.stats().connections_received()),
+        (1, 3)
+    );
 }
 
 #[tokio::test]
@@ -54,13 +57,13 @@ async fn who_stops_in_the_middle_of_something_is_cut_off() {
     taking.send("GET k").await;
     taking.send("GET k").await;
     // Both are waited for once the pipe is full.
-    let is_waited_for = || rig.front.sessions().iter().filter(|client| client.is_stalled()).count();
+    let is_waited_for = || rig.server.sessions().iter().filter(|client| client.is_stalled()).count();
     while is_waited_for() < 2 {
         tokio::task::yield_now().await;
     }
     rig.clock.advance_ms(59_000);
     sending.raw(b"\r\n").await;
-    let sender = rig.front.sessions()[0].clone();
+    let sender = rig.server.sessions()[0].clone();
     while sender.stalled_for_us(rig.clock.mono_us()) > 0 {
         tokio::task::yield_now().await;
     }
@@ -75,7 +78,7 @@ async fn who_stops_in_the_middle_of_something_is_cut_off() {
         Reply::simple("PONG"),
         "who is in the middle of nothing may take its time"
     );
-    assert_eq!(rig.front.client_count(), 2);
+    assert_eq!(rig.server.client_count(), 2);
 }
 
 #[tokio::test]
@@ -95,7 +98,7 @@ async fn long_strings_come_and_go_whole() {
     assert_eq!(client.reply().await, Reply::Bulk("short".into()));
     // Who does not read what it asked for holds up nobody, and gets what there was.
     slow.send("MGET {k}1 {k}2 {k}3").await;
-    while rig.front.sessions().iter().all(|session| session.stalled_for_us(rig.clock.mono_us() + 1) == 0) {
+    while rig.server.sessions().iter().all(|session| session.stalled_for_us(rig.clock.mono_us() + 1) == 0) {
         tokio::task::yield_now().await;
     }
     assert_eq!(client.call("SETRANGE {k}1 0 new").await, Reply::Integer(LEN as i64));

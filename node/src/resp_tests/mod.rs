@@ -1,4 +1,4 @@
-//! The front from the outside: a rig that is one real node without sockets, and what clients do to it.
+//! The server from the outside: a rig that is one real node without sockets, and what clients do to it.
 //!
 //! ```text
 //! Client --duplex pipe--> Front --> Shards           ManualClock
@@ -91,7 +91,7 @@ impl Listener for Doors {
 
 struct Rig {
     serving: Arc<NodeState>,
-    front: Arc<Server>,
+    server: Arc<Server>,
     clock: Arc<ManualClock>,
     door: mpsc::UnboundedSender<Incoming>,
     stop: watch::Sender<bool>,
@@ -122,7 +122,7 @@ impl Rig {
             memory_bytes: Some(MEMORY_BYTES),
             time: time.clone(),
             probe: Arc::new(NoProbe),
-            hand_over: HandOverConfig::default(),
+            switchover: HandOverConfig::default(),
             stream: predis_replica::StreamConfig::default(),
             device: device::from_environment(),
             sink: Some(Box::new(Subscribers::new(tracking.clone(), channels.clone()))),
@@ -155,12 +155,12 @@ impl Rig {
             Arc::new(crate::saving::Saves::new(Arc::new(MemoryDisk::new()), 0)),
         ));
         agent::apply(&serving, &published);
-        let front = serving.new_server();
+        let server = serving.new_server();
         let (door, doors) = mpsc::unbounded_channel();
         let (stop, stopping) = watch::channel(false);
         let served =
-            tokio::spawn(front.clone().serve(ListenerKind::Cluster, Box::new(Doors(doors)), stopping));
-        Rig { serving, front, clock, door, stop, served, next_port: std::cell::Cell::new(50_000) }
+            tokio::spawn(server.clone().serve(ListenerKind::Cluster, Box::new(Doors(doors)), stopping));
+        Rig { serving, server, clock, door, stop, served, next_port: std::cell::Cell::new(50_000) }
     }
 
     fn client(&self) -> Client {

@@ -61,9 +61,9 @@ async fn a_client_may_send_all_before_it_reads_an_answer() {
     let writing = tokio::spawn(async move { write.write_all(&out).await.map(|()| write) });
     // Nobody reads: replies fill the pipe, and then nothing more is carried out.
     writing.await.unwrap().unwrap();
-    let processed = rig.front.stats().commands_processed();
+    let processed = rig.server.stats().commands_processed();
     assert!(processed > 0 && processed < COUNT as u64, "{processed}");
-    let session = &rig.front.sessions()[0];
+    let session = &rig.server.sessions()[0];
     let mut line = Vec::new();
     session.write_client_info(0, &mut line);
     let line = String::from_utf8(line).unwrap();
@@ -89,7 +89,7 @@ async fn a_client_that_sends_too_much_before_it_reads_is_cut_off() {
     (0..100_000).for_each(|_| encode_command(&["INCR", "counter"], &mut out));
     let (_read, mut write) = tokio::io::split(client.stream);
     assert!(write.write_all(&out).await.is_err());
-    assert_eq!(rig.front.stats().query_buffer_disconnections(), 1);
+    assert_eq!(rig.server.stats().query_buffer_disconnections(), 1);
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn what_breaks_the_protocol_is_told_so_and_closed_while_others_live() {
         assert!(client.is_closed().await, "{words}");
     }
     assert_eq!(bystander.call("GET a").await, bulk("1"));
-    assert_eq!(rig.front.stats().errors(), [("ERR", 6)]);
+    assert_eq!(rig.server.stats().errors(), [("ERR", 6)]);
 }
 
 #[tokio::test]
@@ -159,7 +159,7 @@ async fn a_truncated_request_does_nothing() {
     let mut client = rig.client();
     client.raw(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nab").await;
     drop(client);
-    while rig.front.client_count() > 0 || rig.front.stats().connections_received() == 0 {
+    while rig.server.client_count() > 0 || rig.server.stats().connections_received() == 0 {
         tokio::task::yield_now().await;
     }
     assert_eq!(rig.client().call("EXISTS k").await, Reply::Integer(0));

@@ -47,7 +47,7 @@ async fn keys_of_another_node_are_redirected_also_for_readers() {
     client.send("GET bar").await;
     let replies = [client.reply().await, client.reply().await, client.reply().await];
     assert_eq!(replies, [Reply::ok(), Reply::error(words), bulk("1")]);
-    let get = rig.front.stats().command(predis_resp::CommandId::Get);
+    let get = rig.server.stats().command(predis_resp::CommandId::Get);
     assert_eq!((get.calls, get.rejected, get.failed), (2, 4, 0));
 }
 
@@ -90,7 +90,7 @@ async fn a_partition_on_the_move_holds_requests_and_then_redirects_them_in_order
     client.send("GET foo").await;
     client.send("PING").await;
     tokio::time::sleep(Duration::from_millis(10)).await;
-    assert_eq!(rig.front.stats().commands_processed(), 0, "PING does not overtake");
+    assert_eq!(rig.server.stats().commands_processed(), 0, "PING does not overtake");
     rig.give_away(&[partition]).await;
     assert_eq!(client.reply().await, Reply::error(format!("MOVED {slot} 10.0.0.2:7002")));
     assert_eq!(client.reply().await, Reply::simple("PONG"));
@@ -123,7 +123,8 @@ async fn wait_answers_how_many_replicas_have_what_the_client_wrote() {
     assert_eq!(client.call("WAIT 1 10").await, Reply::Integer(0), "nor has anybody by now");
     client.send("WAIT 1 0").await;
     let shards = &rig.serving.engine;
-    let (epoch, last) = shards.replication.last_change(partition).unwrap();
+    let predis_engine::ChangePosition { epoch, sequence: last } =
+        shards.replication.last_change(partition).unwrap();
     let queue =
         shards.replication.queue_to(Replica { node: OTHER.node, incarnation: OTHER.incarnation }).unwrap();
     shards.replication.build_message(&queue, &[(partition, false)], 1000);
@@ -150,15 +151,15 @@ async fn who_waits_for_replicas_can_leave_be_killed_and_is_answered_when_the_nod
         // Read while it waits, and carried out behind it.
         client.send("PING").await;
     }
-    let waiting = || rig.front.sessions().iter().filter(|client| client.idle_us(u64::MAX) == 0).count();
+    let waiting = || rig.server.sessions().iter().filter(|client| client.idle_us(u64::MAX) == 0).count();
     while waiting() < 3 {
         tokio::task::yield_now().await;
     }
     drop(leaving);
-    while rig.front.client_count() > 3 {
+    while rig.server.client_count() > 3 {
         tokio::task::yield_now().await;
     }
-    let id = rig.front.sessions().iter().map(|client| client.id).nth(1).unwrap();
+    let id = rig.server.sessions().iter().map(|client| client.id).nth(1).unwrap();
     assert_eq!(others.call(&format!("CLIENT KILL ID {id}")).await, Reply::Integer(1));
     assert!(killed.is_closed().await);
     rig.stop.send(true).unwrap();

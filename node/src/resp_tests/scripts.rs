@@ -7,7 +7,7 @@ use super::*;
 async fn a_script_is_one_change_within_the_slot_of_its_keys() {
     let rig = Rig::new().await;
     let (mut client, last) = (rig.client(), || {
-        rig.serving.engine.replication.last_change(PartitionId(partition_of("k"))).unwrap().1.0
+        rig.serving.engine.replication.last_change(PartitionId(partition_of("k"))).unwrap().sequence.0
     });
     let (script, before) = ("redis.call('incr',KEYS[1])return(redis.call('incr',ARGV[1]))", last());
     assert_eq!(client.call(&format!("EVAL {script} 1 k {{k}}other")).await, Reply::Integer(1));

@@ -8,7 +8,7 @@
 
 use bytes::{Buf, Bytes};
 use crc::{CRC_32_ISO_HDLC, Crc, Table};
-use predis_engine::Saved;
+use predis_engine::SavedReplica;
 use predis_raft::Disk;
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub(super) struct Index {
     format: u32,
     /// Whether the node has served nothing since it stopped as planned.
     pub(super) has_stopped: bool,
-    pub(super) copies: Vec<(PartitionId, Saved)>,
+    pub(super) copies: Vec<(PartitionId, SavedReplica)>,
     set: u8,
     checksums: Vec<u32>,
     /// The segments that each partition's changes are in. Older releases did not write this.

@@ -19,7 +19,7 @@ pub use write::{at_stop, snapshot};
 
 use crate::state::NodeState;
 use files::Index;
-use predis_engine::Saved;
+use predis_engine::SavedReplica;
 use predis_raft::{Disk, Pending};
 use predis_server::snapshots::{SnapshotStatus, Snapshots};
 use predis_types::{
@@ -49,7 +49,7 @@ pub struct Saves {
     /// What is on the disk. Held while files are read or written.
     files: Mutex<Index>,
     /// The index's list of replicas, for those who cannot wait for that lock.
-    on_disk: std::sync::Mutex<Vec<(PartitionId, Saved)>>,
+    on_disk: std::sync::Mutex<Vec<(PartitionId, SavedReplica)>>,
     /// What the process found when it started.
     start: Start,
     is_loading: AtomicBool,
@@ -73,7 +73,7 @@ struct Start {
     /// Whether the process before it stopped cleanly.
     has_stopped: bool,
     /// The replicas that this clean stop saved. Nothing was written to them since.
-    current: Vec<(PartitionId, Saved)>,
+    current: Vec<(PartitionId, SavedReplica)>,
     has_snapshots: bool,
 }
 

@@ -2,7 +2,7 @@
 
 use super::load;
 use crate::state::NodeState;
-use predis_engine::Saved;
+use predis_engine::SavedReplica;
 use predis_meta::{Ack, ClusterState};
 use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest};
 use predis_types::{PartitionId, lock};
@@ -25,7 +25,7 @@ pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
         (&serving.engine.replicas, &serving.saves.start, serving.meta.published().state);
     // Read before the lists, so that a replica that has just been loaded is in one of the two.
     let is_loading = is_behind || !copies.loading().is_empty();
-    let mut in_memory: BTreeMap<PartitionId, Saved> = copies.retained().into_iter().collect();
+    let mut in_memory: BTreeMap<PartitionId, SavedReplica> = copies.retained().into_iter().collect();
     let vacant =
         (0..).map(PartitionId).zip(state.partitions()).filter(|(_, partition)| partition.is_vacant());
     for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, copies.describe_lagging(id)?))) {
@@ -52,7 +52,7 @@ pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
     }
 }
 
-fn describe(state: &ClusterState, id: PartitionId, saved: &Saved) -> SavedCopy {
+fn describe(state: &ClusterState, id: PartitionId, saved: &SavedReplica) -> SavedCopy {
     let mut quorum = state.tenants().values().filter(|tenant| tenant.settings.ack == Ack::Quorum);
     let has_quorum_keys =
         quorum.any(|tenant| saved.tenants.as_ref().is_none_or(|tenants| tenants.contains(&tenant.id)));

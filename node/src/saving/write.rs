@@ -9,7 +9,7 @@ use super::{
 };
 use crate::state::NodeState;
 use crate::supervisor::{Replies, rank_of};
-use predis_engine::{BackupChunk, Saved};
+use predis_engine::{BackupChunk, SavedReplica};
 use predis_meta::{ClusterState, PartitionState};
 use predis_replica::Cursor;
 use predis_types::{
@@ -76,13 +76,13 @@ async fn write_served(
             BackupChunk::Page(change) => vec![change],
             BackupChunk::Changes(changes) => changes,
             BackupChunk::Cut(cut) => {
-                let saved = Saved {
+                let saved = SavedReplica {
                     epoch: cut.epoch,
                     last: cut.sequence,
                     lost,
                     may_be_outdated: true,
                     tenants: Some(tenants.iter().copied().collect()),
-                    ..Saved::default()
+                    ..SavedReplica::default()
                 };
                 writer.index.copies.push((id, saved));
                 continue;
@@ -120,7 +120,7 @@ pub async fn at_stop(serving: &NodeState) -> io::Result<()> {
             && last.iter().all(|(known, saved)| *known != id || saved.may_be_outdated)
     };
     let has_stopped = saves.start.has_stopped || !state.seats_of(serving.node()).any(is_open);
-    let is_intact = |saved: &Saved| {
+    let is_intact = |saved: &SavedReplica| {
         saved.tenants.as_ref().is_some_and(|all| all.iter().all(|id| state.tenants().contains_key(id)))
     };
     if last.is_empty() && index.copies.iter().all(|(_, saved)| is_intact(saved)) {
@@ -157,7 +157,7 @@ async fn write_retained(serving: &NodeState, writer: &mut Writer<'_>, id: Partit
 }
 
 /// The replicas of the previous save that the new one does not have.
-fn not_replaced(previous: &Index, writer: &Writer<'_>) -> Vec<(PartitionId, Saved)> {
+fn not_replaced(previous: &Index, writer: &Writer<'_>) -> Vec<(PartitionId, SavedReplica)> {
     let replaced: BTreeSet<PartitionId> = writer.index.copies.iter().map(|(id, _)| *id).collect();
     previous.copies.iter().filter(|(id, _)| !replaced.contains(id)).cloned().collect()
 }
@@ -167,7 +167,7 @@ async fn carry_over(
     saves: &Saves,
     state: &ClusterState,
     previous: &Index,
-    mut replicas: Vec<(PartitionId, Saved)>,
+    mut replicas: Vec<(PartitionId, SavedReplica)>,
     writer: &mut Writer<'_>,
 ) -> io::Result<()> {
     let segments: BTreeSet<usize> = replicas.iter().flat_map(|(id, _)| previous.segments_of(*id)).collect();

@@ -103,7 +103,7 @@ async fn what_is_set_while_a_node_runs_outlives_its_lives() {
     serves(&node, Incarnation(2)).await;
     let running = node.status().running().unwrap();
     assert_eq!(running.serving.engine.memory.limit_bytes(), Some(2 << 20));
-    assert_eq!((running.front.max_clients(), running.serving.tunables.timeout_s()), (200, 0));
+    assert_eq!((running.server.max_clients(), running.serving.tunables.timeout_s()), (200, 0));
     node.tunables().set_memory_bytes(None);
     budget_is(&node, None).await;
     node.shutdown().await.unwrap();

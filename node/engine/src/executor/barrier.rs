@@ -136,11 +136,11 @@ impl Executor {
     /// Waits until the in-sync replicas have every change that the partition has now. Returns false if this node loses the
     /// partition first, and `None` if it is not the primary or has no replicas.
     pub async fn replicated(&self, partition: PartitionId) -> Option<bool> {
-        let latest = |lead: &Lead<_>| {
-            lead.has_followers().then(|| Observation {
+        let latest = |stream: &Lead<_>| {
+            stream.has_followers().then(|| Observation {
                 partition,
-                epoch: lead.epoch(),
-                observed: lead.last(),
+                epoch: stream.epoch(),
+                observed: stream.last(),
                 wrote: false,
             })
         };
@@ -172,12 +172,12 @@ impl Executor {
         if is_stepping_down || !may_reply(&self.partitions.local_state(locked), &locked.owner, epoch) {
             return CommitStatus::Lost;
         }
-        let lead = locked.primary().map(|primary| &primary.stream);
-        if observed > lead.map_or(Sequence(0), Lead::committed) {
+        let stream = locked.primary().map(|primary| &primary.stream);
+        if observed > stream.map_or(Sequence(0), Lead::committed) {
             return CommitStatus::Pending;
         }
         // A write also counts as committed when the replicas that lack it leave the in-sync set, so they are counted again.
-        if wrote && !lead.is_some_and(|lead| self.replication.has_min_in_sync(lead)) {
+        if wrote && !stream.is_some_and(|stream| self.replication.has_min_in_sync(stream)) {
             return CommitStatus::Lost;
         }
         if self.partitions.probe.is_watching() {

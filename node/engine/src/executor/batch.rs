@@ -22,7 +22,7 @@ use super::{
 use crate::{
     memory::{Memory, TenantTable, is_over_budget},
     partitions::{Caller, Checkout, LockedPartition, LongScript, Timestamp},
-    replication::{ChangeOrigin, EffectBuffer},
+    replication::{ChangeOrigin, EffectBuffer, EffectForms},
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
@@ -74,7 +74,7 @@ impl Executor {
         // The version is read first, so that a concurrent change makes the table look stale and never current.
         let tenants_version = self.memory.tenants.version();
         let tenants = self.memory.tenants.load();
-        let mut effects = EffectBuffer::new(false, false);
+        let mut effects = EffectBuffer::new(EffectForms::default());
         effects.writer = caller.tracking_id;
         Batch {
             executor: self,
@@ -182,11 +182,11 @@ impl Batch<'_> {
         let mut runs_long = false;
         let execute = |operation: &mut Operation<'_>| {
             runs_long = command.runs_long(operation);
-            if runs_long { Err(Rejection::WouldBlock) } else { command.on(operation, database) }
+            if runs_long { Err(Rejection::WouldBlock) } else { command.execute(operation, database) }
         };
         let mut result = self.run(partition, command.writes(), execute, || command.size_bytes());
         if runs_long && self.caller.may_block {
-            let execute = |operation: &mut Operation<'_>| Outcome::Done(command.on(operation, database));
+            let execute = |operation: &mut Operation<'_>| Outcome::Done(command.execute(operation, database));
             result = self.run_unlocked(partition, command.writes(), execute, || command.size_bytes());
         }
         let (reply, flushed) = result?;
@@ -316,10 +316,12 @@ impl Batch<'_> {
         if writes && self.is_quorum && !replication.has_min_in_sync(&primary.stream) {
             return Err(Rejection::NoReplicas);
         }
-        // Effects are only recorded in the forms that somebody needs: encoded for replicas, or as values for subscribers and
+        // Effects are only recorded in the forms that are needed: encoded for replicas, or as values for subscribers and
         // blocked clients.
-        self.effects
-            .begin(primary.records_changes(), replication.is_sink_listening() || !locked.waiters.is_empty());
+        self.effects.begin(EffectForms {
+            encoded: primary.records_changes(),
+            recorded: replication.is_sink_listening() || !locked.waiters.is_empty(),
+        });
         Ok(epoch)
     }
 
@@ -365,7 +367,7 @@ impl Batch<'_> {
         let mut locked = partitions.get(command.partition)?.lock();
         self.refresh_tenants();
         let decision = decide(&partitions.local_state_with_lease(&locked, self.lease_valid), &locked.owner);
-        match self.executor.reading(&locked, decision) {
+        match self.executor.decide_replica_read(&locked, decision) {
             Reading::Copy => {}
             Reading::TooOld => return Some(Err(Rejection::Stale)),
             Reading::As(_) => return None,

@@ -138,7 +138,7 @@ fn register<'p>(
     // Only the resolved ids are copied back. The caller's keys must stay without the database's prefix.
     let ids = spec.keys_of(&args).last().map_or(0, |last| last + 1)..;
     command.args[ids.clone()].clone_from_slice(&args[ids]);
-    let (answer, woken) = oneshot::channel();
-    let id = operation.waiters.add(Waiter { caller, spec, args, reply_sender: answer });
+    let (reply_sender, woken) = oneshot::channel();
+    let id = operation.waiters.add(Waiter { caller, spec, args, reply_sender });
     (Registration { partition, id, epoch: operation.epoch }, woken)
 }

@@ -1,4 +1,4 @@
-//! Commands without keys that a script or a transaction may call.
+//! Executes the commands without keys that a script or a transaction may call, such as SELECT, PUBLISH and DBSIZE.
 
 use super::{keyspace::KeyspaceCommand, operation::Operation, request::OUT_OF_MEMORY, script::NOT_ALLOWED};
 use crate::partitions::Caller;
@@ -7,39 +7,46 @@ use predis_resp::{CommandId, Reply, parse_integer};
 use predis_types::ScanCursor;
 
 impl Operation<'_> {
-    /// Carries out a command without keys for a script or a transaction.
-    pub(super) fn keyless(
+    /// Executes a command without keys inside a script or a transaction. SELECT changes the database in `caller`. An error
+    /// reply may be returned as either `Ok` or `Err`.
+    pub(super) fn execute_keyless(
         &mut self,
         caller: &mut Caller,
         id: CommandId,
         args: &[Bytes],
     ) -> Result<Reply, Reply> {
-        if let Some(work) = KeyspaceCommand::of(id, args) {
+        if let Some(command) = KeyspaceCommand::parse(id, args) {
+            // Only one partition is locked, so it must hold all of the tenant's keys.
             if !caller.is_colocated {
                 return Err(Reply::error(format!(
                     "ERR '{}' is allowed from a script only where the tenant is colocated",
                     id.name()
                 )));
             }
-            let (answer, _) = work?.on(self, caller.database).map_err(|_| Reply::error(OUT_OF_MEMORY))?;
+            let (reply, _) =
+                command?.execute(self, caller.database).map_err(|_| Reply::error(OUT_OF_MEMORY))?;
             return Ok(
-                answer.into_reply(|position| ScanCursor { partition: self.partition, position }.number())
+                reply.into_reply(|position| ScanCursor { partition: self.partition, position }.number())
             );
         }
-        let broken = |rule| Reply::error(format!("ERR {rule}"));
+        let to_error = |message| Reply::error(format!("ERR {message}"));
         Ok(match (id, &args[1..]) {
-            (CommandId::Swapdb, [one, other]) if caller.is_colocated => {
-                let [one, other] = [(one, "invalid first DB index"), (other, "invalid second DB index")].map(
-                    |(number, rule)| {
-                        parse_integer(number).ok_or(rule).and(self.executor.database(number)).map_err(broken)
-                    },
-                );
-                self.excess().map_or(Ok(()), Err)?;
-                self.shard.swap_databases(&self.cx, [one?, other?], self.effects).map_err(broken)?;
+            (CommandId::Swapdb, [first, second]) if caller.is_colocated => {
+                let [first, second] =
+                    [(first, "invalid first DB index"), (second, "invalid second DB index")].map(
+                        |(number, message)| {
+                            parse_integer(number)
+                                .ok_or(message)
+                                .and(self.executor.database(number))
+                                .map_err(to_error)
+                        },
+                    );
+                self.write_limit_error().map_or(Ok(()), Err)?;
+                self.shard.swap_databases(&self.cx, [first?, second?], self.effects).map_err(to_error)?;
                 Reply::ok()
             }
             (CommandId::Select, [number]) => {
-                caller.database = self.executor.database(number).map_err(broken)?;
+                caller.database = self.executor.database(number).map_err(to_error)?;
                 Reply::ok()
             }
             (CommandId::Publish | CommandId::Spublish, [channel, message]) => {
@@ -51,13 +58,14 @@ impl Operation<'_> {
             (CommandId::Time, _) => time_reply(self.executor.partitions.clock.wall_us()),
             (CommandId::Ping, []) => Reply::simple("PONG"),
             (CommandId::Ping | CommandId::Echo, [message]) => Reply::Bulk(message.clone()),
+            // A script or transaction cannot block, so WAIT replies at once.
             (CommandId::Wait, _) => Reply::Integer(0),
             _ => Reply::error(NOT_ALLOWED),
         })
     }
 }
 
-/// What TIME answers: seconds and microseconds since the Unix epoch.
+/// Returns the reply to TIME: the seconds and microseconds since the Unix epoch.
 pub fn time_reply(now_us: u64) -> Reply {
     Reply::Array([now_us / 1_000_000, now_us % 1_000_000].map(|part| Reply::bulk(part.to_string())).into())
 }

@@ -1,6 +1,6 @@
-//! Work on all keys that a database of a tenant has in a partition.
+//! Commands on all of a tenant's keys in one partition, such as DBSIZE, SCAN and FLUSHALL.
 //!
-//! Knows nothing of locks or leases.
+//! The caller has already locked the partition and checked the lease.
 
 use super::{operation::Operation, request::Rejection};
 use bytes::Bytes;
@@ -11,76 +11,76 @@ use predis_shard::{
 };
 use predis_types::{Database, ScanCursor, Slot};
 
-/// What is to be done.
+/// A command on a tenant's keys in one partition. Commands that count or list keys see only the caller's database.
 #[derive(Clone, Debug)]
 pub enum KeyspaceCommand {
-    /// How many keys there are: [`KeyspaceReply::Count`].
+    /// Counts the keys. Returns [`KeyspaceReply::Count`].
     Len,
-    /// Delete every key of every database: [`KeyspaceReply::Done`].
+    /// Deletes the keys of all databases. Returns [`KeyspaceReply::Done`].
     Flush,
-    /// The same of the caller's database.
+    /// Deletes the keys of the caller's database. Returns [`KeyspaceReply::Done`].
     FlushDatabase,
-    /// Set these keys, whatever they held, but those whose time has come: [`KeyspaceReply::Count`] of those that were set. None is
-    /// set when one is larger than the tenant's budget.
+    /// Restores keys from a backup, overwriting existing keys and skipping expired entries. Returns the number of keys that
+    /// were set as [`KeyspaceReply::Count`]. No key is set if any entry is larger than the tenant's memory budget.
     Put(Vec<PageEntry>),
-    /// One step of SCAN: [`KeyspaceReply::Page`].
+    /// Runs one iteration of SCAN. Returns [`KeyspaceReply::Page`].
     Scan {
-        /// Where to go on.
+        /// The position in hash order at which to continue.
         from: HashPosition,
-        /// Which keys, and how many to look at.
+        /// The filters, and the number of keys to examine.
         options: ScanOptions,
     },
-    /// Every key that matches: [`KeyspaceReply::Keys`].
+    /// Lists the keys that match a pattern. Returns [`KeyspaceReply::Keys`].
     Keys {
-        /// A glob.
+        /// The glob-style pattern.
         pattern: Bytes,
     },
-    /// A key chosen by chance: [`KeyspaceReply::Key`].
+    /// Picks a random key. Returns [`KeyspaceReply::Key`].
     RandomKey,
-    /// How many keys a slot has: [`KeyspaceReply::Count`].
+    /// Counts the keys in a slot. Returns [`KeyspaceReply::Count`].
     CountKeysInSlot(Slot),
-    /// Keys of a slot: [`KeyspaceReply::Keys`].
+    /// Lists the keys in a slot. Returns [`KeyspaceReply::Keys`].
     KeysInSlot {
-        /// Which slot.
+        /// The hash slot.
         slot: Slot,
-        /// At most so many.
+        /// The maximum number of keys to return.
         limit: usize,
     },
-    /// Counts and sums: [`KeyspaceReply::Stats`].
+    /// Reads the tenant's statistics. Returns [`KeyspaceReply::Stats`].
     Stats,
-    /// Set the counters to zero: [`KeyspaceReply::Done`].
+    /// Resets the tenant's counters to zero. Returns [`KeyspaceReply::Done`].
     ResetCounters,
 }
 
-/// What came of it.
+/// The result of a [`KeyspaceCommand`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeyspaceReply {
     /// A number of keys.
     Count(u64),
-    /// A step of SCAN.
+    /// The keys from one iteration of SCAN, and the position at which to continue.
     Page(ScanPage),
     /// Keys in hash order.
     Keys(Vec<Bytes>),
-    /// A key, if there is one.
+    /// A key, or `None` if there are no keys.
     Key(Option<Bytes>),
-    /// Counts and sums.
+    /// The tenant's statistics in the partition.
     Stats(Stats),
-    /// It was done.
+    /// The command succeeded and has no result.
     Done,
 }
 
 impl KeyspaceReply {
-    /// As a client is told it; `cursor` says a place in hash order.
+    /// Converts the result to a RESP reply. `cursor` converts a position in hash order to the SCAN cursor for the client.
     pub fn into_reply(self, cursor: impl FnOnce(u64) -> u64) -> Reply {
-        let all = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
+        let array = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
         match self {
             KeyspaceReply::Count(count) => Reply::Integer(count as i64),
-            KeyspaceReply::Keys(keys) => all(keys),
+            KeyspaceReply::Keys(keys) => array(keys),
             KeyspaceReply::Key(key) => key.map_or(Reply::Null, Reply::Bulk),
-            // 0 says that the partition is done: it is where one begins, never where one goes on.
+            // Cursor 0 means that the partition is finished. This is unambiguous, because a scan never continues at 0.
             KeyspaceReply::Page(page) => Reply::Array(vec![
                 Reply::bulk(page.next.map_or(0, |next| cursor(next.bits())).to_string()),
-                all(page.keys),
+                array(page.keys),
             ]),
             KeyspaceReply::Done | KeyspaceReply::Stats(_) => Reply::ok(),
         }
@@ -88,14 +88,15 @@ impl KeyspaceReply {
 }
 
 impl KeyspaceCommand {
-    /// Whether a command is on all keys.
+    /// Returns true for the Redis commands that operate on the whole keyspace.
     pub fn is_on_all_keys(id: CommandId) -> bool {
         use CommandId::*;
         matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan)
     }
 
-    /// What a command on all keys asks of the one partition that has them, or its error; `None` for any other command.
-    pub(super) fn of(id: CommandId, args: &[Bytes]) -> Option<Result<KeyspaceCommand, Reply>> {
+    /// Parses a command on the whole keyspace, for a tenant whose keys are all in one partition. Returns an error reply if the
+    /// arguments are invalid, and `None` for any other command.
+    pub(super) fn parse(id: CommandId, args: &[Bytes]) -> Option<Result<KeyspaceCommand, Reply>> {
         Some(Ok(match id {
             CommandId::Dbsize => KeyspaceCommand::Len,
             CommandId::Flushall => KeyspaceCommand::Flush,
@@ -114,12 +115,12 @@ impl KeyspaceCommand {
         }))
     }
 
-    /// Whether it may change keys on behalf of whoever asks.
+    /// Returns true if the command is a write. Removing expired keys during a read does not count.
     pub(super) fn writes(&self) -> bool {
         matches!(self, KeyspaceCommand::Flush | KeyspaceCommand::FlushDatabase | KeyspaceCommand::Put(_))
     }
 
-    /// Whether it visits every key of a large keyspace.
+    /// Returns true if the command visits every key and the tenant has many keys in the partition.
     pub(super) fn runs_long(&self, operation: &Operation<'_>) -> bool {
         let visits_all = matches!(
             self,
@@ -131,7 +132,7 @@ impl KeyspaceCommand {
         visits_all && operation.shard.len(operation.cx.tenant) >= LONG_WORK
     }
 
-    /// How many bytes it brings.
+    /// Returns the total size of the keys and values that the command writes, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
             KeyspaceCommand::Put(keys) => {
@@ -141,25 +142,29 @@ impl KeyspaceCommand {
         }
     }
 
-    /// Does it; also what a flush removed, to be dropped once the partition is unlocked.
-    pub(super) fn on(
+    /// Executes the command. A flush also returns the removed data, so that the caller can free it after unlocking the
+    /// partition.
+    pub(super) fn execute(
         &self,
         operation: &mut Operation<'_>,
         database: Database,
     ) -> Result<(KeyspaceReply, Option<Discarded>), Rejection> {
+        // The sink is notified even if there are no keys to flush, in which case the flush may have no effect to report.
         if let (KeyspaceCommand::Flush | KeyspaceCommand::FlushDatabase, Some(sink)) =
             (self, operation.executor.replication.sink())
         {
             sink.flushed(operation.partition, operation.cx.tenant);
         }
-        let (shard, cx, effects) = (&mut *operation.shard, &operation.cx, &mut *operation.effects);
-        let answer = match self {
+        let shard = &mut *operation.shard;
+        let cx = &operation.cx;
+        let effects = &mut *operation.effects;
+        let reply = match self {
             KeyspaceCommand::FlushDatabase => {
                 return Ok((KeyspaceReply::Done, shard.flush_database(cx, database, effects)));
             }
             KeyspaceCommand::Flush => return Ok((KeyspaceReply::Done, Some(shard.flush(cx, effects)))),
             KeyspaceCommand::Len => KeyspaceReply::Count(shard.len_of(cx.tenant, database) as u64),
-            KeyspaceCommand::Put(keys) => put(shard, cx, keys, effects)?,
+            KeyspaceCommand::Put(keys) => restore_keys(shard, cx, keys, effects)?,
             KeyspaceCommand::Scan { from, options } => {
                 KeyspaceReply::Page(shard.scan(cx, database, *from, options, effects))
             }
@@ -179,12 +184,12 @@ impl KeyspaceCommand {
                 KeyspaceReply::Done
             }
         };
-        Ok((answer, None))
+        Ok((reply, None))
     }
 }
 
-/// Sets keys that come out of a backup, as effects like those of any command.
-fn put(
+/// Sets keys from a backup. The writes are recorded as effects, so they are replicated like those of any other command.
+fn restore_keys(
     shard: &mut Shard,
     cx: &Context<'_>,
     keys: &[PageEntry],
@@ -196,7 +201,7 @@ fn put(
     let now_ms = cx.now_ms.max(shard.time_ms());
     let mut count = 0;
     for PageEntry { key, value, expire_at_ms } in keys {
-        // A backup says when a key expires by the wall clock.
+        // A backup stores expiry times by the wall clock, but shards use the steady time.
         let expire_at_ms = expire_at_ms.map(|at| at.saturating_add_signed(-cx.wall_ahead_ms));
         if expire_at_ms.is_some_and(|at| now_ms > at) {
             continue;

@@ -15,21 +15,21 @@ mod keyless;
 mod keyspace;
 mod lookup;
 mod operation;
+mod replica_reads;
 mod reply_buffer;
 mod request;
 mod script;
-mod standby;
 mod transaction;
 
 pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, PREFETCH_GROUP};
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
-pub use lookup::Found;
+pub use lookup::{LookupRequest, LookupResult};
+pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
 pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
-pub use script::{Program, SCRIPT_LIMIT_US, TransactionEvent};
-pub use standby::Standby;
+pub use script::{KillCounts, Program, SCRIPT_LIMIT_US, TransactionEvent};
 pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 
 use crate::{
@@ -60,8 +60,8 @@ pub struct Executor {
     /// The metadata version of the oldest cluster member. Commands that this member could not replicate are rejected.
     metadata_version: AtomicU32,
     busy_ms: AtomicU64,
-    /// Idle Lua interpreters, each with the tenant that it belongs to. The most recently used is last.
-    machines: Mutex<Vec<(TenantId, Machine)>>,
+    /// Idle Lua VMs, each with the tenant that it belongs to. The most recently used is last.
+    idle_vms: Mutex<Vec<(TenantId, Machine)>>,
 }
 
 impl Executor {
@@ -79,7 +79,7 @@ impl Executor {
             max_stale_us: AtomicU64::new(u64::MAX),
             metadata_version: AtomicU32::new(Kind::LEVEL),
             busy_ms: AtomicU64::new(DEFAULT_BUSY_MS),
-            machines: Mutex::default(),
+            idle_vms: Mutex::default(),
         }
     }
 

@@ -133,9 +133,9 @@ impl Operation<'_> {
             let Some(sink) = executor.replication.sink() else { return execute(self, request) };
             let is_read = command.flags.contains(Flag::Readonly);
             if let Some(reader) = caller.tracked_reader.filter(|_| is_read) {
-                request.keys().for_each(|key| sink.read(self.partition, tenant, key, reader));
+                request.keys().for_each(|key| sink.key_read(self.partition, tenant, key, reader));
             }
-            if self.effects.recorded.is_none() || !sink.is_notified(tenant) {
+            if self.effects.recorded.is_none() || !sink.wants_notifications(tenant) {
                 return execute(self, request);
             }
 

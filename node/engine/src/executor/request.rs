@@ -84,7 +84,7 @@ pub enum Rejection {
     NoReplicas,
     /// The tenant's memory budget has no space for what the command would add.
     OutOfMemory,
-    /// The partition is changing hands, and a retry may succeed in a moment.
+    /// The partition is moving to another primary, and a retry may succeed in a moment.
     TryAgain,
     /// The command was executed, but this node lost the partition before it could reply. A write may or may not survive.
     Suppressed,

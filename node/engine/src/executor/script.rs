@@ -1,4 +1,5 @@
-//! A script on a partition: its machine is driven, and what it calls is checked as a client's commands are.
+//! Runs a Lua script on a partition. This module drives the script's VM, and checks the commands that the script calls in the
+//! same way as a client's commands.
 
 use super::{
     Executor,
@@ -8,7 +9,7 @@ use super::{
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
-use predis_script::{Flags, Input, Job, Machine, Script};
+use predis_script::{Flags, Input, Job, Machine, Script, Step};
 use predis_shard::{Request, Shard};
 use predis_types::{
     PartitionId, Slot, TenantId, key_slot,
@@ -18,119 +19,139 @@ use predis_types::{
 };
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-/// For so long a script keeps its thread and its lock at a time, in microseconds.
-const SLICE_US: u64 = 1_000;
+/// How long a script keeps its thread and the partition's lock before it pauses, in microseconds.
+const TIME_SLICE_US: u64 = 1_000;
 
-/// After so long a script is ended, whatever it has written.
+/// A script is terminated after this time, in microseconds, even if it has written.
 pub const SCRIPT_LIMIT_US: u64 = 30_000_000;
 
-/// So many machines are kept for scripts to come.
-const MACHINES: usize = 16;
+/// The maximum number of idle VMs that are kept for reuse.
+const MAX_IDLE_VMS: usize = 16;
 
-/// What a command gets in a step that has written or read as much as it may.
-pub(super) const TOO_MUCH: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
+/// The error for a command in a transaction or script that has reached its limit on writes or reads.
+pub(super) const SIZE_LIMIT_EXCEEDED: &str = "ERR a transaction may write at most 512 MiB, and read 256 MiB";
 
-/// What EVAL or FCALL names.
+/// The error for a command that scripts may not call.
+pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+
+/// The script or function that an EVAL or FCALL command runs.
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// The script, or the library.
+    /// The script, or the library that contains the function.
     pub script: Arc<Script>,
-    /// The function's place in the library.
+    /// The index of the function in the library, or `None` for a script.
     pub function: Option<usize>,
-    /// What it says of itself.
+    /// The flags that the script or function declares, or `None` for a script without a `#!` line.
     pub flags: Option<Flags>,
 }
 
 impl Program {
-    /// Whether it declares that it writes, and so is rejected as a whole while memory is full.
-    pub(super) fn needs_room(&self) -> bool {
+    /// Returns true if the program declares flags, but neither `no-writes` nor `allow-oom`. Such a program is rejected before
+    /// it starts if memory is full.
+    pub(super) fn needs_free_memory(&self) -> bool {
         self.flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
     }
 }
 
-/// What is done in a transaction.
+/// An event during a transaction or script, reported for MONITOR and statistics.
 pub enum TransactionEvent<'a> {
-    /// One of its commands begins.
-    Begun(&'a OwnedCommand),
-    /// A script has had a command carried out.
-    Called {
-        /// Which.
+    /// One of the transaction's commands is about to be executed.
+    CommandStarted(&'a OwnedCommand),
+    /// A command that a script called has been executed.
+    CallExecuted {
+        /// The command and its arguments.
         call: &'a OwnedCommand,
-        /// Whether it answered an error.
+        /// Whether the reply was an error.
         has_failed: bool,
-        /// The time since the script's call before.
+        /// The time since the script's previous call or pause, in microseconds.
         took_us: u64,
     },
-    /// A script was refused one.
-    Refused(CommandId),
-    /// A script got this error, and did not pass it on.
-    Caught(&'a str),
+    /// A command that a script called was rejected without being executed.
+    CallRejected(CommandId),
+    /// A script received this error from a call, and did not return it to the client.
+    ErrorCaught(&'a str),
 }
 
+/// The callback that receives a transaction's events.
 pub(super) type Observer<'a> = &'a (dyn Fn(TransactionEvent<'_>) + Sync);
 
-pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+/// The result of [`Executor::kill_scripts`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KillCounts {
+    /// The number of scripts that were asked to stop.
+    pub killed: u64,
+    /// The number of scripts that keep running because they have written.
+    pub unkillable: u64,
+    /// The number of scripts that were skipped: functions if only EVAL scripts were to be killed, and vice versa.
+    pub of_other_kind: u64,
+}
 
-/// The error of a call that names no command. CLUSTER has none that a script may call.
-fn unknown(args: &[Bytes]) -> Reply {
+/// Returns the error for a call that matches no command. Scripts may not call any subcommand of CLUSTER, even an unknown one.
+fn unknown_command_error(args: &[Bytes]) -> Reply {
     let is_cluster = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"CLUSTER"));
     Reply::error(if is_cluster { NOT_ALLOWED } else { "ERR Unknown Redis command called from script" })
 }
 
-/// A script that has begun.
-pub(super) struct Run<'a> {
-    machine: Machine,
-    next: Input,
-    call: &'a OwnedCommand,
+/// A script that has started and not yet finished.
+pub(super) struct RunningScript<'a> {
+    vm: Machine,
+    /// The input with which the VM is resumed next.
+    next_input: Input,
+    /// The EVAL or FCALL command that started the script.
+    command: &'a OwnedCommand,
     caller: Caller,
-    /// Of the keys that it was given: all that it uses must be there.
+    /// The slot of the declared keys. Unless the tenant is colocated, every key that the script uses must be in this slot.
     slot: Option<Slot>,
+    /// False for the read-only variants of EVAL and FCALL, and for a program with the `no-writes` flag.
     may_write: bool,
-    /// Whether its first write is refused without room.
-    needs_room: bool,
+    /// Whether the script's first write is rejected if memory is full.
+    first_write_needs_memory: bool,
     has_written: bool,
-    /// The last error of a call, which may yet become its reply.
-    error: Option<String>,
-    since_us: u64,
-    long: Option<Arc<LongScript>>,
+    /// The latest error that a call returned. It is not reported as caught yet, because it may become the script's reply.
+    last_error: Option<String>,
+    /// When the script started, in microseconds of the node's monotonic clock.
+    started_us: u64,
+    /// The state that is shared with other clients for BUSY and SCRIPT KILL. It is created when the script first pauses.
+    shared: Option<Arc<LongScript>>,
     /// A call that is expected to run long. The script has paused, so that the call can run without the lock.
-    long_call: Option<predis_script::Step>,
+    long_call: Option<Step>,
 }
 
 impl Executor {
-    /// A machine that has run no other tenant's scripts.
+    /// Takes one of the tenant's idle VMs from the pool, or creates a VM. A VM never runs the scripts of two tenants.
     ///
     /// # Errors
-    /// As [`Machine::new`].
-    pub fn machine(&self, tenant: TenantId) -> Result<Machine, String> {
-        let mut idle = lock(&self.machines);
-        idle.iter().rposition(|(of, _)| *of == tenant).map_or_else(Machine::new, |at| Ok(idle.remove(at).1))
+    /// See [`Machine::new`].
+    pub fn acquire_vm(&self, tenant: TenantId) -> Result<Machine, String> {
+        let mut idle = lock(&self.idle_vms);
+        let most_recent = idle.iter().rposition(|(owner, _)| *owner == tenant);
+        most_recent.map_or_else(Machine::new, |index| Ok(idle.remove(index).1))
     }
 
-    /// Keeps a machine that is done.
-    pub fn keep(&self, tenant: TenantId, machine: Machine) {
-        let mut idle = lock(&self.machines);
-        idle.push((tenant, machine));
-        if idle.len() > MACHINES {
+    /// Returns a VM that has finished its job to the pool. If the pool is full, the least recently used VM is dropped.
+    pub fn release_vm(&self, tenant: TenantId, vm: Machine) {
+        let mut idle = lock(&self.idle_vms);
+        idle.push((tenant, vm));
+        if idle.len() > MAX_IDLE_VMS {
             idle.remove(0);
         }
     }
 
-    /// Whether a script has kept a partition for so long that others are told BUSY.
+    /// Returns true if a script has occupied the partition for longer than [`Executor::busy_ms`], so other clients get BUSY.
     pub fn is_busy(&self, id: PartitionId) -> bool {
         let since_us =
             self.partitions.get(id).and_then(|partition| Some(partition.lock().script.as_ref()?.since_us));
         since_us.is_some_and(|since_us| self.partitions.clock.mono_us() > since_us + self.busy_ms() * 1000)
     }
 
-    /// Whether a script has written and is still running.
+    /// Returns true if any script has written and is still running.
     pub fn has_unfinished_writes(&self) -> bool {
         let mut scripts =
             self.partitions.all().iter().filter_map(|partition| partition.lock().script.clone());
         scripts.any(|script| script.has_written.load(Relaxed))
     }
 
-    /// A tenant's scripts that run long here.
+    /// Returns the tenant's scripts on this node that have paused at least once and are still running.
     pub fn long_scripts(&self, tenant: TenantId) -> Vec<Arc<LongScript>> {
         self.partitions
             .all()
@@ -140,19 +161,24 @@ impl Executor {
             .collect()
     }
 
-    /// Kills those of them that have not written: functions, others, or both. How many, how many have written, and how many are of
-    /// the other kind.
-    pub fn kill_scripts(&self, tenant: TenantId, functions: Option<bool>) -> [u64; 3] {
-        let mut counts = [0; 3];
+    /// Asks the tenant's long-running scripts to stop, except those that have written.
+    ///
+    /// `functions` selects the kind: `Some(true)` kills only functions, `Some(false)` only EVAL scripts, and `None` both.
+    pub fn kill_scripts(&self, tenant: TenantId, functions: Option<bool>) -> KillCounts {
+        let mut counts = KillCounts::default();
         for partition in self.partitions.all() {
             if let Some(script) = partition.lock().script.as_ref().filter(|script| script.tenant == tenant) {
                 if functions == Some(!script.is_function) {
-                    counts[2] += 1;
+                    counts.of_other_kind += 1;
                     continue;
                 }
                 let has_written = script.has_written.load(Relaxed);
                 script.is_killed.store(!has_written, Relaxed);
-                counts[usize::from(has_written)] += 1;
+                if has_written {
+                    counts.unkillable += 1;
+                } else {
+                    counts.killed += 1;
+                }
             }
         }
         counts
@@ -160,162 +186,180 @@ impl Executor {
 }
 
 impl Operation<'_> {
-    /// The error for one more write, once the operation has written all that replicas can get in one message.
-    pub(super) fn excess(&self) -> Option<Reply> {
-        (self.effects.size_bytes() > MAX_BULK_BYTES).then(|| Reply::error(TOO_MUCH))
+    /// Returns the error for a further write if the operation has already written as much as one replication message can hold.
+    pub(super) fn write_limit_error(&self) -> Option<Reply> {
+        (self.effects.size_bytes() > MAX_BULK_BYTES).then(|| Reply::error(SIZE_LIMIT_EXCEEDED))
     }
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn begin(
+impl<'a> RunningScript<'a> {
+    /// Prepares a VM to run `program` with the keys and arguments of `command`. Returns an error reply if no VM can be created.
+    pub(super) fn start(
         operation: &mut Operation<'_>,
         caller: Caller,
-        call: &'a OwnedCommand,
+        command: &'a OwnedCommand,
         program: &Program,
-    ) -> Result<Run<'a>, Reply> {
+    ) -> Result<RunningScript<'a>, Reply> {
         let Program { script, function, flags } = program.clone();
-        let keys = call.spec.keys_of(&call.args).len();
-        Ok(Run {
-            machine: operation.executor.machine(caller.tenant).map_err(Reply::error)?,
-            next: Input::Start(Job::Run {
+        // The keys and arguments follow the command's name, the script and the number of keys.
+        let keys = command.spec.keys_of(&command.args).len();
+        Ok(RunningScript {
+            vm: operation.executor.acquire_vm(caller.tenant).map_err(Reply::error)?,
+            next_input: Input::Start(Job::Run {
                 script,
                 function,
-                args: call.args[3..].to_vec(),
+                args: command.args[3..].to_vec(),
                 keys,
                 seed: operation.cx.rng,
             }),
-            call,
+            command,
             caller,
-            slot: (keys > 0).then(|| key_slot(&call.args[3])),
-            may_write: call.spec.may_write() && flags.is_none_or(Flags::writes),
-            needs_room: flags.is_none() && !operation.effects.has_written(),
+            slot: (keys > 0).then(|| key_slot(&command.args[3])),
+            may_write: command.spec.may_write() && flags.is_none_or(Flags::writes),
+            // A program with flags was checked before the transaction began, and a transaction that has written must finish.
+            first_write_needs_memory: flags.is_none() && !operation.effects.has_written(),
             has_written: false,
-            error: None,
-            since_us: operation.executor.partitions.clock.mono_us(),
-            long: None,
+            last_error: None,
+            started_us: operation.executor.partitions.clock.mono_us(),
+            shared: None,
             long_call: None,
         })
     }
 
-    /// Whether a write may go ahead. After the first one, every write may.
-    fn is_admitted(&self, operation: &mut Operation<'_>, request: &Request<'_>) -> bool {
-        match () {
-            () if self.has_written => true,
-            () if self.needs_room => operation.admits(request),
-            () => {
-                operation.effects.has_written()
-                    || operation.shard.admits_together(&operation.cx, &[*request], operation.effects)
-            }
+    /// Returns true if the memory budget allows a write. Every write after the first is allowed, so that a script does not
+    /// fail halfway.
+    fn admits_write(&self, operation: &mut Operation<'_>, request: &Request<'_>) -> bool {
+        if self.has_written {
+            true
+        } else if self.first_write_needs_memory {
+            operation.admits(request)
+        } else {
+            operation.effects.has_written()
+                || operation.shard.admits_together(&operation.cx, &[*request], operation.effects)
         }
     }
 
-    /// Whether it has to go on without the lock.
+    /// Returns true if the script has paused before a long call, and must be resumed without the partition's lock.
     pub(super) fn has_long_call(&self) -> bool {
         self.long_call.is_some()
     }
 
-    /// Goes on until it has its reply, or until a slice has passed since the partition was locked.
-    pub(super) fn go_on(
+    /// Runs the script until it finishes, and returns its reply. `locked_us` is the time at which the partition was locked.
+    ///
+    /// Returns `Err` with the script's shared state if the script pauses instead, because its time slice has ended or its next
+    /// call is expected to run long.
+    pub(super) fn resume(
         &mut self,
         operation: &mut Operation<'_>,
         locked_us: u64,
-        witness: Observer<'_>,
+        observer: Observer<'_>,
     ) -> Result<Reply, Arc<LongScript>> {
-        if self.long.as_ref().is_some_and(|long| long.is_killed.load(Relaxed)) {
-            self.next = Input::Kill("ERR Script killed by user with SCRIPT KILL...");
-        } else if locked_us > self.since_us + SCRIPT_LIMIT_US {
-            self.next = Input::Kill("ERR a script may run for 30 seconds at most; what it has written stays");
+        if self.shared.as_ref().is_some_and(|shared| shared.is_killed.load(Relaxed)) {
+            self.next_input = Input::Kill("ERR Script killed by user with SCRIPT KILL...");
+        } else if locked_us > self.started_us + SCRIPT_LIMIT_US {
+            self.next_input =
+                Input::Kill("ERR a script may run for 30 seconds at most; what it has written stays");
         }
+
         let mut now_us = locked_us;
-        while now_us <= locked_us + SLICE_US {
-            let Some(asked) = self.resume(operation) else { break };
+        while now_us <= locked_us + TIME_SLICE_US {
+            let Some(step) = self.next_step(operation) else { break };
+            // The command that was called, if any, and whether it failed. The latter is `None` if the command was rejected.
             let mut called = None;
-            self.next = match asked {
-                predis_script::Step::Done(reply) => {
+            self.next_input = match step {
+                Step::Done(reply) => {
+                    // An error that the script returns is counted as its reply, so it must not be counted as caught too.
                     let is_caught =
                         |error: &String| !matches!(&reply, Reply::Error(line) if line.starts_with(error));
-                    self.error
-                        .take()
-                        .filter(is_caught)
-                        .inspect(|error| witness(TransactionEvent::Caught(error)));
+                    if let Some(error) = self.last_error.take().filter(is_caught) {
+                        observer(TransactionEvent::ErrorCaught(&error));
+                    }
                     return Ok(reply);
                 }
-                predis_script::Step::Call(args, protocol) => {
+                Step::Call(args, protocol) => {
                     self.caller.protocol = protocol;
-                    let spec = lookup(&args).map_err(|_| unknown(&args));
-                    let done = spec.clone().and_then(|spec| self.carry_out(operation, spec, &args));
-                    called = spec
-                        .ok()
-                        .map(|spec| (OwnedCommand { spec, args }, done.as_ref().ok().map(Reply::is_error)));
-                    let (Ok(reply) | Err(reply)) = done;
-                    if let Reply::Error(line) = &reply {
-                        self.error
-                            .replace(line.to_string())
-                            .inspect(|error| witness(TransactionEvent::Caught(error)));
+                    let spec = lookup(&args).map_err(|_| unknown_command_error(&args));
+                    let result = spec.clone().and_then(|spec| self.execute_call(operation, spec, &args));
+                    let has_failed = result.as_ref().ok().map(Reply::is_error);
+                    called = spec.ok().map(|spec| (OwnedCommand { spec, args }, has_failed));
+                    let (Ok(reply) | Err(reply)) = result;
+                    // The script has continued after the previous error, so it has caught that error.
+                    if let Reply::Error(line) = &reply
+                        && let Some(previous) = self.last_error.replace(line.to_string())
+                    {
+                        observer(TransactionEvent::ErrorCaught(&previous));
                     }
                     Input::Reply(reply)
                 }
-                predis_script::Step::MayCall(args) => Input::Reply(match lookup(&args) {
+                Step::MayCall(args) => Input::Reply(match lookup(&args) {
                     Ok(spec) => Reply::Boolean(spec.role <= self.caller.role),
                     Err(_) => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
                 }),
                 _ => Input::GoOn,
             };
+            // One reading of the clock both times the call and checks the time slice.
             let before_us = std::mem::replace(&mut now_us, operation.executor.partitions.clock.mono_us());
             match &called {
-                Some((call, Some(has_failed))) => witness(TransactionEvent::Called {
+                Some((call, Some(has_failed))) => observer(TransactionEvent::CallExecuted {
                     call,
                     has_failed: *has_failed,
                     took_us: now_us - before_us,
                 }),
-                Some((call, None)) => witness(TransactionEvent::Refused(call.spec.id)),
+                Some((call, None)) => observer(TransactionEvent::CallRejected(call.spec.id)),
                 None => {}
             }
         }
-        let long = self.long.get_or_insert_with(|| {
-            let (tenant, args) = (self.caller.tenant, self.call.args.clone());
+
+        // While the script is paused, other clients need to see how long it has run and whether it can still be killed.
+        let shared = self.shared.get_or_insert_with(|| {
             Arc::new(LongScript {
-                tenant,
-                args,
-                since_us: self.since_us,
-                is_function: matches!(self.call.spec.id, CommandId::Fcall | CommandId::FcallRo),
+                tenant: self.caller.tenant,
+                args: self.command.args.clone(),
+                since_us: self.started_us,
+                is_function: matches!(self.command.spec.id, CommandId::Fcall | CommandId::FcallRo),
                 has_written: false.into(),
                 is_killed: false.into(),
             })
         });
-        long.has_written.store(self.has_written, Relaxed);
-        Err(long.clone())
+        shared.has_written.store(self.has_written, Relaxed);
+        Err(shared.clone())
     }
 
-    /// What the script asks for next; `None` if that is a call for which it has to pause first.
-    fn resume(&mut self, operation: &Operation<'_>) -> Option<predis_script::Step> {
-        let input = std::mem::replace(&mut self.next, Input::GoOn);
+    /// Runs the VM until it makes its next request. Returns `None` if that is a long call, which is saved until the script is
+    /// resumed without the lock.
+    fn next_step(&mut self, operation: &Operation<'_>) -> Option<Step> {
+        let input = std::mem::replace(&mut self.next_input, Input::GoOn);
+        // A saved call is discarded if the script was killed during the pause.
         if let Some(call) = self.long_call.take().filter(|_| !matches!(input, Input::Kill(_))) {
             return Some(call);
         }
-        let asked = self.machine.resume(input);
-        if let predis_script::Step::Call(args, _) = &asked
+        let step = self.vm.resume(input);
+        if let Step::Call(args, _) = &step
             && let Ok(spec) = lookup(args)
             && spec.check_arity(args.len()).is_ok()
             && operation.shard.runs_long(operation.cx.tenant, &operation.shard.request(spec, &borrowed(args)))
         {
-            self.long_call = Some(asked);
+            self.long_call = Some(step);
             return None;
         }
-        Some(asked)
+        Some(step)
     }
 
-    pub(super) fn end(self, executor: &Executor) {
-        executor.keep(self.caller.tenant, self.machine);
+    /// Returns the VM of a finished script to the pool.
+    pub(super) fn finish(self, executor: &Executor) {
+        executor.release_vm(self.caller.tenant, self.vm);
     }
 
-    fn carry_out(
+    /// Checks and executes a command that the script has called. Returns `Ok` with the reply, which may be an error, if the
+    /// command was executed, and `Err` with an error reply if it was rejected.
+    fn execute_call(
         &mut self,
         operation: &mut Operation<'_>,
         spec: &'static CommandSpec,
         args: &[Bytes],
     ) -> Result<Reply, Reply> {
-        let ensure = |holds: bool, rule: &'static str| holds.then_some(()).ok_or(Reply::error(rule));
+        let ensure =
+            |condition: bool, error: &'static str| condition.then_some(()).ok_or(Reply::error(error));
         let writes = spec.flags.contains(Flag::Write);
         ensure(
             spec.check_arity(args.len()).is_ok(),
@@ -327,16 +371,21 @@ impl<'a> Run<'a> {
                 spec.name
             )));
         }
+        // As in Redis, a read-only script may not publish either.
         let affects_others = writes || matches!(spec.id, CommandId::Publish | CommandId::Spublish);
         ensure(
             self.may_write || !affects_others,
             "ERR Write commands are not allowed from read-only scripts.",
         )?;
+
+        // Each call gets its own seed, so that two SPOPs in one script draw independently.
         operation.cx.rng = mix64(operation.cx.rng);
         if !Shard::executes(spec.id) {
             self.has_written |= writes;
-            return operation.keyless(&mut self.caller, spec.id, args).or_else(Ok);
+            return operation.execute_keyless(&mut self.caller, spec.id, args).or_else(Ok);
         }
+
+        // A key in another slot could belong to another partition, which is not locked.
         let args = borrowed(args);
         let request = operation.shard.request(spec, &args);
         let is_local = self.caller.is_colocated || request.keys().all(|key| Some(key_slot(key)) == self.slot);
@@ -345,8 +394,8 @@ impl<'a> Run<'a> {
             "ERR Script attempted to access keys that do not hash to the same slot as its KEYS",
         )?;
         if writes {
-            operation.excess().filter(|_| self.has_written).map_or(Ok(()), Err)?;
-            ensure(self.is_admitted(operation, &request), OUT_OF_MEMORY)?;
+            operation.write_limit_error().filter(|_| self.has_written).map_or(Ok(()), Err)?;
+            ensure(self.admits_write(operation, &request), OUT_OF_MEMORY)?;
             ensure(
                 !(planted::active(Bug::ScriptRejectedMidway) && operation.cx.pool.over())
                     || operation.admits(&request),

@@ -7,7 +7,7 @@ use super::{
     Executor, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
     batch::{Outcome, SuspendGuard},
     operation::{Operation, borrowed},
-    script::{Observer, Program, Run, TOO_MUCH, TransactionEvent},
+    script::{Observer, Program, RunningScript, SIZE_LIMIT_EXCEEDED, TransactionEvent},
 };
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
@@ -58,7 +58,7 @@ struct Execution<'a> {
     /// The replies so far. `starts` has one offset for each command that has begun.
     replies: TransactionReplies,
     /// The script that is running.
-    script: Option<Run<'a>>,
+    script: Option<RunningScript<'a>>,
     /// Whether the commands together are expected to run long.
     runs_long: bool,
 }
@@ -106,7 +106,7 @@ impl Executor {
         let batch = &mut guard.batch;
         let was_executed = loop {
             let is_unlocked =
-                execution.runs_long || execution.script.as_ref().is_some_and(Run::has_long_call);
+                execution.runs_long || execution.script.as_ref().is_some_and(RunningScript::has_long_call);
             let advance = |operation: &mut Operation<'_>| execution.advance(operation);
             let result = if is_unlocked {
                 batch.run_unlocked(partition, writes, advance, size_bytes)
@@ -179,7 +179,8 @@ impl Execution<'_> {
         let mut programs = commands.iter().filter_map(|command| command.program.as_ref()?.as_ref().ok());
         let is_admitted = requests.iter().all(|request| operation.admits(request))
             && operation.shard.admits_together(&operation.cx, &requests, operation.effects)
-            && !(programs.any(Program::needs_room) && operation.executor.memory.is_full(operation.cx.tenant));
+            && !(programs.any(Program::needs_free_memory)
+                && operation.executor.memory.is_full(operation.cx.tenant));
         is_admitted.then_some(true).ok_or(Rejection::OutOfMemory)
     }
 
@@ -190,27 +191,28 @@ impl Execution<'_> {
         loop {
             if let Some(script) = &mut self.script {
                 script
-                    .go_on(operation, locked_us, self.transaction.observer)?
+                    .resume(operation, locked_us, self.transaction.observer)?
                     .encode(self.caller.protocol, &mut buffer.bytes);
-                self.script.take().into_iter().for_each(|script| script.end(operation.executor));
+                self.script.take().into_iter().for_each(|script| script.finish(operation.executor));
             }
             let Some(TransactionCommand { call, program }) = self.transaction.commands.get(starts.len())
             else {
                 return Ok(());
             };
             starts.push(buffer.bytes.len());
-            (self.transaction.observer)(TransactionEvent::Begun(call));
+            (self.transaction.observer)(TransactionEvent::CommandStarted(call));
             // Each command gets its own seed, so that two SPOPs in one transaction draw independently.
             operation.cx.rng = mix64(operation.cx.rng);
-            let too_much_written =
-                operation.excess().filter(|_| call.spec.may_write() && !operation.effects.is_empty());
+            let too_much_written = operation
+                .write_limit_error()
+                .filter(|_| call.spec.may_write() && !operation.effects.is_empty());
             // There is no reply to encode here if the command has appended its own, or has started a script.
             let reply = match program {
                 _ if buffer.bytes.len() > MAX_REPLY_BYTES && !call.spec.may_write() => {
-                    Some(Reply::error(TOO_MUCH))
+                    Some(Reply::error(SIZE_LIMIT_EXCEEDED))
                 }
                 _ if too_much_written.is_some() => too_much_written,
-                Some(Ok(program)) => Run::begin(operation, self.caller, call, program)
+                Some(Ok(program)) => RunningScript::start(operation, self.caller, call, program)
                     .map(|script| self.script = Some(script))
                     .err(),
                 Some(Err(error)) => Some(error.clone()),
@@ -222,7 +224,7 @@ impl Execution<'_> {
                 }
                 None => Some(
                     operation
-                        .keyless(&mut self.caller, call.spec.id, &call.args)
+                        .execute_keyless(&mut self.caller, call.spec.id, &call.args)
                         .unwrap_or_else(|error| error),
                 ),
             };

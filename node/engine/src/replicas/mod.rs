@@ -20,8 +20,9 @@ mod retained;
 mod switchover;
 mod update;
 
-pub use retained::Saved;
+pub use retained::SavedReplica;
 pub use switchover::SwitchoverAction;
+pub use update::Assignment;
 
 use crate::{
     memory::Memory,
@@ -99,10 +100,10 @@ impl Replicas {
                 }
             }
             ReplicaRole::Replica(_) => return None,
-            ReplicaRole::Primary(PrimaryState { stream: lead, .. }) => ReplicaPosition {
-                last: lead.last(),
-                last_epoch: lead.last_epoch(),
-                primary_last: lead.last(),
+            ReplicaRole::Primary(PrimaryState { stream, .. }) => ReplicaPosition {
+                last: stream.last(),
+                last_epoch: stream.last_epoch(),
+                primary_last: stream.last(),
             },
         })
     }

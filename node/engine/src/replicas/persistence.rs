@@ -2,7 +2,7 @@
 
 use super::{
     Replicas,
-    retained::{Retained, Saved},
+    retained::{Retained, SavedReplica},
 };
 use crate::{
     memory::Memory,
@@ -17,7 +17,7 @@ use predis_types::{PartitionId, lock};
 impl Replicas {
     /// Prepares a partition's retained replica for [`Replicas::saved_page`] and returns the description of the data that the
     /// pages will contain. Returns `None` if the partition has no retained replica.
-    pub fn begin_saving(&self, id: PartitionId) -> Option<Saved> {
+    pub fn begin_saving(&self, id: PartitionId) -> Option<SavedReplica> {
         let mut retained = lock(&self.retained);
         let Retained { mut saved, replica, is_loaded } = retained.remove(&id)?;
         // Only the shard is saved, so it has to include every change up to `saved.last`.
@@ -48,7 +48,7 @@ impl Replicas {
 
     /// Retains an empty replica for [`Replicas::load`] to fill. Does nothing if a replica that is at least as advanced is
     /// already retained, or if the partition has a primary and this incarnation is that primary or has heard from a primary.
-    pub fn begin_loading(&self, id: PartitionId, saved: &Saved) {
+    pub fn begin_loading(&self, id: PartitionId, saved: &SavedReplica) {
         let Some(partition) = self.partitions.get(id) else { return };
         let locked = partition.lock();
         let mut retained = lock(&self.retained);

@@ -20,14 +20,14 @@ use predis_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The maximum length of [`Saved::incarnations`].
+/// The maximum length of [`SavedReplica::incarnations`].
 const MAX_INCARNATIONS: usize = 16;
 
 /// Describes a retained or saved replica. It corresponds to `SavedCopy` in `replica.proto`.
 ///
 /// This type is stored on disk, so its field names must not change. Older releases wrote only the first five fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Saved {
+pub struct SavedReplica {
     /// The last epoch in which the replica was known to be valid.
     pub epoch: Epoch,
     /// The sequence number of the replica's last change.
@@ -53,7 +53,7 @@ pub struct Saved {
     pub tenants: Option<Vec<TenantId>>,
 }
 
-impl Saved {
+impl SavedReplica {
     /// Returns true if the replica was saved while its partition was being served, rather than after an incarnation had
     /// ended.
     pub fn is_snapshot(&self) -> bool {
@@ -91,7 +91,7 @@ impl Saved {
 
 /// A retained replica and its description.
 pub(super) struct Retained {
-    pub(super) saved: Saved,
+    pub(super) saved: SavedReplica,
     /// The data. It is never in the primary role, so its memory is charged to the tenants' replica pools.
     pub(super) replica: LocalReplica,
     /// False while the replica is being read from disk.
@@ -101,21 +101,21 @@ pub(super) struct Retained {
 impl Replicas {
     /// Describes a partition's current replica. Returns `None` if there is no replica, if it is incomplete, or if it is a
     /// new replica that has not received anything from a primary.
-    fn describe(&self, locked: &LockedPartition) -> Option<Saved> {
+    fn describe(&self, locked: &LockedPartition) -> Option<SavedReplica> {
         let current = locked.replica_summary().filter(|current| current.whole)?;
-        let common = Saved { epoch: current.epoch, lost: current.lost, ..Saved::default() };
+        let common = SavedReplica { epoch: current.epoch, lost: current.lost, ..SavedReplica::default() };
         let mut saved = match &locked.replica.as_ref()?.role {
-            ReplicaRole::Primary(PrimaryState { stream: lead, .. }) => Saved {
-                last: lead.last(),
-                last_epoch: Some(lead.last_epoch()),
-                committed: lead.committed(),
-                was_alone: !lead.has_followers(),
+            ReplicaRole::Primary(PrimaryState { stream, .. }) => SavedReplica {
+                last: stream.last(),
+                last_epoch: Some(stream.last_epoch()),
+                committed: stream.committed(),
+                was_alone: !stream.has_followers(),
                 ..common
             },
             ReplicaRole::Replica(state) if state.is_blank() && state.admission != Admission::Done => {
                 return None;
             }
-            ReplicaRole::Replica(state) => Saved {
+            ReplicaRole::Replica(state) => SavedReplica {
                 last: state.stream.last(),
                 last_epoch: Some(state.stream.last_epoch()),
                 committed: state.freshness.committed(),
@@ -158,7 +158,7 @@ impl Replicas {
         let saved = self.describe(locked).filter(|_| !planted::active(Bug::ReplicasDiscarded));
         let Some(mut replica) = locked.replica.take() else { return Vec::new() };
         let mut retained = lock(&self.retained);
-        let is_outranked = |saved: &Saved| {
+        let is_outranked = |saved: &SavedReplica| {
             retained
                 .get(&id)
                 .is_some_and(|existing| existing.is_loaded && existing.saved.rank() > saved.rank())
@@ -167,10 +167,13 @@ impl Replicas {
             return self.memory.clear_replica(&mut replica);
         };
         // A primary is demoted, so that its keys move to the replica pools.
-        if let ReplicaRole::Primary(PrimaryState { stream: lead, .. }) = replica.role {
+        if let ReplicaRole::Primary(PrimaryState { stream, .. }) = replica.role {
             let freshness = Freshness::committed_up_to(saved.committed);
-            replica.role =
-                ReplicaRole::Replica(ReplicaState::complete(lead.retire(saved.epoch), freshness, saved.lost));
+            replica.role = ReplicaRole::Replica(ReplicaState::complete(
+                stream.retire(saved.epoch),
+                freshness,
+                saved.lost,
+            ));
         }
         self.memory.migrate_pools(&mut replica, locked.random());
         let replaced = retained.insert(id, Retained { saved, replica, is_loaded: true });
@@ -185,7 +188,7 @@ impl Replicas {
     }
 
     /// Frees the retained replicas for which `is_needed` returns false, and applies tenant changes to the others.
-    pub fn prune_retained(&self, is_needed: impl Fn(PartitionId, &Saved) -> bool) {
+    pub fn prune_retained(&self, is_needed: impl Fn(PartitionId, &SavedReplica) -> bool) {
         let mut garbage = Vec::new();
         lock(&self.retained).retain(|id, Retained { saved, replica, .. }| {
             let keep = is_needed(*id, saved);
@@ -310,7 +313,7 @@ impl Replicas {
     }
 
     /// Describes the retained replicas that are fully loaded, ordered by partition.
-    pub fn retained(&self) -> Vec<(PartitionId, Saved)> {
+    pub fn retained(&self) -> Vec<(PartitionId, SavedReplica)> {
         lock(&self.retained)
             .iter()
             .filter(|(_, retained)| retained.is_loaded)
@@ -320,9 +323,9 @@ impl Replicas {
 
     /// Describes this incarnation's replica of a partition as possibly outdated. Use it for a replica that is not in the
     /// in-sync set. Returns `None` if there is no complete replica.
-    pub fn describe_lagging(&self, id: PartitionId) -> Option<Saved> {
+    pub fn describe_lagging(&self, id: PartitionId) -> Option<SavedReplica> {
         let saved = self.describe(&self.partitions.get(id)?.lock())?;
-        Some(Saved { may_be_outdated: true, was_alone: false, ..saved })
+        Some(SavedReplica { may_be_outdated: true, was_alone: false, ..saved })
     }
 
     /// Returns true if this node is the primary of a non-empty partition that no other node could take over, because there

@@ -23,6 +23,16 @@ use std::{
 };
 use tokio::sync::watch;
 
+/// The nodes to which the cluster metadata assigns one partition.
+pub struct Assignment {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The partition's primary and epoch.
+    pub owner: Ownership,
+    /// The partition's assigned replicas and in-sync set.
+    pub members: Members,
+}
+
 impl Replicas {
     /// Records that tenants and partitions may reflect the cluster metadata at `index` from now on. The recorded index never
     /// decreases.
@@ -40,10 +50,10 @@ impl Replicas {
 
     /// Applies the partition assignments of the cluster metadata at `index`: creates the replicas that are newly assigned to
     /// this node, keeps those that are still valid, and drops the others. Partitions that are not listed stay unchanged.
-    pub fn update(&self, index: u64, assignments: impl Iterator<Item = (PartitionId, Ownership, Members)>) {
+    pub fn update(&self, index: u64, assignments: impl Iterator<Item = Assignment>) {
         let _update_guard = lock(&self.update_lock);
         self.begin_update(index);
-        for (id, owner, members) in assignments {
+        for Assignment { partition: id, owner, members } in assignments {
             if let Some(partition) = self.partitions.get(id) {
                 self.update_partition(partition, owner, members);
             }
@@ -100,7 +110,7 @@ impl Replicas {
             && locked.primary().is_some()
             && let Some(sink) = self.replication.sink()
         {
-            sink.gone(partition.id);
+            sink.shard_dropped(partition.id);
         }
         if ends_primary && locked.is_occupied() {
             // The running script or long command loses the partition, so the requests behind it need not wait any longer.

@@ -30,13 +30,13 @@ pub trait EffectSink: Send + Sync + 'static {
     );
 
     /// Reports that a client that uses client-side caching has read a key, whether or not the key exists.
-    fn read(&self, _partition: PartitionId, _tenant: TenantId, _key: &[u8], _client: u64) {}
+    fn key_read(&self, _partition: PartitionId, _tenant: TenantId, _key: &[u8], _client: u64) {}
 
     /// Reports that a client has flushed the tenant's keys in a partition, even if there were none.
     fn flushed(&self, _partition: PartitionId, _tenant: TenantId) {}
 
     /// Returns true if the sink wants keyspace notifications for the tenant.
-    fn is_notified(&self, _tenant: TenantId) -> bool {
+    fn wants_notifications(&self, _tenant: TenantId) -> bool {
         false
     }
 
@@ -49,12 +49,12 @@ pub trait EffectSink: Send + Sync + 'static {
     }
 
     /// Returns true if the sink currently needs effects. Otherwise operations can skip recording them.
-    fn listens(&self) -> bool {
+    fn is_listening(&self) -> bool {
         true
     }
 
     /// Reports that this node no longer has the partition's primary shard, so any key of the partition may have changed.
-    fn gone(&self, _partition: PartitionId) {}
+    fn shard_dropped(&self, _partition: PartitionId) {}
 }
 
 /// The names under which effects are counted.
@@ -99,6 +99,15 @@ pub(crate) struct ChangeOrigin {
     pub(crate) at_us: u64,
 }
 
+/// Selects the forms in which an [`EffectBuffer`] keeps effects. Effects are always counted.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct EffectForms {
+    /// Whether effects are encoded into [`EffectBuffer::draft`].
+    pub(crate) encoded: bool,
+    /// Whether effects are listed in [`EffectBuffer::recorded`].
+    pub(crate) recorded: bool,
+}
+
 /// The effects of one operation, in the forms that their consumers need. A batch reuses one buffer for all its operations.
 #[derive(Default)]
 pub(crate) struct EffectBuffer {
@@ -119,24 +128,22 @@ pub(crate) struct EffectBuffer {
 }
 
 impl EffectBuffer {
-    /// Creates an empty buffer. Effects are encoded into `draft` if `encode` is true, and listed in `recorded` if `record`
-    /// is true.
-    pub(crate) fn new(encode: bool, record: bool) -> EffectBuffer {
+    /// Creates an empty buffer that keeps effects in the given forms.
+    pub(crate) fn new(forms: EffectForms) -> EffectBuffer {
         EffectBuffer {
             counts: [0; KIND_NAMES.len()],
             is_empty: true,
             elements_visited: 0,
             notified: 0,
             writer: None,
-            draft: encode.then(Draft::default),
-            recorded: record.then(Effects::new),
+            draft: forms.encoded.then(Draft::default),
+            recorded: forms.recorded.then(Effects::new),
         }
     }
 
-    /// Clears the buffer for the next operation. `encode` and `record` have the same meaning as in [`EffectBuffer::new`],
-    /// except that a form that an earlier operation enabled stays enabled.
+    /// Clears the buffer for the next operation, and enables the given forms. A form that an earlier operation enabled stays enabled.
     #[inline(always)]
-    pub(crate) fn begin(&mut self, encode: bool, record: bool) {
+    pub(crate) fn begin(&mut self, forms: EffectForms) {
         if !self.is_empty {
             self.counts = [0; KIND_NAMES.len()];
             self.is_empty = true;
@@ -144,10 +151,10 @@ impl EffectBuffer {
             self.draft.iter_mut().for_each(Draft::clear);
             self.recorded.iter_mut().for_each(Effects::clear);
         }
-        if encode {
+        if forms.encoded {
             self.draft.get_or_insert_default();
         }
-        if record {
+        if forms.recorded {
             self.recorded.get_or_insert_default();
         }
     }

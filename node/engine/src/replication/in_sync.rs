@@ -85,7 +85,7 @@ impl Replication {
             }
 
             // Until liveness is known, assume that all replicas are alive. The caller then has to find out only if the
-            // answer could make this primary step aside.
+            // reply could make this primary step aside.
             let may_be_alive = |replica: &Replica| alive.is_none_or(|alive| alive.contains(replica));
             let candidates = primary.switchover_candidates().filter(may_be_alive).collect();
             let action =

@@ -20,6 +20,8 @@ mod rate_limit;
 pub use effects::{EffectCounts, EffectSink};
 pub use in_sync::InSyncAction;
 pub use messages::{Page, PartitionUpdate, ReplicaReply};
-pub use primary::{AckCount, FullSyncProgress, Replication, ReplicationCounts, ReplicationProgress};
+pub use primary::{
+    AckCount, ChangePosition, FullSyncProgress, Replication, ReplicationCounts, ReplicationProgress,
+};
 
-pub(super) use effects::{ChangeOrigin, EffectBuffer};
+pub(super) use effects::{ChangeOrigin, EffectBuffer, EffectForms};

@@ -5,7 +5,7 @@
 
 use super::{
     backlog::BacklogLimits,
-    effects::{ChangeOrigin, EffectBuffer, EffectCounts, EffectSink},
+    effects::{ChangeOrigin, EffectBuffer, EffectCounts, EffectForms, EffectSink},
     in_sync::CheckSchedule,
     rate_limit::RateLimiter,
 };
@@ -41,6 +41,15 @@ pub struct ReplicationCounts {
     pub forced_resyncs: AtomicU64,
     /// The number of log entries that a previous primary was known to have, but that this node lacked when it was promoted.
     pub lost: AtomicU64,
+}
+
+/// Identifies a change in a partition's replication stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangePosition {
+    /// The epoch of the primary when the position was taken.
+    pub epoch: Epoch,
+    /// The sequence number of the change.
+    pub sequence: Sequence,
 }
 
 /// The replicas, not counting the primary, that have acknowledged a given change and all earlier ones.
@@ -149,16 +158,16 @@ impl Replication {
 
     /// Creates a buffer for the effects of an operation on `replica`, set up for the consumers that currently exist.
     pub(crate) fn new_effect_buffer(&self, replica: &LocalReplica) -> EffectBuffer {
-        EffectBuffer::new(
-            replica.as_primary().is_some_and(PrimaryState::records_changes),
-            self.is_sink_listening(),
-        )
+        EffectBuffer::new(EffectForms {
+            encoded: replica.as_primary().is_some_and(PrimaryState::records_changes),
+            recorded: self.is_sink_listening(),
+        })
     }
 
     /// Returns true if there is a sink and it currently needs effects.
     #[inline]
     pub(crate) fn is_sink_listening(&self) -> bool {
-        self.sink.as_ref().is_some_and(|sink| sink.listens())
+        self.sink.as_ref().is_some_and(|sink| sink.is_listening())
     }
 
     /// Returns the sink that is notified of effects, tracked reads and dropped shards.
@@ -200,7 +209,7 @@ impl Replication {
 
         if let (Some(sink), Some(recorded)) = (&self.sink, &effects.recorded) {
             sink.effects(id, primary.stream.epoch(), tenant, recorded, effects.writer);
-            if sink.is_notified(tenant) {
+            if sink.wants_notifications(tenant) {
                 sink.events(tenant, &predis_shard::events(None, effects.recorded_from(effects.notified)));
             }
         }
@@ -293,10 +302,10 @@ impl Replication {
     }
 
     /// Returns a partition's epoch and the sequence number of its last change, if this node is its primary.
-    pub fn last_change(&self, id: PartitionId) -> Option<(Epoch, Sequence)> {
+    pub fn last_change(&self, id: PartitionId) -> Option<ChangePosition> {
         let locked = self.partitions.get(id)?.lock();
         let stream = &locked.primary()?.stream;
-        Some((stream.epoch(), stream.last()))
+        Some(ChangePosition { epoch: stream.epoch(), sequence: stream.last() })
     }
 
     /// Counts the replicas that have acknowledged all changes of a partition up to `sequence`. Returns `None` if this node

@@ -127,7 +127,7 @@ async fn what_is_read_while_it_changes_is_the_partition_at_the_cut() {
         };
         assert!(reading.next().await.is_none());
         let (expected, last) = at_the_cut.unwrap();
-        assert_eq!((cut.epoch, cut.sequence), last, "seed {seed}");
+        assert_eq!((cut.epoch, cut.sequence), (last.epoch, last.sequence), "seed {seed}");
         assert_eq!(content(&rebuilt.shard), expected, "seed {seed}");
         (pages, changes) = (pages + rebuilt.pages, changes + rebuilt.changes);
     }
@@ -253,10 +253,10 @@ fn keys_are_put_as_effects_but_for_those_that_have_expired() {
         entry("b", "x", Some(START_MS + 50)),
         entry("c", "late", Some(START_MS - 1)),
     ];
-    let before = rig.engine.replication.last_change(PARTITION).unwrap().1;
+    let before = rig.engine.replication.last_change(PARTITION).unwrap().sequence;
     assert_eq!(rig.ask(0, KeyspaceCommand::Put(keys)), [Came::Answer(KeyspaceReply::Count(2))]);
     assert_eq!(
-        rig.engine.replication.last_change(PARTITION).unwrap().1,
+        rig.engine.replication.last_change(PARTITION).unwrap().sequence,
         before.next(),
         "one entry of the stream"
     );

@@ -1,7 +1,7 @@
 //! Shards on a device behave as those on the host: the emulated one, or with `PREDIS_TEST_GPU` a real one.
 
 use super::{Came, OTHER, Rig, TENANT, command, finished, ok};
-use crate::{Found, KeyspaceCommand};
+use crate::{KeyspaceCommand, LookupRequest, LookupResult};
 use futures_util::FutureExt;
 use predis_device::DeviceQueue;
 use predis_kernels::{Cuda, Keys, Layout, MISSING};
@@ -47,9 +47,11 @@ impl Rig {
     }
 
     /// Does something else once the device was asked.
-    fn look_up(&self, tenant: TenantId, keys: &[impl AsRef<[u8]>], meanwhile: impl FnOnce()) -> Found {
+    fn look_up(&self, tenant: TenantId, keys: &[impl AsRef<[u8]>], meanwhile: impl FnOnce()) -> LookupResult {
         let keys = Keys::of(keys);
-        let mut found = pin!(self.engine.executor.look_up((tenant, None), &keys, (true, None)));
+        let request =
+            LookupRequest { tenant, colocated_partition: None, keys: &keys, use_device: true, rows: None };
+        let mut found = pin!(self.engine.executor.look_up(request));
         let first = (&mut found).now_or_never();
         meanwhile();
         first.unwrap_or_else(|| finished(found))
@@ -176,8 +178,8 @@ fn a_look_up_finds_only_what_this_node_may_tell_its_tenant() {
     assert_eq!(rig.look_up(TenantId(1), &["a", "b"], || ()).lengths, [MISSING, 1]);
     rig.own(rig.count.partition_of(key_slot(b"a")).0, Some(OTHER), 2);
     let found = rig.look_up(TENANT, &["a", "b"], || ());
-    assert_eq!((found.lengths, found.elsewhere), (vec![MISSING, 40], vec![0]));
-    assert_eq!(rig.look_up(TENANT, &["b"], || rig.lease.set(0)).elsewhere, [0]);
+    assert_eq!((found.lengths, found.remote_keys), (vec![MISSING, 40], vec![0]));
+    assert_eq!(rig.look_up(TENANT, &["b"], || rig.lease.set(0)).remote_keys, [0]);
 }
 
 #[test]

@@ -1,25 +1,25 @@
-//! The shards as a whole, from the outside: a rig, and what it is put through.
+//! Tests of the engine through its public interface, and the test rig that they share.
 
+mod backpressure;
 mod backup;
+mod batch;
 mod budget;
 mod collections;
 pub(crate) mod device;
 mod effects;
 mod expiry;
-mod hand_over;
 mod in_sync;
 mod learning;
 mod long_commands;
 mod moves;
 mod oversized;
 mod ownership;
+mod replica_reads;
 mod replication;
 mod requests;
-mod room;
-mod standby;
+mod switchover;
 mod tenancy;
 mod transaction;
-mod turn;
 
 use super::{
     Batch, EffectSink, Engine, EngineConfig, KeyCommand, KeyspaceCommand, KeyspaceReply, OwnedCommand,
@@ -128,7 +128,7 @@ impl Rig {
             memory_bytes,
             time: Arc::new(SteadyTime::new(clock.clone())),
             probe: seen.clone(),
-            hand_over: HandOverConfig { hold_us, ..HandOverConfig::default() },
+            switchover: HandOverConfig { hold_us, ..HandOverConfig::default() },
             stream: StreamConfig::default(),
             sink: sink(clock.clone()),
             device: device::chosen(),
@@ -151,7 +151,8 @@ impl Rig {
 
     fn hold(&self, partition: u16, primary: Option<Replica>, epoch: u64, members: Members) {
         let owner = Ownership { primary, epoch: Epoch(epoch) };
-        self.engine.replicas.update(epoch, std::iter::once((PartitionId(partition), owner, members)));
+        let assignment = crate::Assignment { partition: PartitionId(partition), owner, members };
+        self.engine.replicas.update(epoch, std::iter::once(assignment));
     }
 
     /// Begins with something; what can be done at once is.

@@ -36,7 +36,7 @@ fn watch(rig: &Rig, key: &str) -> WatchVersion {
 }
 
 fn last_change(rig: &Rig) -> Sequence {
-    rig.engine.replication.last_change(PARTITION).unwrap().1
+    rig.engine.replication.last_change(PARTITION).unwrap().sequence
 }
 
 #[test]

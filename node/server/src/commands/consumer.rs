@@ -7,7 +7,7 @@ use super::{Request, is_keyword};
 use crate::error::Error;
 use bytes::Bytes;
 use predis_device::Ring;
-use predis_engine::Found;
+use predis_engine::{LookupRequest, LookupResult};
 use predis_kernels::Keys;
 use predis_resp::{Reply, parse_integer};
 use predis_types::key_slot;
@@ -93,15 +93,16 @@ pub(super) async fn lookup(request: &Request<'_>) -> Result<Reply, Error> {
     })?;
     // With a row size of 0, the client only wants the lengths.
     let rows = Some(rows).filter(|_| row_bytes > 0);
-    let by_device = rows.is_none() || ring.is_on_device();
-    let mut found = server
-        .context
-        .engine
-        .executor
-        .look_up((session.tenant(), session.colocated_partition()), &keys, (by_device, rows))
-        .await;
+    let lookup = LookupRequest {
+        tenant: session.tenant(),
+        colocated_partition: session.colocated_partition(),
+        keys: &keys,
+        use_device: rows.is_none() || ring.is_on_device(),
+        rows,
+    };
+    let mut found = server.context.engine.executor.look_up(lookup).await;
     let from_host = found.rows.len();
-    let remote = found.elsewhere.len();
+    let remote = found.remote_keys.len();
     for (counter, keys) in server.looked_up.iter().zip([count - from_host - remote, from_host, remote]) {
         counter.fetch_add(keys as u64, Relaxed);
     }
@@ -121,11 +122,11 @@ pub(super) async fn lookup(request: &Request<'_>) -> Result<Reply, Error> {
 async fn fetch_remote_keys(
     request: &Request<'_>,
     keys: &Keys,
-    found: &mut Found,
+    found: &mut LookupResult,
 ) -> Result<Option<Reply>, Error> {
     let slot =
         |index: &usize| request.session.colocated_partition().is_none().then(|| key_slot(keys.get(*index)));
-    let mut indexes = std::mem::take(&mut found.elsewhere);
+    let mut indexes = std::mem::take(&mut found.remote_keys);
     indexes.sort_by_cached_key(slot);
     let mut remaining = &indexes[..];
     while let Some(last) = remaining.get(REMOTE_BATCH_KEYS).or(remaining.last()) {

@@ -86,7 +86,7 @@ async fn update_libraries(
             |old: &Library| may_repeat && new.iter().any(|new| new.script.sha == old.script.sha);
         let action = request
             .server
-            .plan_library_change((tenant, state), new, |old| should_remove(&old.name) || is_repeated(old));
+            .plan_library_change(tenant, state, new, |old| should_remove(&old.name) || is_repeated(old));
         // In Redis, the errors of FUNCTION RESTORE do not put the library's name in quotes.
         action.map_err(|message| {
             Error::Raw(if request.spec.id == CommandId::FunctionLoad {

@@ -3,9 +3,9 @@
 
 use super::Request;
 use crate::{error::Error, session::ListenerKind};
-use predis_engine::{AckCount, Engine};
+use predis_engine::{AckCount, ChangePosition, Engine};
 use predis_resp::{Reply, parse_integer};
-use predis_types::{Epoch, PartitionId, Sequence};
+use predis_types::PartitionId;
 use std::{pin::pin, time::Duration};
 
 /// Executes `WAIT numreplicas timeout`. The timeout is in milliseconds, and 0 means no limit.
@@ -67,11 +67,12 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
 fn acknowledged_by(
     engine: &Engine,
     id: PartitionId,
-    position: &mut Option<(Epoch, Sequence)>,
+    position: &mut Option<ChangePosition>,
 ) -> Option<AckCount> {
-    let known = position.and_then(|(epoch, sequence)| engine.replication.ack_count(id, epoch, sequence));
+    let count_acks = |ChangePosition { epoch, sequence }| engine.replication.ack_count(id, epoch, sequence);
+    let known = position.and_then(count_acks);
     known.or_else(|| {
         *position = engine.replication.last_change(id);
-        position.and_then(|(epoch, sequence)| engine.replication.ack_count(id, epoch, sequence))
+        position.and_then(count_acks)
     })
 }

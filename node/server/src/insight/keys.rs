@@ -1,9 +1,10 @@
 //! Finds hot keys and big keys by sampling one command in 128. Counts cover about the last 10 to 20 seconds.
 
+use super::Executed;
 use crate::context::NodeContext;
 use crate::session::Session;
 use predis_proto::admin::SampledKey;
-use predis_resp::{CommandSpec, parse_integer};
+use predis_resp::parse_integer;
 use predis_types::{TenantId, lock, mix64};
 use std::{
     cmp::Reverse,
@@ -79,19 +80,20 @@ pub struct KeySampler {
 
 impl KeySampler {
     /// Advances the session's sampling countdown by `count` commands and records those that are sampled. `command` returns
-    /// the spec, arguments and encoded reply of the command at an index, or `None` if it was not executed.
+    /// the command at an index, or `None` if it was not executed.
     #[inline]
     pub(super) fn sample_commands<'c, A: AsRef<[u8]> + 'c>(
         &self,
         count: usize,
         session: &Session,
         context: &NodeContext,
-        command: impl Fn(usize) -> Option<(&'static CommandSpec, &'c [A], &'c [u8])>,
+        command: impl Fn(usize) -> Option<Executed<'c, A>>,
     ) {
         let mut next = session.commands_until_sample.load(Relaxed);
         while next < count as u64 {
             let now_us = context.clock.mono_us();
-            if let Some((spec, args, reply)) = command(next as usize).filter(|(spec, ..)| spec.keys.first > 0)
+            if let Some(Executed { spec, args, reply }) =
+                command(next as usize).filter(|executed| executed.spec.keys.first > 0)
             {
                 self.record(session.tenant(), args.get(spec.keys.first..).unwrap_or_default(), reply, now_us);
             }

@@ -85,9 +85,7 @@ pub(crate) fn measure<'c, A: AsRef<[u8]> + 'c>(
     command: impl Fn(usize) -> Option<Executed<'c, A>>,
 ) {
     let Server { insight, context, .. } = &*connection.server;
-    insight.keys.sample_commands(count, &connection.session, context, &|index| {
-        command(index).map(|executed| (executed.spec, executed.args, executed.reply))
-    });
+    insight.keys.sample_commands(count, &connection.session, context, &command);
     // A slow command ends its batch, so a slow batch is attributed to its last command.
     if took_us >= context.tunables.slow.min_threshold_us()
         && let Some(last) = (0..count).rev().find_map(&command)
@@ -116,18 +114,18 @@ impl Server {
     pub(crate) fn record_transaction_event(&self, session: &Session, event: TransactionEvent<'_>) {
         let stats = self.stats.stripe(session.id);
         match event {
-            TransactionEvent::Begun(call) => {
+            TransactionEvent::CommandStarted(call) => {
                 self.show_to_monitors(session, &session.addr, call.spec, &call.args)
             }
-            TransactionEvent::Called { call, has_failed, took_us } => {
+            TransactionEvent::CallExecuted { call, has_failed, took_us } => {
                 self.show_to_monitors(session, &"lua", call.spec, &call.args);
                 stats.record_calls(call.spec.id, 1, took_us * 1000);
                 if has_failed {
                     stats.record_failure(call.spec.id, None);
                 }
             }
-            TransactionEvent::Refused(id) => stats.record_rejection(id, None),
-            TransactionEvent::Caught(error) => stats.record_error(error),
+            TransactionEvent::CallRejected(id) => stats.record_rejection(id, None),
+            TransactionEvent::ErrorCaught(error) => stats.record_error(error),
         }
     }
 

@@ -256,13 +256,8 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
     insight::observe(connection, finished.len(), nanos_each * finished.len() as u64 / 1000, local);
     connection.trace = None;
     connection.countdown.advance(finished.len(), &connection.server.collector, |index| {
-        if let Some(Executed { spec, args, reply }) = local(index) {
-            connection.server.record_access_event(
-                connection.session.tenant(),
-                (spec, args),
-                reply,
-                nanos_each,
-            );
+        if let Some(executed) = local(index) {
+            connection.server.record_access_event(connection.session.tenant(), executed, nanos_each);
         }
     });
     for Finished { command, .. } in finished.iter().filter(|one| matches!(one.outcome, Outcome::Forwarded(_)))

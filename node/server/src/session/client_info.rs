@@ -1,6 +1,7 @@
 //! Formats the line with which CLIENT INFO and CLIENT LIST describe a connection.
 
 use super::Session;
+use crate::channels::SubscriptionCounts;
 use predis_resp::CommandId;
 use predis_types::lock;
 use std::fmt::Write;
@@ -24,7 +25,8 @@ impl Session {
 
         let age = seconds(now_us.saturating_sub(self.created_us));
         let memory = query + free + output + size_of::<Session>() as u64;
-        let [sub, psub, ssub] = lock(&self.subscriptions).counts();
+        let SubscriptionCounts { channels: sub, patterns: psub, sharded: ssub } =
+            lock(&self.subscriptions).counts();
         let db = self.database().number();
         let result = write!(
             text,

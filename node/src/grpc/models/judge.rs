@@ -10,7 +10,7 @@ use predis_shard::Shard;
 const FAULTS: [&str; 4] = ["OOM", "AMBIGUOUS", "CLUSTERDOWN", "NOREPLICAS"];
 
 pub(super) fn reply(running: &Running) -> JudgeModelsReply {
-    let (serving, stats) = (&running.serving, running.front.stats());
+    let (serving, stats) = (&running.serving, running.server.stats());
     let (memory, state) = (&serving.engine.memory, serving.meta.published().state);
     let tenants = || state.tenants().values();
     let on_keys = CommandId::ALL.iter().filter(|id| Shard::executes(**id)).map(|id| stats.latency(*id));

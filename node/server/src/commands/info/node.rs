@@ -122,8 +122,8 @@ pub(super) fn replication(request: &Request<'_>, fields: &mut Fields) {
     fields.put("copies_being_made", progress.full_syncs);
     // The remaining fields describe the replicas on this node. The staleness is that of the most stale readable
     // replica.
-    let replicas = engine.executor.standby();
-    fields.put("replica_copies", replicas.copies);
+    let replicas = engine.executor.replica_readiness();
+    fields.put("replica_copies", replicas.total);
     fields.put("replica_copies_readable", replicas.readable);
     if let Some(stale_us) = replicas.stale_us {
         fields.put("replica_staleness_ms", stale_us / 1000);

@@ -38,11 +38,10 @@ fn node_totals(request: &Request<'_>, fields: &mut Fields) {
     fields.put("rejected_connections", stats.connections_rejected());
     fields.put("client_query_buffer_limit_disconnections", stats.query_buffer_disconnections());
     fields.put("migrate_cached_sockets", 0);
-    for (name, total) in
-        ["keys", "items", "prefixes"].into_iter().zip(request.server.context.tracking.totals())
-    {
-        fields.put(&format!("tracking_total_{name}"), total);
-    }
+    let tracking = request.server.context.tracking.totals();
+    fields.put("tracking_total_keys", tracking.keys);
+    fields.put("tracking_total_items", tracking.items);
+    fields.put("tracking_total_prefixes", tracking.prefixes);
     fields.put("total_error_replies", stats.error_replies());
     fields.put("total_reads_processed", stats.reads());
     fields.put("total_writes_processed", stats.writes());

@@ -1,4 +1,4 @@
-//! Giving a partition away while requests come in.
+//! Switchovers of a partition while requests arrive.
 
 use super::*;
 use crate::{ReplicaReply, ReplicationQueue, SwitchoverAction};

@@ -1,7 +1,7 @@
-//! Reads from copies: who gets them, what they show, and how old that may be.
+//! Reads from replicas: which clients may use them, which data they return, and how stale that data may be.
 
 use super::*;
-use crate::{ReplicaReply, ReplicationQueue, Standby};
+use crate::{ReplicaReadiness, ReplicaReply, ReplicationQueue};
 use predis_resp::{Protocol, ReplyDecoder, ReplyLimits};
 use predis_types::Clock;
 
@@ -63,7 +63,7 @@ impl Pair {
     }
 
     fn stale_ms(&self) -> Option<u64> {
-        self.replica.engine.executor.standby().stale_us.map(|us| us / 1000)
+        self.replica.engine.executor.replica_readiness().stale_us.map(|us| us / 1000)
     }
 }
 
@@ -108,7 +108,10 @@ fn a_copy_shows_what_is_committed_and_how_old_it_is() {
         "to whom a copy will not do"
     );
     assert_eq!(pair.read("SET k x"), Came::Refused(Rejection::Moved(ME.node)), "a copy takes no write");
-    assert_eq!(pair.replica.engine.executor.standby(), Standby { copies: 1, readable: 1, stale_us: Some(0) });
+    assert_eq!(
+        pair.replica.engine.executor.replica_readiness(),
+        ReplicaReadiness { total: 1, readable: 1, stale_us: Some(0) }
+    );
 }
 
 #[test]
@@ -146,11 +149,14 @@ fn a_primary_without_a_lease_is_read_while_everybody_has_what_it_shows() {
     assert_eq!(pair.primary.call("SET k v"), ok());
     (0..3).for_each(|_| _ = pair.call());
     let read = || read(&pair.primary, "GET k");
-    assert_eq!(pair.primary.engine.executor.standby(), Standby::default());
+    assert_eq!(pair.primary.engine.executor.replica_readiness(), ReplicaReadiness::default());
     pair.primary.lease.set(1);
     pair.primary.clock.advance_ms(9);
     let stale_us = Some(pair.primary.clock.mono_us() - 1);
-    assert_eq!(pair.primary.engine.executor.standby(), Standby { copies: 1, readable: 1, stale_us });
+    assert_eq!(
+        pair.primary.engine.executor.replica_readiness(),
+        ReplicaReadiness { total: 1, readable: 1, stale_us }
+    );
     assert_eq!(read(), text("v"));
     assert_eq!(pair.primary.call("GET k"), Came::Refused(Rejection::ClusterDown));
     pair.primary.lease.set(FOREVER);

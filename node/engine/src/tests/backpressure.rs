@@ -1,4 +1,4 @@
-//! Two nodes with different amounts of memory, each the primary of what the other has copies of.
+//! Two nodes with different amounts of memory, each the primary of partitions that the other replicates.
 
 use super::*;
 

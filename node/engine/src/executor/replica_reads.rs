@@ -1,0 +1,70 @@
+//! Reads from the replicas on this node, for clients that have sent READONLY.
+//!
+//! This module measures how stale a replica may be. `predis_replica` then decides whether the replica may serve a read,
+//! given the cluster's limit on staleness. The decision does not depend on the command.
+
+use super::Executor;
+use crate::partitions::{LockedPartition, ReplicaRole, ReplicaState};
+use predis_replica::{Decision, Reading, reading};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A summary of the replicas on this node. While the node has no lease, its primaries count as replicas too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaReadiness {
+    /// The number of replicas.
+    pub total: usize,
+    /// The number of readable replicas. Such a replica is complete, shows only committed changes, and has a known staleness.
+    pub readable: usize,
+    /// An upper bound on the staleness of the readable replicas, in microseconds, or `None` if no replica is readable.
+    pub stale_us: Option<u64>,
+}
+
+impl Executor {
+    /// Sets how stale a replica may be and still serve reads, in microseconds. `None` removes the limit.
+    pub fn set_max_staleness_us(&self, bound_us: Option<u64>) {
+        self.max_stale_us.store(bound_us.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Returns how many replicas this node has, how many of them are readable, and how stale those may be.
+    pub fn replica_readiness(&self) -> ReplicaReadiness {
+        let mut readiness = ReplicaReadiness::default();
+        let has_lease = self.partitions.lease.is_valid();
+        for partition in self.partitions.all() {
+            let locked = partition.lock();
+            if locked.replica.is_none() || has_lease && locked.primary().is_some() {
+                continue;
+            }
+            readiness.total += 1;
+            if let Some(stale_us) = self.stale_us(&locked) {
+                readiness.readable += 1;
+                readiness.stale_us = readiness.stale_us.max(Some(stale_us));
+            }
+        }
+        readiness
+    }
+
+    /// Decides how to handle a read that a replica may serve. `decision` is the decision for requests that need the primary.
+    pub(super) fn decide_replica_read(&self, locked: &LockedPartition, decision: Decision) -> Reading {
+        reading(decision, self.stale_us(locked), self.max_stale_us.load(Relaxed))
+    }
+
+    /// Returns an upper bound on the staleness of the local replica, in microseconds. Returns `None` if the replica must not
+    /// serve reads, other than as a primary with a valid lease.
+    fn stale_us(&self, locked: &LockedPartition) -> Option<u64> {
+        let now_us = self.partitions.clock.mono_us();
+        match &locked.replica.as_ref()?.role {
+            ReplicaRole::Replica(ReplicaState { stream, freshness, .. }) => {
+                freshness.stale_us(stream, now_us)
+            }
+            // No other node could be the primary while the lease was valid, so the data was current until the lease expired.
+            // The data may be read only if every replica has it too.
+            ReplicaRole::Primary(primary) => {
+                let is_readable = locked.owner.primary == Some(self.partitions.identity)
+                    && locked.owner.epoch == primary.stream.epoch()
+                    && !locked.is_frozen()
+                    && primary.stream.lag() == 0;
+                if is_readable { self.partitions.lease.expired_for_us() } else { None }
+            }
+        }
+    }
+}
