@@ -80,7 +80,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
                 .await?
             }
             Change::Ignored(name, value) => {
-                drop(lock(&request.server.ignored_parameters).insert(name, value))
+                lock(&request.server.ignored_parameters).insert(name, value);
             }
             // `update_tenant` has applied these.
             Change::MaxMemory(_) | Change::Policy(_) => {}
