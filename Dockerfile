@@ -1,4 +1,4 @@
-# docker build -t predis:0.1.0 .
+# docker build -t predis:0.2.0 .
 # Of a program that is built already: deploy/rootfs.sh PROGRAM target/rootfs, then --build-arg ROOTFS=prebuilt.
 ARG ROOTFS=build
 

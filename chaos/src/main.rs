@@ -81,6 +81,10 @@ fn main() -> ExitCode {
             }
         };
     }
+    if args.planted && !cfg!(debug_assertions) {
+        eprintln!("error: this build has no planted bugs: use `cargo run --profile sim -p predis-chaos`");
+        return ExitCode::from(2);
+    }
     if args.planted { planted(&args) } else { scenarios(&args) }
 }
 

@@ -12,7 +12,7 @@ founder: blue
 groups:
   blue:
     nodes: 3
-    image: predis:0.1.0
+    image: predis:0.2.0
     cpus: 2
     memoryLimit: 2Gi
     gpu: false

@@ -2,6 +2,7 @@
 //!
 //! Owns the command line only; each chore has its own module. Knows nothing of what Predis does.
 
+mod features;
 mod kernels;
 mod licences;
 mod long;
@@ -20,9 +21,9 @@ Chores of the Predis workspace.
 Usage: cargo xtask <COMMAND>
 
 Commands:
-  tidy [--json]                   Check crate directions, purity, sizes, module docs, links, leftovers, whitespace
-  tidy --bless [--allow-growth]   Rewrite xtask/sizes.txt: lower and drop entries; with --allow-growth also
-                                  raise and add them
+  tidy [--json]                   Check the crate graph, purity, module docs, links, leftovers and whitespace
+  features [--check]              Rewrite the dependencies of xtask/features, which unify features across the
+                                  workspace, or check that no crate selects features of its own
   docs                            Rewrite the table of methods in docs/reference/ctl.md from the comments of admin.proto
   kernels [--check]               Compile kernels/cuda to the PTX that is checked in, or check that it is current
   licences [--json] [--offline]   Check every dependency's licence and registry against deny.toml
@@ -32,7 +33,7 @@ Commands:
                                   report in Markdown or JSON on standard output
   help                            Print this text
 
-Exit status: 0 all well, 1 something to mend, 2 wrong usage.
+Exit status: 0 success, 1 findings or a failure, 2 wrong usage.
 ";
 
 fn main() -> ExitCode {
@@ -46,7 +47,8 @@ fn main() -> ExitCode {
             print!("{HELP}");
             return ExitCode::SUCCESS;
         }
-        "tidy" => flagged(flags, &["--json", "--bless", "--allow-growth"], tidy::run),
+        "tidy" => flagged(flags, &["--json"], tidy::run),
+        "features" => flagged(flags, &["--check"], features::run),
         "docs" => flagged(flags, &[], reference::run),
         "kernels" => flagged(flags, &["--check"], kernels::run),
         "licences" => flagged(flags, &["--json", "--offline"], licences::run),
@@ -87,9 +89,6 @@ fn flagged(
     if let Some(flag) = flags.iter().find(|flag| !known.contains(&flag.as_str())) {
         return Err(Refusal::Usage(format!("unknown flag '{flag}'")));
     }
-    if flags.iter().any(|flag| flag == "--allow-growth") && !flags.iter().any(|flag| flag == "--bless") {
-        return Err(Refusal::Usage("--allow-growth means something only with --bless".into()));
-    }
     chore(flags).map_err(Refusal::Failed)
 }
 
@@ -103,14 +102,13 @@ mod tests {
 
     fn usage_error(flags: &[&str]) -> bool {
         let flags: Vec<String> = flags.iter().map(|flag| flag.to_string()).collect();
-        matches!(flagged(&flags, &["--bless", "--allow-growth"], chore), Err(Refusal::Usage(_)))
+        matches!(flagged(&flags, &["--check"], chore), Err(Refusal::Usage(_)))
     }
 
     #[test]
-    fn unknown_and_lonely_flags_are_usage_errors() {
-        assert!(usage_error(&["--blesss"]));
-        assert!(usage_error(&["--allow-growth"]));
-        assert!(!usage_error(&["--bless", "--allow-growth"]));
+    fn unknown_flags_are_usage_errors() {
+        assert!(usage_error(&["--checks"]));
+        assert!(!usage_error(&["--check"]));
         assert!(!usage_error(&[]));
     }
 }

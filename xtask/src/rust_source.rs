@@ -1,4 +1,4 @@
-//! Just enough of Rust's lexical rules to tell code from comments and literals, and to measure functions.
+//! Just enough of Rust's lexical rules to tell code from comments and literals.
 //!
 //! Owns a byte scanner that understands strings, raw strings, characters, lifetimes and nested comments. It is
 //! deliberately no parser: it trusts that the compiler accepts the file.
@@ -9,17 +9,6 @@
 //! ```
 
 use std::ops::Range;
-
-/// A function with a body.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Function {
-    /// Its name, without the type it belongs to.
-    pub(crate) name: String,
-    /// Line of the `fn` keyword, from 1.
-    pub(crate) line: usize,
-    /// Lines from the `fn` keyword to the closing brace, both counted.
-    pub(crate) lines: usize,
-}
 
 /// The text with comments and the insides of literals replaced by spaces; offsets and line breaks stay.
 pub(crate) fn code_of(text: &str) -> String {
@@ -55,24 +44,6 @@ pub(crate) fn production_code_of(text: &str) -> String {
         from = end;
     }
     String::from_utf8(kept).expect("whole items are blanked")
-}
-
-/// Every function with a body, nested ones too, in the order they begin. `code` comes from [`code_of`].
-pub(crate) fn functions(code: &str) -> Vec<Function> {
-    let bytes = code.as_bytes();
-    let mut found = Vec::new();
-    let mut line = 1;
-    for at in 0..bytes.len() {
-        if bytes[at] == b'\n' {
-            line += 1;
-        }
-        let Some(name) = function_name(code, at) else { continue };
-        let Some(open) = body_start(bytes, name.end) else { continue };
-        let close = closing_brace(bytes, open);
-        let lines = bytes[at..close].iter().filter(|&&byte| byte == b'\n').count() + 1;
-        found.push(Function { name: code[name].to_string(), line, lines });
-    }
-    found
 }
 
 /// Line, from 1, of a byte offset.
@@ -184,20 +155,6 @@ fn raw_string(bytes: &[u8], prefix_end: usize) -> Option<(usize, Range<usize>)> 
     }
 }
 
-/// Where the name stands when the keyword `fn` begins at `at` and a name follows.
-fn function_name(code: &str, at: usize) -> Option<Range<usize>> {
-    let bytes = code.as_bytes();
-    let begins_word = at == 0 || !(is_word(bytes[at - 1]) || bytes[at - 1] == b'#');
-    if !begins_word || !bytes[at..].starts_with(b"fn") {
-        return None;
-    }
-    let spaces = bytes[at + 2..].iter().take_while(|byte| byte.is_ascii_whitespace()).count();
-    let start = at + 2 + spaces;
-    let start = if bytes[start..].starts_with(b"r#") { start + 2 } else { start };
-    let length = bytes[start..].iter().take_while(|&&byte| is_word(byte)).count();
-    (spaces > 0 && length > 0).then_some(start..start + length)
-}
-
 /// The opening brace of an item's body, or `None` when a semicolon, or the end of what the item stands in,
 /// comes first. A brace after `<` is a constant argument and is skipped.
 fn body_start(bytes: &[u8], from: usize) -> Option<usize> {
@@ -249,14 +206,6 @@ fn item_end(bytes: &[u8], from: usize) -> usize {
 mod tests {
     use super::*;
 
-    fn measured(text: &str) -> Vec<(String, usize, usize)> {
-        functions(&code_of(text)).into_iter().map(|found| (found.name, found.line, found.lines)).collect()
-    }
-
-    fn one(name: &str, line: usize, lines: usize) -> Vec<(String, usize, usize)> {
-        vec![(name.to_string(), line, lines)]
-    }
-
     #[test]
     fn comments_and_literals_are_blanked_and_offsets_stay() {
         let text = "let s = \"fn é {\"; // fn y\nlet t = 1; /* a /* b */ { */ let u = 2;";
@@ -296,51 +245,9 @@ mod tests {
         for text in
             ["\"", "'", "'\\", "r#\"", "/*", "/* /* */", "\"\\", "fn", "fn f(", "fn f() {", "'é", "b'"]
         {
-            functions(&code_of(text));
+            production_code_of(text);
             production_code_of(text);
         }
-    }
-
-    #[test]
-    fn a_function_is_measured_from_keyword_to_brace() {
-        assert_eq!(measured("//! x\n\nfn f() {\n    g();\n}\n"), one("f", 3, 3));
-        assert_eq!(measured("fn f() {}"), one("f", 1, 1));
-    }
-
-    #[test]
-    fn signatures_over_lines_and_where_clauses_count() {
-        let text = "pub fn f<T>(\n    a: [u8; 4],\n) -> T\nwhere\n    T: Default,\n{\n    T::default()\n}\n";
-        assert_eq!(measured(text), one("f", 1, 8));
-    }
-
-    #[test]
-    fn declarations_pointers_and_closures_are_no_functions() {
-        assert!(
-            measured("trait T { fn f(&self) -> [u8; 2]; }\ntype F = fn(u8) -> u8;\nstatic C: u8 = 1;")
-                .is_empty()
-        );
-    }
-
-    #[test]
-    fn declarations_in_macros_take_no_body_from_what_follows() {
-        assert!(measured("weak!(fn f(u8) -> u8);\nmod m {\n}\n").is_empty());
-        assert!(measured("weak! { fn f(u8) -> u8 }\nmod m {\n}\n").is_empty());
-    }
-
-    #[test]
-    fn braces_in_literals_do_not_end_a_function() {
-        assert_eq!(measured("fn f() {\n    g(\"}\", '}', r#\"}\"#); // }\n    /* } */\n}\n"), one("f", 1, 4));
-    }
-
-    #[test]
-    fn nested_functions_are_measured_too() {
-        let found = measured("fn outer() {\n    fn inner() {\n    }\n}\n");
-        assert_eq!(found, [one("outer", 1, 4), one("inner", 2, 2)].concat());
-    }
-
-    #[test]
-    fn constant_arguments_are_not_bodies() {
-        assert_eq!(measured("fn f() -> Array<{ N + 1 }> {\n    x()\n}\n"), one("f", 1, 3));
     }
 
     #[test]

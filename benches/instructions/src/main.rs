@@ -1,16 +1,18 @@
-//! Whether a GET or a SET takes more instructions than the repository says.
+//! Checks that GET and SET take no more instructions than `figures.txt` records.
 //!
 //! ```sh
-//! .ci/instructions
-//! PREDIS_BLESS=1 .ci/instructions     # they are meant to: the figures are written anew
+//! .ci/instructions                          # the shard and the request parser
+//! .ci/instructions target/release/predis    # also a whole server process
+//! PREDIS_BLESS=1 .ci/instructions           # records new figures after an intended change
 //! ```
-//! Instructions do not depend on what else a machine does, so that a slower command shows in one run. They are counted by
-//! valgrind; without it nothing is, and the status is 0. It is 1 when a step takes more than 5 % above its figure.
-//! Another compiler or C library may move them all: bless then, in a change of its own.
+//! Instruction counts hardly depend on the machine's load, so one run shows a regression. The exit status is 1 if a count is more
+//! than 5 % above its figure. Without valgrind nothing is counted, and the status is 0. Another compiler or C library may move all
+//! counts; record them again then, in a commit of its own.
 
 mod count;
 mod counted;
 mod figures;
+mod server;
 mod steps;
 
 use std::process::ExitCode;
@@ -42,11 +44,15 @@ fn run() -> anyhow::Result<bool> {
         return Ok(true);
     };
     println!("{version}");
-    let counted = count::steps()?;
-    if std::env::var_os("PREDIS_BLESS").is_some() {
-        return figures::write(&counted).map(|()| true);
+    let mut counted = count::steps()?;
+    if let Some(predis) = std::env::args_os().nth(1) {
+        counted.extend(server::count(predis.as_ref())?);
     }
-    let figures = figures::read()?;
+    let mut figures = figures::read()?;
+    if std::env::var_os("PREDIS_BLESS").is_some() {
+        figures.extend(counted);
+        return figures::write(&figures).map(|()| true);
+    }
     let mut good = true;
     println!("| step | instructions | figure | difference |\n|---|---:|---:|---:|");
     for (step, instructions) in &counted {

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use predis_policy::{PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
-use predis_shard::{Context, Cost, Effect, Journal, KeyHasher, Out, Request, Shard};
+use predis_shard::{Context, Cost, Effect, Journal, KeyHasher, ReplyWriter, Request, Shard};
 use predis_types::{PartitionId, TenantId};
 
 struct Unheard;
@@ -78,13 +78,13 @@ impl Store {
         self.answer.clear();
         let request =
             Request { command: self.commands[command], args, hash: self.hasher.hash(args[1]), owned: &[] };
-        let out = &mut Out {
+        let out = &mut ReplyWriter {
             protocol: Protocol::Resp2,
             bytes: &mut self.answer,
             long: &mut Vec::new(),
             gaps: &mut Vec::new(),
         };
-        self.shard.answer(&cx, &request, &mut Unheard, out);
+        self.shard.execute_into(&cx, &request, &mut Unheard, out);
     }
 }
 

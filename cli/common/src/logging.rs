@@ -21,6 +21,14 @@ const VARIABLE: &str = "PREDIS_LOG";
 /// a shutdown.
 pub const DEFAULT: &str = "info,openraft=off";
 
+/// The crates that a node consists of besides `predis_node`. A filter may also name each by the module path here, so that a level
+/// for `predis_node` applies to the whole node.
+const NODE_CRATES: [(&str, &str); 3] = [
+    ("predis_node::front", "predis_server"),
+    ("predis_node::shards", "predis_engine"),
+    ("predis_node::access", "predis_access"),
+];
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -56,10 +64,21 @@ pub fn filter(text: &str) -> Result<Targets, ParseError> {
     // An empty directive would enable everything.
     let parts: Vec<&str> = text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
     if parts.is_empty() {
-        Ok(Targets::new().with_default(LevelFilter::ERROR))
-    } else {
-        parts.join(",").parse()
+        return Ok(Targets::new().with_default(LevelFilter::ERROR));
     }
+    let given: Targets = parts.join(",").parse()?;
+    let mut filter = given.clone();
+    for (module, crate_name) in NODE_CRATES {
+        let most_specific = given
+            .iter()
+            .filter(|(target, _)| module.starts_with(target))
+            .max_by_key(|(target, _)| target.len());
+        let is_named = given.iter().any(|(target, _)| target == crate_name);
+        if let Some((_, level)) = most_specific.filter(|_| !is_named) {
+            filter = filter.with_target(crate_name, level);
+        }
+    }
+    Ok(filter)
 }
 
 /// A handle that replaces the log filter at run time.
@@ -89,4 +108,22 @@ pub fn start(format: Format, filter: Targets) -> Refilter {
     tracing_subscriber::registry().with(layer.with_filter(filter)).init();
     // Reloading fails only after the subscriber has been dropped.
     Refilter::through(move |filter| drop(handle.reload(filter)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing_subscriber::filter::LevelFilter as Level;
+
+    fn level(text: &str, target: &str) -> Option<Level> {
+        filter(text).unwrap().iter().find(|(name, _)| *name == target).map(|(_, level)| level)
+    }
+
+    #[test]
+    fn a_level_for_the_node_applies_to_all_of_its_crates() {
+        assert_eq!(level("warn,predis_node=debug", "predis_engine"), Some(Level::DEBUG));
+        assert_eq!(level("predis_node=debug,predis_node::front=trace", "predis_server"), Some(Level::TRACE));
+        assert_eq!(level("predis_node=debug,predis_server=off", "predis_server"), Some(Level::OFF));
+        assert_eq!(level("warn,predis_raft=debug", "predis_server"), None);
+    }
 }

@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use predis_model::shadows::Shadows;
 use predis_policy::{Lesson, Model, PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
-use predis_shard::{Context, Cost, Effect, Evicted, Journal, KeyHasher, Out, Shard};
+use predis_shard::{Context, Cost, Effect, Evicted, Journal, KeyHasher, ReplyWriter, Shard};
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::{PartitionCount, TenantId, key_slot};
 
@@ -213,9 +213,13 @@ fn answer(
     args: &[&[u8]],
     answer: &mut BytesMut,
 ) {
-    let out =
-        &mut Out { protocol: Protocol::Resp3, bytes: answer, long: &mut Vec::new(), gaps: &mut Vec::new() };
-    shard.answer(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut Unheard, out);
+    let out = &mut ReplyWriter {
+        protocol: Protocol::Resp3,
+        bytes: answer,
+        long: &mut Vec::new(),
+        gaps: &mut Vec::new(),
+    };
+    shard.execute_into(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut Unheard, out);
 }
 
 /// The circumstances of a call. Chance plays no part in GET and SET.

@@ -94,7 +94,7 @@ impl Authority {
     /// # Errors
     /// What is wrong with them.
     pub(super) fn read(certificate: &str, key: &str) -> Result<Authority, String> {
-        let parsed = Parsed::all(certificate)?.into_iter().next().ok_or("holds no certificate")?;
+        let parsed = Parsed::all(certificate)?.into_iter().next().ok_or("contains no certificate")?;
         if parsed.kind != super::parsed::Kind::Authority {
             return Err(format!("is not a CA certificate (its kind is {})", parsed.kind.name()));
         }

@@ -20,8 +20,8 @@ mod stream;
 pub use hand_over::{Ask, AskOutcome, HandOver, HandOverConfig, Hold, Phase, Todo};
 pub use lease::{Answer, Grant, Grantor, Holder, LeaseConfig, Refusal, Renewal, Standing, Ticket};
 pub use partition::{
-    CopyStep, Decision, Held, Local, Ownership, Reading, Role, copy_step, decide, may_reply, may_tell,
-    reading,
+    Decision, Local, Ownership, ReadDecision, ReplicaSummary, ReplicaTransition, Role, decide, may_replicate,
+    may_reply, reading, replica_transition,
 };
 pub use stream::{
     Ack, Cursor, Entries, EpochEnd, Follow, Freshness, Lead, Members, PageHead, Part, Received, Row, Run,

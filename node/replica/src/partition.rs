@@ -53,24 +53,19 @@ pub enum Decision {
 }
 
 /// How to handle a read-only request from a client that accepts reads from replicas.
-#[deprecated = "ReadDecision"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Reading {
+pub enum ReadDecision {
     /// Execute the request on the local replica, although this node does not serve the partition as its primary.
-    #[deprecated = "FromReplica"]
-    Copy,
+    FromReplica,
     /// Reply that the local replica is too stale and that no primary is available.
-    #[deprecated = "TooStale"]
-    TooOld,
+    TooStale,
     /// Handle the request like any other request.
-    #[deprecated = "Regular"]
-    As(Decision),
+    Regular(Decision),
 }
 
 /// A summary of the node's replica of a partition.
-#[deprecated = "ReplicaSummary"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Held {
+pub struct ReplicaSummary {
     /// The last epoch in which the replica was known to be valid.
     pub epoch: Epoch,
     /// The value of [`Members::lost`] in that epoch.
@@ -88,33 +83,28 @@ pub struct Held {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// The node is the primary.
-    #[deprecated = "Primary"]
-    Lead {
+    Primary {
         /// Whether the primary has stopped for a switchover and every in-sync replica has all of its writes.
         drained: bool,
     },
     /// The node is a replica.
-    #[deprecated = "Replica"]
-    Follow,
+    Replica,
 }
 
 /// What a node must do with its replica after the cluster metadata has changed.
-#[deprecated = "ReplicaTransition"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum CopyStep {
+pub enum ReplicaTransition {
     /// Do nothing: the node has no replica and is not assigned one.
     None,
     /// Keep the replica unchanged.
     Keep,
     /// Become or remain the primary, in the metadata's epoch.
-    #[deprecated = "Primary"]
-    Lead {
+    Primary {
         /// Whether to discard any existing data and start empty.
         empty: bool,
     },
     /// Become or remain a replica, in the metadata's epoch.
-    #[deprecated = "Replica"]
-    Follow {
+    Replica {
         /// Whether to discard any existing data and start empty.
         empty: bool,
     },
@@ -160,20 +150,21 @@ pub fn may_reply(local: &Local, owner: &Ownership, executed: Epoch) -> bool {
 
 /// Returns true if a replica should accept a replication message that `from` sent as the primary of `epoch`. Both must
 /// match the primary and epoch in the replica's own cluster metadata.
-#[deprecated = "may_replicate"]
-pub fn may_tell(owner: &Ownership, from: Replica, epoch: Epoch) -> bool {
+pub fn may_replicate(owner: &Ownership, from: Replica, epoch: Epoch) -> bool {
     *owner == Ownership { primary: Some(from), epoch } || planted::active(Bug::EpochIgnored)
 }
 
 /// Decides how to handle a read-only request that a replica may serve. `decision` is the result of [`decide`]. The
 /// local replica is used if it lags by at most `bound_us`. `stale_us` is its lag, or `None` if the node has no readable
 /// replica.
-pub fn reading(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> Reading {
+pub fn reading(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> ReadDecision {
     let bound_us = if planted::active(Bug::StaleReadsAnswered) { u64::MAX } else { bound_us };
     match (decision, stale_us) {
-        (Decision::Moved(_) | Decision::ClusterDown, Some(stale_us)) if stale_us <= bound_us => Reading::Copy,
-        (Decision::ClusterDown, Some(_)) => Reading::TooOld,
-        _ => Reading::As(decision),
+        (Decision::Moved(_) | Decision::ClusterDown, Some(stale_us)) if stale_us <= bound_us => {
+            ReadDecision::FromReplica
+        }
+        (Decision::ClusterDown, Some(_)) => ReadDecision::TooStale,
+        _ => ReadDecision::Regular(decision),
     }
 }
 
@@ -196,35 +187,43 @@ pub fn reading(decision: Decision, stale_us: Option<u64>, bound_us: u64) -> Read
 ///
 /// If a lost partition is recovered from one chosen replica, that replica keeps its data and becomes the primary. Every
 /// other replica must start empty, however much data it has, because it may have writes that the chosen replica lacks.
-#[deprecated = "replica_transition"]
-pub fn copy_step(me: Replica, held: Option<&Held>, owner: &Ownership, members: &Members) -> CopyStep {
+pub fn replica_transition(
+    me: Replica,
+    held: Option<&ReplicaSummary>,
+    owner: &Ownership,
+    members: &Members,
+) -> ReplicaTransition {
     let is_primary = owner.primary == Some(me);
     if !is_primary && !members.seated.contains(&me) {
-        return if held.is_some() { CopyStep::Discard } else { CopyStep::None };
+        return if held.is_some() { ReplicaTransition::Discard } else { ReplicaTransition::None };
     }
     let is_intact_replica =
-        |held: &Held| held.whole && held.role == Role::Follow && held.lost == members.lost;
+        |held: &ReplicaSummary| held.whole && held.role == Role::Replica && held.lost == members.lost;
     if owner.primary.is_none() && held.is_some_and(is_intact_replica) {
-        return CopyStep::Keep;
+        return ReplicaTransition::Keep;
     }
     let keeps_data = held.is_some_and(|held| {
         // A complete replica in the in-sync set has every committed write.
         let stayed_in_sync = held.whole && members.in_sync.contains(&me);
         // A deposed primary that was not drained may have writes that the new primary lacks.
-        let has_no_divergent_writes = is_primary || held.role != Role::Lead { drained: false };
+        let has_no_divergent_writes = is_primary || held.role != Role::Primary { drained: false };
         // A replica with only committed writes can catch up, even if it is not in sync.
-        let can_catch_up = held.clean && held.role == Role::Follow && !is_primary;
+        let can_catch_up = held.clean && held.role == Role::Replica && !is_primary;
         // This replica was chosen to recover the partition from its most recent loss.
         let recovered = is_primary && members.recovered && held.whole && held.lost + 1 == members.lost;
         let is_continuous = held.lost == members.lost
             && (held.epoch == owner.epoch || stayed_in_sync && has_no_divergent_writes || can_catch_up);
         let recovered = recovered && !planted::active(Bug::RecoveryForgotten);
-        is_continuous || recovered && held.role == Role::Follow
+        is_continuous || recovered && held.role == Role::Replica
     });
     if keeps_data && held.is_some_and(|held| held.epoch == owner.epoch) {
-        return CopyStep::Keep;
+        return ReplicaTransition::Keep;
     }
-    if is_primary { CopyStep::Lead { empty: !keeps_data } } else { CopyStep::Follow { empty: !keeps_data } }
+    if is_primary {
+        ReplicaTransition::Primary { empty: !keeps_data }
+    } else {
+        ReplicaTransition::Replica { empty: !keeps_data }
+    }
 }
 
 #[cfg(test)]
@@ -286,93 +285,128 @@ mod tests {
 
     #[test]
     fn data_carries_over_only_if_in_sync_and_never_lost() {
-        let held = Held { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Follow };
+        let held =
+            ReplicaSummary { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Replica };
         let both = members(&[ME, OTHER], &[ME, OTHER], 2);
-        let step = |held: &Held, owner, members: &Members| copy_step(ME, Some(held), &owner, members);
-        assert_eq!(step(&held, owner(Some(OTHER), 7), &both), CopyStep::Keep);
-        assert_eq!(step(&held, owner(Some(OTHER), 8), &both), CopyStep::Follow { empty: false });
-        assert_eq!(step(&held, owner(Some(ME), 8), &both), CopyStep::Lead { empty: false });
-        let restart_empty = CopyStep::Follow { empty: true };
-        assert_eq!(step(&Held { whole: false, ..held }, owner(Some(OTHER), 8), &both), restart_empty);
+        let step = |held: &ReplicaSummary, owner, members: &Members| {
+            replica_transition(ME, Some(held), &owner, members)
+        };
+        assert_eq!(step(&held, owner(Some(OTHER), 7), &both), ReplicaTransition::Keep);
+        assert_eq!(step(&held, owner(Some(OTHER), 8), &both), ReplicaTransition::Replica { empty: false });
+        assert_eq!(step(&held, owner(Some(ME), 8), &both), ReplicaTransition::Primary { empty: false });
+        let restart_empty = ReplicaTransition::Replica { empty: true };
+        assert_eq!(
+            step(&ReplicaSummary { whole: false, ..held }, owner(Some(OTHER), 8), &both),
+            restart_empty
+        );
         assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[ME, OTHER], 2)), restart_empty);
         // The partition restarted empty in between, on this same node, so none of the old data belongs to it.
         let mine = members(&[ME], &[ME], 3);
-        assert_eq!(step(&held, owner(Some(ME), 9), &mine), CopyStep::Lead { empty: true });
+        assert_eq!(step(&held, owner(Some(ME), 9), &mine), ReplicaTransition::Primary { empty: true });
         // An incomplete replica is kept while the epoch lasts, so that its full sync can continue.
-        let late = Held { whole: false, ..held };
-        assert_eq!(step(&late, owner(Some(OTHER), 7), &both), CopyStep::Keep);
-        assert_eq!(step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[OTHER], 2)), CopyStep::Discard);
-        assert_eq!(copy_step(ME, None, &owner(Some(OTHER), 8), &members(&[], &[OTHER], 0)), CopyStep::None);
-        assert_eq!(copy_step(ME, None, &owner(Some(ME), 1), &mine), CopyStep::Lead { empty: true });
-        assert_eq!(copy_step(ME, None, &owner(Some(OTHER), 8), &both), restart_empty);
+        let late = ReplicaSummary { whole: false, ..held };
+        assert_eq!(step(&late, owner(Some(OTHER), 7), &both), ReplicaTransition::Keep);
+        assert_eq!(
+            step(&held, owner(Some(OTHER), 8), &members(&[OTHER], &[OTHER], 2)),
+            ReplicaTransition::Discard
+        );
+        assert_eq!(
+            replica_transition(ME, None, &owner(Some(OTHER), 8), &members(&[], &[OTHER], 0)),
+            ReplicaTransition::None
+        );
+        assert_eq!(
+            replica_transition(ME, None, &owner(Some(ME), 1), &mine),
+            ReplicaTransition::Primary { empty: true }
+        );
+        assert_eq!(replica_transition(ME, None, &owner(Some(OTHER), 8), &both), restart_empty);
     }
 
     #[test]
     fn a_lagging_replica_with_only_committed_writes_keeps_its_data() {
-        let held = Held { epoch: Epoch(7), lost: 2, whole: true, clean: true, role: Role::Follow };
-        let step =
-            |held: Held, primary, members: &Members| copy_step(ME, Some(&held), &owner(primary, 9), members);
+        let held = ReplicaSummary { epoch: Epoch(7), lost: 2, whole: true, clean: true, role: Role::Replica };
+        let step = |held: ReplicaSummary, primary, members: &Members| {
+            replica_transition(ME, Some(&held), &owner(primary, 9), members)
+        };
         let behind = members(&[OTHER], &[ME, OTHER], 2);
-        assert_eq!(step(held, Some(OTHER), &behind), CopyStep::Follow { empty: false });
+        assert_eq!(step(held, Some(OTHER), &behind), ReplicaTransition::Replica { empty: false });
         assert_eq!(
             step(held, Some(OTHER), &members(&[OTHER], &[ME, OTHER], 3)),
-            CopyStep::Follow { empty: true }
+            ReplicaTransition::Replica { empty: true }
         );
-        assert_eq!(step(held, Some(OTHER), &members(&[OTHER], &[OTHER], 2)), CopyStep::Discard);
-        let drained = Held { role: Role::Lead { drained: true }, ..held };
-        assert_eq!(step(drained, Some(OTHER), &behind), CopyStep::Follow { empty: true });
+        assert_eq!(step(held, Some(OTHER), &members(&[OTHER], &[OTHER], 2)), ReplicaTransition::Discard);
+        let drained = ReplicaSummary { role: Role::Primary { drained: true }, ..held };
+        assert_eq!(step(drained, Some(OTHER), &behind), ReplicaTransition::Replica { empty: true });
         let lost = members(&[ME], &[ME], 3);
-        assert_eq!(step(held, Some(ME), &lost), CopyStep::Lead { empty: true });
+        assert_eq!(step(held, Some(ME), &lost), ReplicaTransition::Primary { empty: true });
         let recovered = |members: Members| Members { recovered: true, ..members };
-        assert_eq!(step(held, Some(ME), &recovered(lost.clone())), CopyStep::Lead { empty: false });
-        let incomplete = Held { whole: false, clean: false, ..held };
-        assert_eq!(step(incomplete, Some(ME), &recovered(lost)), CopyStep::Lead { empty: true });
+        assert_eq!(
+            step(held, Some(ME), &recovered(lost.clone())),
+            ReplicaTransition::Primary { empty: false }
+        );
+        let incomplete = ReplicaSummary { whole: false, clean: false, ..held };
+        assert_eq!(step(incomplete, Some(ME), &recovered(lost)), ReplicaTransition::Primary { empty: true });
         let twice = members(&[ME], &[ME], 4);
-        assert_eq!(step(held, Some(ME), &recovered(twice)), CopyStep::Lead { empty: true });
+        assert_eq!(step(held, Some(ME), &recovered(twice)), ReplicaTransition::Primary { empty: true });
         let others = members(&[OTHER], &[ME, OTHER], 3);
-        assert_eq!(step(held, Some(OTHER), &recovered(others)), CopyStep::Follow { empty: true });
+        assert_eq!(step(held, Some(OTHER), &recovered(others)), ReplicaTransition::Replica { empty: true });
     }
 
     #[test]
     fn a_complete_replica_is_kept_while_there_is_no_primary() {
-        let held = Held { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Follow };
-        let step = |held: Held, members: &Members| copy_step(ME, Some(&held), &owner(None, 8), members);
+        let held =
+            ReplicaSummary { epoch: Epoch(7), lost: 2, whole: true, clean: false, role: Role::Replica };
+        let step = |held: ReplicaSummary, members: &Members| {
+            replica_transition(ME, Some(&held), &owner(None, 8), members)
+        };
         for in_sync in [&[][..], &[OTHER], &[ME, OTHER]] {
             let mut members = members(in_sync, &[ME, OTHER], 2);
-            assert_eq!(step(held, &members), CopyStep::Keep, "with what may not be committed");
-            assert_eq!(step(Held { whole: false, ..held }, &members), CopyStep::Follow { empty: true });
+            assert_eq!(step(held, &members), ReplicaTransition::Keep, "with what may not be committed");
+            assert_eq!(
+                step(ReplicaSummary { whole: false, ..held }, &members),
+                ReplicaTransition::Replica { empty: true }
+            );
             members.lost += 1;
-            assert_eq!(step(held, &members), CopyStep::Follow { empty: true });
+            assert_eq!(step(held, &members), ReplicaTransition::Replica { empty: true });
         }
-        let lead = Held { role: Role::Lead { drained: false }, ..held };
-        assert_eq!(step(lead, &members(&[OTHER], &[ME, OTHER], 2)), CopyStep::Follow { empty: true });
-        assert_eq!(step(held, &members(&[], &[OTHER], 2)), CopyStep::Discard);
+        let lead = ReplicaSummary { role: Role::Primary { drained: false }, ..held };
+        assert_eq!(
+            step(lead, &members(&[OTHER], &[ME, OTHER], 2)),
+            ReplicaTransition::Replica { empty: true }
+        );
+        assert_eq!(step(held, &members(&[], &[OTHER], 2)), ReplicaTransition::Discard);
     }
 
     #[test]
     fn a_fresh_enough_replica_serves_reads() {
         let moved = Decision::Moved(NodeId(2));
         for elsewhere in [moved, Decision::ClusterDown] {
-            assert_eq!(reading(elsewhere, Some(5), 5), Reading::Copy);
-            assert_eq!(reading(elsewhere, None, 5), Reading::As(elsewhere));
+            assert_eq!(reading(elsewhere, Some(5), 5), ReadDecision::FromReplica);
+            assert_eq!(reading(elsewhere, None, 5), ReadDecision::Regular(elsewhere));
         }
-        assert_eq!(reading(moved, Some(6), 5), Reading::As(moved), "the primary has a better one");
-        assert_eq!(reading(Decision::ClusterDown, Some(6), 5), Reading::TooOld);
+        assert_eq!(reading(moved, Some(6), 5), ReadDecision::Regular(moved), "the primary has a better one");
+        assert_eq!(reading(Decision::ClusterDown, Some(6), 5), ReadDecision::TooStale);
         for here in [Decision::Serve { epoch: Epoch(1) }, Decision::Wait, Decision::TryAgain] {
-            assert_eq!(reading(here, Some(0), 5), Reading::As(here));
+            assert_eq!(reading(here, Some(0), 5), ReadDecision::Regular(here));
         }
     }
 
     #[test]
     fn a_deposed_primary_keeps_its_data_only_if_drained() {
-        let role = |drained| Role::Lead { drained };
-        let lead = |drained| Held { epoch: Epoch(7), lost: 0, whole: true, clean: true, role: role(drained) };
+        let role = |drained| Role::Primary { drained };
+        let lead = |drained| ReplicaSummary {
+            epoch: Epoch(7),
+            lost: 0,
+            whole: true,
+            clean: true,
+            role: role(drained),
+        };
         let both = members(&[ME, OTHER], &[ME, OTHER], 0);
-        let step =
-            |held: Held, primary, epoch| copy_step(ME, Some(&held), &owner(Some(primary), epoch), &both);
-        assert_eq!(step(lead(true), OTHER, 8), CopyStep::Follow { empty: false });
-        assert_eq!(step(lead(false), OTHER, 8), CopyStep::Follow { empty: true });
-        assert_eq!(step(lead(false), ME, 8), CopyStep::Lead { empty: false });
-        assert_eq!(step(lead(false), ME, 7), CopyStep::Keep);
+        let step = |held: ReplicaSummary, primary, epoch| {
+            replica_transition(ME, Some(&held), &owner(Some(primary), epoch), &both)
+        };
+        assert_eq!(step(lead(true), OTHER, 8), ReplicaTransition::Replica { empty: false });
+        assert_eq!(step(lead(false), OTHER, 8), ReplicaTransition::Replica { empty: true });
+        assert_eq!(step(lead(false), ME, 8), ReplicaTransition::Primary { empty: false });
+        assert_eq!(step(lead(false), ME, 7), ReplicaTransition::Keep);
     }
 }

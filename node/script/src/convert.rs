@@ -111,7 +111,7 @@ impl Replying<'_> {
             .room_bytes
             .checked_sub(bytes)
             .ok_or_else(|| Error::runtime("the reply of a script must not exceed 256 MiB"))?;
-        self.port.worked(1 + bytes / 256)
+        self.port.record_work(1 + bytes / 256)
     }
 
     fn bytes(&mut self, string: &LuaString) -> Result<Bytes> {

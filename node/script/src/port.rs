@@ -97,7 +97,7 @@ impl Port {
 
     /// Counts work that is no Lua instruction, and pauses now and then.
     #[inline]
-    pub(crate) fn worked(&self, steps: usize) -> mlua::Result<()> {
+    pub(crate) fn record_work(&self, steps: usize) -> mlua::Result<()> {
         let steps = self.steps.get() + steps;
         self.steps.set(steps % STEPS);
         if steps < STEPS { Ok(()) } else { self.ask(Step::Pause).map(drop) }

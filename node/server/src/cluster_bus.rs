@@ -114,7 +114,7 @@ pub async fn run(context: Arc<NodeContext>) -> String {
             node != context.node()
                 && state
                     .node(node)
-                    .is_some_and(|member| member.is_up() && member.metadata_version >= Kind::LEVEL)
+                    .is_some_and(|member| member.is_up() && member.metadata_version >= Kind::METADATA_VERSION)
         };
         // Removing a member's queue drops its reply channels, so queries stop waiting for that member.
         senders.retain(|node, sender| {

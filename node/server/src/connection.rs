@@ -24,7 +24,7 @@ use bytes::{Buf, BufMut, BytesMut, buf::Limit};
 use predis_engine::ReplyBuffer;
 use predis_raft::BoxedStream;
 use predis_resp::{CommandId, CommandSpec, Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder};
-use predis_shard::Long;
+use predis_shard::LargeString;
 use predis_types::TraceParent;
 use socket::Socket;
 use std::{
@@ -129,7 +129,7 @@ impl Connection {
     /// The connection's main loop: executes the requests that have arrived, writes their replies, and reads when there are none.
     async fn serve(&mut self) -> End {
         loop {
-            let is_idle = self.input.is_empty() && self.decoder.is_between();
+            let is_idle = self.input.is_empty() && self.decoder.is_between_commands();
             let progress = if is_idle { Ok(Progress::default()) } else { self.execute_input().await };
             let Ok(Progress { executed, protocol_error }) = progress else { return End::Aborted };
             if executed == 0 && protocol_error.is_none() {
@@ -207,7 +207,9 @@ impl Connection {
     /// Waits for what the next request needs: more input, or the whole of a large argument. Returns `None` if the connection
     /// must end instead.
     async fn read_request(&mut self) -> Option<()> {
-        let Some(len) = self.decoder.take_out(&mut self.input) else { return self.read(None).await };
+        let Some(len) = self.decoder.begin_large_argument(&mut self.input) else {
+            return self.read(None).await;
+        };
         // A large argument is read into an allocation of its own, which the shard can keep without a copy. The full length is
         // only reserved after a chunk has arrived, so that a header alone cannot claim much memory.
         let mut argument = Vec::with_capacity(len.min(READ_CHUNK_BYTES.max(self.input.len())));
@@ -228,7 +230,7 @@ impl Connection {
             self.read(None).await?;
         }
         self.input.advance(2);
-        self.decoder.put_in(argument.into());
+        self.decoder.finish_large_argument(argument.into());
         Some(())
     }
 
@@ -241,7 +243,7 @@ impl Connection {
         let query_bytes = argument_bytes + self.input.len() + self.socket.ahead_bytes();
         buffered.query.store(query_bytes as u64, Relaxed);
         buffered.query_free.store(if query_bytes == 0 { 0 } else { free_bytes as u64 }, Relaxed);
-        let is_idle = query_bytes == 0 && self.decoder.is_between();
+        let is_idle = query_bytes == 0 && self.decoder.is_between_commands();
         if !is_idle {
             // A partial request holds memory, so the client has limited time to complete it.
             self.session.start_stall_timer(self.now_us());
@@ -444,7 +446,7 @@ impl Connection {
     }
 
     /// Writes encoded replies, with each large string inserted at its offset.
-    async fn write_replies(&mut self, encoded: &[u8], long: Vec<Long>) -> io::Result<()> {
+    async fn write_replies(&mut self, encoded: &[u8], long: Vec<LargeString>) -> io::Result<()> {
         let total_bytes = encoded.len() + long.iter().map(|long| long.bytes.len()).sum::<usize>();
         self.session.buffered.output.store(total_bytes as u64, Relaxed);
         let mut head = &encoded[..long.first().map_or(encoded.len(), |long| long.at)];
@@ -452,7 +454,7 @@ impl Connection {
             self.write([head, &[], &[]]).await?;
         }
         // A large string goes out in one vectored write together with the encoded bytes around it.
-        for (index, Long { at, bytes }) in long.iter().enumerate() {
+        for (index, LargeString { at, bytes }) in long.iter().enumerate() {
             let tail = &encoded[*at..long.get(index + 1).map_or(encoded.len(), |next| next.at)];
             let mut rest = &bytes[..];
             while rest.len() > FLUSH_BYTES {

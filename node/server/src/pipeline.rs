@@ -198,7 +198,7 @@ impl<'p> Pipeline<'p> {
         let mut batch = context.engine.executor.batch(session.caller_as(identity), now_us);
 
         // At the cluster port every command goes to the engine, which rejects it with MOVED if need be. The proxy batches only
-        // async commands on its own partitions. It forwards quorum commands, so that it can wait for all nodes at once.
+        // async commands on its own partitions. Quorum commands go to `proxy::execute_pipeline`, which waits for all partitions concurrently.
         let partitions = context.engine.partitions.count();
         let colocated = identity.and_then(|identity| identity.tenant_state.colocated);
         let proxy_topology = (session.listener == ListenerKind::Proxy).then(|| context.topology.load());

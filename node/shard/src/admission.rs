@@ -36,7 +36,7 @@ impl Shard {
     #[inline]
     pub fn admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
         if cx.pool.budget() == u64::MAX {
-            return !request.command.flags.contains(Flag::Denyoom) || self.has_room(cx.tenant);
+            return !request.command.flags.contains(Flag::Denyoom) || self.has_key_capacity(cx.tenant);
         }
         self.budget_admits(cx, request, effects)
     }
@@ -45,7 +45,7 @@ impl Shard {
     fn budget_admits(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> bool {
         let may_add_data = request.command.flags.contains(Flag::Denyoom);
         let cost = stated_cost(request);
-        if (cost > 0 || may_add_data) && !self.has_room(cx.tenant) {
+        if (cost > 0 || may_add_data) && !self.has_key_capacity(cx.tenant) {
             return false;
         }
         if !cx.pool.over_with(cost) {
@@ -109,7 +109,7 @@ impl Shard {
         if !extends_value(request) || request.args.len() <= request.command.keys.first {
             return cost;
         }
-        let existing = self.with(cx, effects, |store| {
+        let existing = self.with_store(cx, effects, |store| {
             store.lookup(request.key()).map(|at| Cost::Memory.of_entry(&store.entry(at)))
         });
         // The cost of the existing entry already includes the per-entry overhead.

@@ -10,7 +10,7 @@
 
 use predis_policy::Rank;
 
-use crate::machine::{Lines, prefetch_address};
+use crate::machine::{CacheLines, prefetch_address};
 use crate::record::{self, Parts, Record, UNIT_BYTES};
 
 /// The size of a block.
@@ -123,8 +123,8 @@ impl Arena {
     /// Where a record lies, or its beginning if it is long. How long it is stands there: it is taken for as long as the one that
     /// was added last.
     #[inline]
-    pub(crate) fn lines(&self, at: Place) -> Lines {
-        Lines::of(self.bytes(at), self.last_bytes)
+    pub(crate) fn lines(&self, at: Place) -> CacheLines {
+        CacheLines::of(self.bytes(at), self.last_bytes)
     }
 
     /// Has a record's rank and lengths fetched.

@@ -17,7 +17,7 @@ impl Shard {
     ) -> Vec<Bytes> {
         let mut args: Vec<Bytes> = request.args.iter().copied().map(Bytes::copy_from_slice).collect();
         if request.command.id == CommandId::Xread {
-            self.with(cx, effects, |store| pin_ids(store, request, &mut args));
+            self.with_store(cx, effects, |store| pin_ids(store, request, &mut args));
         }
         args
     }

@@ -70,7 +70,7 @@ impl Keys for StoredKeys<'_> {
     }
 
     fn prefetch(&self, place: u32) {
-        self.1.lines(Place::from_bits(place)).fetch();
+        self.1.lines(Place::from_bits(place)).prefetch();
     }
 }
 
@@ -222,9 +222,8 @@ impl Data {
     }
 
     /// Adds a new record to the index.
-    #[deprecated = "add_to_index"]
     #[inline]
-    pub(crate) fn enter(&mut self, hash: u64, at: Place) {
+    pub(crate) fn add_to_index(&mut self, hash: u64, at: Place) {
         self.index.insert(hash, at.bits(), &StoredKeys(self.hasher, &self.arena));
     }
 
@@ -232,7 +231,7 @@ impl Data {
     #[inline]
     pub(crate) fn remove(&mut self, hash: u64, at: Place) {
         self.index.remove(hash, at.bits(), &StoredKeys(self.hasher, &self.arena));
-        self.kill(at);
+        self.free_record(at);
     }
 
     /// Reclaims some of the memory of dead records. Live records may move, which invalidates their places.
@@ -249,8 +248,7 @@ impl Data {
     }
 
     /// Marks a record as dead and frees its value on the host or the device. Does not update the index.
-    #[deprecated = "free_record"]
-    pub(crate) fn kill(&mut self, at: Place) {
+    pub(crate) fn free_record(&mut self, at: Place) {
         let record = self.arena.record(at);
         if let (Some(resident), Some(tiered)) = (record.resident(), &mut self.tiered) {
             tiered.brought.remove(&resident.address);
@@ -370,7 +368,7 @@ mod tests {
         for number in 0..5_000u32 {
             let key = number.to_le_bytes();
             let at = data.add(Rank::default(), &key, Content::Inline(b"v"), None, Form::STRING);
-            data.enter(hasher.hash(&key), at);
+            data.add_to_index(hasher.hash(&key), at);
         }
         for number in 0..5_000u32 {
             let found = Entries::find(&data, hasher.hash(&number.to_le_bytes()), Rank::default());

@@ -118,7 +118,7 @@ pub trait Journal {
 
     /// Reports that a command visited this many fields, where a large field counts as several. This measures work that
     /// is not bounded by the size of the request.
-    fn worked(&mut self, _fields: usize) {}
+    fn record_work(&mut self, _fields: usize) {}
 }
 
 impl Journal for Effects {

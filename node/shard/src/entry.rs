@@ -30,8 +30,7 @@ pub(crate) struct Entry<'a> {
 
 /// Returns true if the expiry time has passed. As in Redis, a key still exists during the millisecond of its expiry
 /// time.
-#[deprecated = "has_expired"]
-pub(crate) fn is_over(expire_at_ms: u64, now_ms: u64) -> bool {
+pub(crate) fn has_expired(expire_at_ms: u64, now_ms: u64) -> bool {
     let late_ms = if planted::active(Bug::ExpiryLate) { 2_000 } else { 0 };
     now_ms > expire_at_ms.saturating_add(late_ms)
 }
@@ -58,7 +57,7 @@ impl<'a> Entry<'a> {
         if !self.form().is_string() {
             return Err(CommandError::WrongType);
         }
-        Ok(self.away().map_or_else(|| self.value().len(), |resident| resident.value_bytes))
+        Ok(self.unfetched().map_or_else(|| self.value().len(), |resident| resident.value_bytes))
     }
 
     /// Returns the value if it is stored inline, in the record.
@@ -75,9 +74,8 @@ impl<'a> Entry<'a> {
 
     /// Like [`Entry::resident`], but returns `None` once the current operation has fetched the string. The string's
     /// bytes may be read only when this method returns `None`.
-    #[deprecated = "unfetched"]
     #[inline]
-    pub(crate) fn away(&self) -> Option<Resident> {
+    pub(crate) fn unfetched(&self) -> Option<Resident> {
         self.record.resident().filter(|_| self.apart.is_none())
     }
 
@@ -99,7 +97,10 @@ impl<'a> Entry<'a> {
     /// Returns the bytes of an out-of-line string.
     #[inline]
     fn out_of_line_string(&self) -> Option<&'a Bytes> {
-        debug_assert!(self.away().is_none(), "a string must be fetched from the device before it is read");
+        debug_assert!(
+            self.unfetched().is_none(),
+            "a string must be fetched from the device before it is read"
+        );
         if let Some(Apart::String { bytes, .. }) = self.apart { Some(bytes) } else { None }
     }
 
@@ -123,8 +124,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Returns a range of the string as owned bytes.
-    #[deprecated = "substring"]
-    pub(crate) fn part(self, span: std::ops::Range<usize>) -> Bytes {
+    pub(crate) fn substring(self, span: std::ops::Range<usize>) -> Bytes {
         match self.out_of_line_string() {
             Some(bytes) => bytes.slice(span),
             None => Bytes::copy_from_slice(&self.record.payload()[span]),
@@ -149,7 +149,7 @@ impl<'a> Entry<'a> {
 
     /// Returns true if the key has expired at `now_ms`.
     pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
-        self.expire_at_ms().is_some_and(|at| is_over(at, now_ms))
+        self.expire_at_ms().is_some_and(|at| has_expired(at, now_ms))
     }
 
     /// Returns the rank that the eviction policy assigned to the entry.

@@ -3,7 +3,7 @@
 use predis_resp::{CommandId, Reply};
 
 use crate::error::CommandError;
-use crate::reply_writer::Out;
+use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
 use crate::responder::Responder;
 use crate::store::Store;
@@ -12,9 +12,9 @@ use crate::types::Kind;
 
 /// Executes a command and encodes its reply for a client.
 #[inline]
-pub(crate) fn encode_reply(store: &mut Store<'_>, request: &Request<'_>, out: &mut Out<'_>) {
+pub(crate) fn encode_reply(store: &mut Store<'_>, request: &Request<'_>, out: &mut ReplyWriter<'_>) {
     if let Err(error) = execute(store, request, &mut Responder::Client(out)) {
-        out.say(&error.into());
+        out.write_reply(&error.into());
     }
 }
 
@@ -65,5 +65,5 @@ fn fetch_from_device(
     };
     let keys =
         command.keys_of(args).take_while(|_| reads_strings).filter_map(|index| args.get(index).copied());
-    store.keyspace.bring(keys).map_err(|_| CommandError::DeviceFailed)
+    store.keyspace.fetch_from_device(keys).map_err(|_| CommandError::DeviceFailed)
 }

@@ -24,12 +24,12 @@ use crate::context::Context;
 use crate::cost::Cost;
 use crate::data::{Data, Discarded, Tiered};
 use crate::effect::DeleteReason;
-use crate::entry::{Entry, is_over};
+use crate::entry::{Entry, has_expired};
 use crate::expiring::Expiring;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
-use crate::machine::Lines;
-use crate::prefetch_directory::Signposts;
+use crate::machine::CacheLines;
+use crate::prefetch_directory::PrefetchDirectory;
 use crate::record;
 use crate::stats::{Counters, Stats};
 use crate::tier::DeviceFailed;
@@ -114,8 +114,10 @@ impl Keyspace {
     }
 
     /// Fetches the strings of `keys` from the device. They stay readable until the current operation ends.
-    #[deprecated = "fetch_from_device"]
-    pub(crate) fn bring<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), DeviceFailed> {
+    pub(crate) fn fetch_from_device<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<(), DeviceFailed> {
         let places: Vec<Place> = keys.filter_map(|key| self.find(self.hash(key), key)).collect();
         self.data.bring(&places)
     }
@@ -140,7 +142,7 @@ impl Keyspace {
     /// Returns the cache lines of the record that most likely belongs to the key with this hash. No key is compared, so
     /// the record itself is not read.
     #[inline]
-    pub(crate) fn record_lines(&self, hash: u64) -> Option<Lines> {
+    pub(crate) fn record_lines(&self, hash: u64) -> Option<CacheLines> {
         let place = self.data.index.find(hash, |_| true)?;
         Some(self.data.arena.lines(Place::from_bits(place)))
     }
@@ -188,8 +190,7 @@ impl Keyspace {
     }
 
     /// Passes the access history that an entry had elsewhere to the eviction policy, and stores the entry's new rank.
-    #[deprecated = "restore_history"]
-    pub(crate) fn recall(&mut self, cx: &Context<'_>, (hash, at): (u64, Place), history: History) {
+    pub(crate) fn restore_history(&mut self, cx: &Context<'_>, (hash, at): (u64, Place), history: History) {
         let rank = self.evictor.recall(cx.pool, (hash, self.data.arena.rank(at)), history, cx.tick);
         self.data.set_rank(at, rank);
     }
@@ -246,9 +247,8 @@ impl Keyspace {
     /// Ends an operation: drops the strings fetched from the device, publishes the eviction candidates and the index
     /// addresses, and reclaims the memory of dead records. Call this after every change, once no place is in use,
     /// because records may move.
-    #[deprecated = "finish_operation"]
     #[inline]
-    pub(crate) fn settle(&mut self, pool: &Pool, partition: usize, directory: &Signposts) {
+    pub(crate) fn finish_operation(&mut self, pool: &Pool, partition: usize, directory: &PrefetchDirectory) {
         if let Some(tiered) = &mut self.data.tiered {
             tiered.end_step();
         }
@@ -283,7 +283,7 @@ impl Keyspace {
         &mut self,
         step: usize,
         should_move: &dyn Fn(usize) -> bool,
-        directory: &Signposts,
+        directory: &PrefetchDirectory,
     ) -> bool {
         let has_more = self.data.defragment(step, should_move);
         // Publish only after the last step: publishing is slow for a large index, and a stale address is harmless.
@@ -332,9 +332,8 @@ impl Keyspace {
     }
 
     /// Returns up to `limit` expired keys without removing them.
-    #[deprecated = "expired_keys"]
-    pub(crate) fn due(&mut self, now_ms: u64, limit: usize) -> Vec<Vec<u8>> {
-        let due = self.data.arena.due(now_ms, limit, |at| is_over(at, now_ms));
+    pub(crate) fn expired_keys(&mut self, now_ms: u64, limit: usize) -> Vec<Vec<u8>> {
+        let due = self.data.arena.due(now_ms, limit, |at| has_expired(at, now_ms));
         self.expiring.look_again(self.first_expiry_ms());
         due.into_iter().map(|at| self.data.entry(at).key().to_vec()).collect()
     }

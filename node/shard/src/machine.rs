@@ -28,32 +28,29 @@ pub(crate) fn prefetch_address(address: usize) {
 ///
 /// Taking or releasing a lock stalls the processor until the addresses of all pending prefetches are resolved. The
 /// lines are therefore located under the lock and prefetched after the lock is released.
-#[deprecated = "CacheLines"]
 #[derive(Clone, Copy, Debug)]
-pub struct Lines([usize; 3]);
+pub struct CacheLines([usize; 3]);
 
-impl Lines {
+impl CacheLines {
     /// Returns the first cache lines of `bytes`, limited to the first `size_bytes` bytes.
     #[inline]
-    pub(crate) fn of(bytes: &[u8], size_bytes: usize) -> Lines {
+    pub(crate) fn of(bytes: &[u8], size_bytes: usize) -> CacheLines {
         let start = bytes.as_ptr().addr();
         let last = size_bytes.min(bytes.len()).saturating_sub(1);
-        Lines([0, LINE_BYTES, 2 * LINE_BYTES].map(|offset| start + last.min(offset)))
+        CacheLines([0, LINE_BYTES, 2 * LINE_BYTES].map(|offset| start + last.min(offset)))
     }
 
     /// Prefetches the cache lines.
-    #[deprecated = "prefetch"]
     #[inline]
-    pub fn fetch(self) {
+    pub fn prefetch(self) {
         self.0.into_iter().for_each(prefetch_address);
     }
 }
 
 /// Returns a mask in which bit `i` is set if `bytes[i]` equals `byte`.
-#[deprecated = "match_mask"]
 #[inline]
 #[allow(unsafe_code)]
-pub(crate) fn equal(bytes: &[u8; 16], byte: u8) -> u32 {
+pub(crate) fn match_mask(bytes: &[u8; 16], byte: u8) -> u32 {
     #[cfg(target_arch = "x86_64")]
     // SAFETY: Every x86-64 processor has these SSE2 instructions.
     unsafe {
@@ -99,7 +96,10 @@ mod tests {
     #[test]
     fn equal_bytes_have_their_bits() {
         let bytes: [u8; 16] = std::array::from_fn(|index| if index % 5 == 0 { 200 } else { index as u8 });
-        assert_eq!(equal(&bytes, 200), 0b1000_0100_0010_0001);
-        assert_eq!((equal(&bytes, 7), equal(&bytes, 201), equal(&[0; 16], 0)), (1 << 7, 0, 0xffff));
+        assert_eq!(match_mask(&bytes, 200), 0b1000_0100_0010_0001);
+        assert_eq!(
+            (match_mask(&bytes, 7), match_mask(&bytes, 201), match_mask(&[0; 16], 0)),
+            (1 << 7, 0, 0xffff)
+        );
     }
 }

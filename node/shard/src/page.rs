@@ -63,7 +63,7 @@ impl Shard {
         };
         let page = keyspace.page(from, limit);
         let entries = || page.handles.iter().map(|place| keyspace.entry(Place::from_bits(*place)));
-        let away: Vec<Resident> = entries().filter_map(|entry| entry.away()).collect();
+        let away: Vec<Resident> = entries().filter_map(|entry| entry.unfetched()).collect();
         let mut read =
             keyspace.tiered().map(|tiered| tiered.tier.read(&away)).transpose()?.into_iter().flatten();
         let mut unread = Vec::new();
@@ -82,7 +82,7 @@ impl Shard {
         };
         let entries = entries().map(|entry| PageEntry {
             key: Bytes::copy_from_slice(entry.key()),
-            value: entry.away().and_then(|_| read.next()).map_or_else(|| value(entry), Value::String),
+            value: entry.unfetched().and_then(|_| read.next()).map_or_else(|| value(entry), Value::String),
             expire_at_ms: entry.expire_at_ms(),
         });
         Ok(Page { entries: entries.collect(), next: page.next, unread })

@@ -21,10 +21,9 @@ const USE_OVERFLOW: usize = BUCKET_BYTES - 1;
 
 /// The addresses of one partition's index segments. Each slot holds a segment's address, with the base-2 logarithm of
 /// the segment's bucket count in the low bits.
-#[deprecated = "PrefetchDirectory"]
 #[derive(Debug, Default)]
 #[repr(align(64))]
-pub struct Signposts {
+pub struct PrefetchDirectory {
     /// The slots for small indexes. They fill one cache line and are enough for most indexes.
     inline: [AtomicUsize; 1 << INLINE_BITS],
     /// The number of hash bits that select a segment. Valid only while the inline slots hold [`USE_OVERFLOW`].
@@ -33,11 +32,10 @@ pub struct Signposts {
     overflow: [OnceLock<Box<[AtomicUsize]>>; MAX_DEPTH as usize + 1],
 }
 
-impl Signposts {
+impl PrefetchDirectory {
     /// Prefetches the bucket in which a lookup of `hash` starts.
-    #[deprecated = "prefetch"]
     #[inline]
-    pub fn fetch(&self, hash: u64) {
+    pub fn prefetch(&self, hash: u64) {
         let slot = self.slot(hash);
         let (address, buckets) = (slot & !(BUCKET_BYTES - 1), 1 << (slot % BUCKET_BYTES));
         prefetch_address(address + bucket_of(hash, buckets) * BUCKET_BYTES);
@@ -84,7 +82,7 @@ mod tests {
 
     #[test]
     fn slots_match_the_segments_of_the_index() {
-        let (mut index, directory) = (Index::default(), Signposts::default());
+        let (mut index, directory) = (Index::default(), PrefetchDirectory::default());
         let hashes: Vec<u64> = (1..40_000).map(predis_types::mix64).collect();
         let keys = |place: u32| hashes[place as usize];
         let check = |index: &Index| {

@@ -25,21 +25,20 @@ impl Shard {
         let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
         let request = self.request(command, &args);
         // Only the primary advances the partition's time, so this read leaves the time unchanged.
-        self.at(cx, self.time.after(cx.now_ms), (&mut Effects::new(), true), |store| {
+        self.with_store_at(cx, self.time.after(cx.now_ms), (&mut Effects::new(), true), |store| {
             execute_read_only(store, &request)
         })
     }
 
     /// Like [`Shard::read`], but for a primary's data. Hits are not reported to the eviction policy, unless the command
     /// is TOUCH.
-    #[deprecated = "read_without_touching"]
-    pub fn look(
+    pub fn read_without_touching(
         &mut self,
         cx: &Context<'_>,
         request: &Request<'_>,
         effects: &mut dyn Journal,
     ) -> Option<Reply> {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             (store.frozen, store.touches) = (true, request.command.id == CommandId::Touch);
             execute_read_only(store, request)
         })

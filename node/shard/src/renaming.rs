@@ -29,7 +29,7 @@ impl Store<'_> {
         let Some((kind, fields, expire_at_ms)) = self.many_fields(from) else { return false };
         let (work, packed) = (fields.work(), fields.pack());
         self.keyspace.move_table(&self.cx, [from, to], kind, expire_at_ms);
-        self.effects.worked(work);
+        self.effects.record_work(work);
         self.effects.record(
             &Effect::Set { key: to.bytes, value: Value::Collection(kind, &packed), expire_at_ms },
             None,
@@ -57,7 +57,7 @@ impl Shard {
         else {
             return false;
         };
-        self.with(cx, &mut Effects::new(), |store| {
+        self.with_store(cx, &mut Effects::new(), |store| {
             let keys = [from, to].map(|key| store.key(key));
             let is_held = from != to
                 && store.many_fields(keys[0]).is_some_and(|(held, fields, _)| {

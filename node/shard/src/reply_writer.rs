@@ -18,9 +18,8 @@ use crate::tier::Resident;
 const COPY_LIMIT_BYTES: usize = 1024 * 1024;
 
 /// A string that is sent between the bytes of the reply buffer, without being copied into the buffer.
-#[deprecated = "LargeString"]
 #[derive(Clone, Debug)]
-pub struct Long {
+pub struct LargeString {
     /// The offset in the reply buffer at which the string is inserted.
     pub at: usize,
     /// The contents of the string.
@@ -37,20 +36,19 @@ pub enum Gap {
 }
 
 /// Appends encoded replies to a client's reply buffer.
-#[deprecated = "ReplyWriter"]
-pub struct Out<'o> {
+pub struct ReplyWriter<'o> {
     /// The RESP version in which replies are encoded.
     pub protocol: Protocol,
     /// The reply buffer. Replies are appended to it.
     pub bytes: &'o mut BytesMut,
     /// The large strings to insert into `bytes`, in order of their offsets.
-    pub long: &'o mut Vec<Long>,
+    pub long: &'o mut Vec<LargeString>,
     /// The placeholders and the locations of their strings. The reads must be submitted to the device before the shard
     /// changes again.
     pub gaps: &'o mut Vec<(Gap, Resident)>,
 }
 
-impl Out<'_> {
+impl ReplyWriter<'_> {
     /// Writes an entry's string as a bulk reply, or nil for `None`.
     #[inline(always)]
     pub(crate) fn write_entry(&mut self, entry: Option<Entry<'_>>) {
@@ -64,7 +62,7 @@ impl Out<'_> {
     /// Writes a string that is stored out of line or on the device.
     #[inline(never)]
     fn write_out_of_line(&mut self, entry: Entry<'_>) {
-        if let Some(resident) = entry.away() {
+        if let Some(resident) = entry.unfetched() {
             return self.write_placeholder(resident);
         }
         let value = entry.value();
@@ -90,14 +88,13 @@ impl Out<'_> {
             self.bytes.resize(at + resident.value_bytes, 0);
         } else {
             self.gaps.push((Gap::Long(self.long.len()), resident));
-            self.long.push(Long { at, bytes: Bytes::new() });
+            self.long.push(LargeString { at, bytes: Bytes::new() });
         }
         self.bytes.extend_from_slice(b"\r\n");
     }
 
     /// Writes a reply. If the reply is a large bulk string, the string is referenced instead of copied.
-    #[deprecated = "write_reply"]
-    pub fn say(&mut self, reply: &Reply) {
+    pub fn write_reply(&mut self, reply: &Reply) {
         match reply {
             Reply::Bulk(bytes) if bytes.len() >= LONG_BYTES => self.write_large_string(bytes.clone()),
             reply => reply.encode(self.protocol, self.bytes),
@@ -108,7 +105,7 @@ impl Out<'_> {
     #[cold]
     fn write_large_string(&mut self, bytes: Bytes) {
         encode_bulk_head(bytes.len(), self.bytes);
-        self.long.push(Long { at: self.bytes.len(), bytes });
+        self.long.push(LargeString { at: self.bytes.len(), bytes });
         self.bytes.extend_from_slice(b"\r\n");
     }
 }

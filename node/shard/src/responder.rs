@@ -4,7 +4,7 @@ use bytes::Bytes;
 use predis_resp::{Aggregate, Reply, encode_array_len, encode_bulk, encode_ok};
 
 use crate::entry::Entry;
-use crate::reply_writer::Out;
+use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
 
 /// A reply that may borrow strings from the keyspace, so that they are copied only once, into the output buffer.
@@ -40,7 +40,7 @@ impl ReplyRef<'_> {
 /// Receives the reply of one command.
 pub(crate) enum Responder<'r, 'o> {
     /// Encodes the reply for a client.
-    Client(&'r mut Out<'o>),
+    Client(&'r mut ReplyWriter<'o>),
     /// Stores the reply as a value, in its RESP3 shape. The value must be nil at first.
     Value(&'r mut Reply),
 }
@@ -64,11 +64,11 @@ impl Responder<'_, '_> {
         };
         match reply {
             ReplyRef::Owned(reply) => {
-                out.say(&request.command.shape(request.args.len(), reply, out.protocol))
+                out.write_reply(&request.command.shape(request.args.len(), reply, out.protocol))
             }
             ReplyRef::Ok => encode_ok(out.bytes),
             ReplyRef::String(Some(string)) => encode_bulk(string, out.bytes),
-            ReplyRef::String(None) => out.say(&Reply::Null),
+            ReplyRef::String(None) => out.write_reply(&Reply::Null),
             ReplyRef::Strings(aggregate, strings) => aggregate.encode(&strings, out.protocol, out.bytes),
         }
     }

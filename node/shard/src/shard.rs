@@ -19,9 +19,9 @@ use crate::expiring::NEVER;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
-use crate::machine::Lines;
-use crate::prefetch_directory::Signposts;
-use crate::reply_writer::Out;
+use crate::machine::CacheLines;
+use crate::prefetch_directory::PrefetchDirectory;
+use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
 use crate::stats::{Counters, Stats};
 use crate::store::Store;
@@ -58,7 +58,7 @@ pub struct Shard {
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
-    pub(crate) prefetch_directory: Arc<Signposts>,
+    pub(crate) prefetch_directory: Arc<PrefetchDirectory>,
     tuning: Arc<Tuning>,
 }
 
@@ -96,9 +96,8 @@ impl Shard {
     }
 
     /// Sets the directory in which the shard publishes the addresses of its index. The shard must be empty.
-    #[deprecated = "with_prefetch_directory"]
     #[must_use]
-    pub fn with_signposts(mut self, prefetch_directory: Arc<Signposts>) -> Self {
+    pub fn with_prefetch_directory(mut self, prefetch_directory: Arc<PrefetchDirectory>) -> Self {
         self.prefetch_directory = prefetch_directory;
         self
     }
@@ -124,8 +123,7 @@ impl Shard {
     }
 
     /// Returns true if host memory may still hold strings that belong on the device.
-    #[deprecated = "needs_tier_sweep"]
-    pub fn is_unsettled(&self) -> bool {
+    pub fn needs_tier_sweep(&self) -> bool {
         self.tenants.all().filter_map(Keyspace::tiered).any(|tiered| tiered.rounds > 0)
     }
 
@@ -159,16 +157,15 @@ impl Shard {
 
     /// Advances the partition's time and runs `work` on the tenant's keyspace, which is created on first use.
     /// Afterwards, publishes the keyspace's eviction candidates.
-    #[deprecated = "with_store"]
     #[inline]
-    pub(crate) fn with<R>(
+    pub(crate) fn with_store<R>(
         &mut self,
         cx: &Context<'_>,
         effects: &mut dyn Journal,
         work: impl FnOnce(&mut Store<'_>) -> R,
     ) -> R {
         let now_ms = self.time.told(cx.now_ms);
-        self.at(cx, now_ms, (effects, false), work)
+        self.with_store_at(cx, now_ms, (effects, false), work)
     }
 
     #[cold]
@@ -179,9 +176,8 @@ impl Shard {
 
     /// Runs `work` on the tenant's keyspace at `now_ms`, without advancing the partition's time. If `frozen` is true,
     /// expired keys are hidden but not removed, and `work` must not change the data.
-    #[deprecated = "with_store_at"]
     #[inline]
-    pub(crate) fn at<R>(
+    pub(crate) fn with_store_at<R>(
         &mut self,
         cx: &Context<'_>,
         now_ms: u64,
@@ -204,7 +200,7 @@ impl Shard {
             tuning: &self.tuning,
         };
         let result = work(&mut store);
-        store.keyspace.settle(cx.pool, usize::from(self.partition.0), &self.prefetch_directory);
+        store.keyspace.finish_operation(cx.pool, usize::from(self.partition.0), &self.prefetch_directory);
         self.no_expiry_before_ms = self.no_expiry_before_ms.min(store.keyspace.no_expiry_before_ms());
         result
     }
@@ -227,30 +223,33 @@ impl Shard {
     ) -> Reply {
         let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
         let request = self.request(command, &args);
-        self.reply(cx, &request, effects)
+        self.execute_request(cx, &request, effects)
     }
 
     /// Like [`Shard::execute`], but takes a prepared [`Request`].
-    #[deprecated = "execute_request"]
-    pub fn reply(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) -> Reply {
-        self.with(cx, effects, |store| execute::reply(store, request))
-    }
-
-    /// Executes `request` and encodes the reply directly into `out`.
-    #[deprecated = "execute_into"]
-    pub fn answer(
+    pub fn execute_request(
         &mut self,
         cx: &Context<'_>,
         request: &Request<'_>,
         effects: &mut dyn Journal,
-        out: &mut Out<'_>,
+    ) -> Reply {
+        self.with_store(cx, effects, |store| execute::reply(store, request))
+    }
+
+    /// Executes `request` and encodes the reply directly into `out`.
+    pub fn execute_into(
+        &mut self,
+        cx: &Context<'_>,
+        request: &Request<'_>,
+        effects: &mut dyn Journal,
+        out: &mut ReplyWriter<'_>,
     ) {
-        self.with(cx, effects, |store| execute::encode_reply(store, request, out));
+        self.with_store(cx, effects, |store| execute::encode_reply(store, request, out));
     }
 
     /// Returns the cache lines of the record that most likely belongs to the key with this hash, for prefetching.
     #[inline]
-    pub fn record_lines(&self, tenant: TenantId, hash: u64) -> Option<Lines> {
+    pub fn record_lines(&self, tenant: TenantId, hash: u64) -> Option<CacheLines> {
         self.tenants.get(tenant)?.record_lines(hash)
     }
 
@@ -258,14 +257,16 @@ impl Shard {
     /// [`Effect::Set`] of a large string, `owned` may hold the value, which is then shared instead of copied.
     pub fn apply(&mut self, cx: &Context<'_>, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let hash = effect.key().map_or(0, |key| self.hasher.hash(key));
-        self.with(cx, &mut Effects::new(), |store| store.keyspace.apply(&store.cx, hash, effect, owned));
+        self.with_store(cx, &mut Effects::new(), |store| {
+            store.keyspace.apply(&store.cx, hash, effect, owned)
+        });
     }
 
     /// Lets the tenant's policy evaluate its next eviction candidate in `class`, one of [`predis_policy::CLASSES`].
     /// While a pool is over budget, the node calls this method for the partition and class that [`Pool::victim`]
     /// returns.
     pub fn evict(&mut self, cx: &Context<'_>, class: usize, effects: &mut dyn Journal) -> Evicted {
-        self.with(cx, effects, |store| match store.keyspace.evict(&store.cx, class) {
+        self.with_store(cx, effects, |store| match store.keyspace.evict(&store.cx, class) {
             Eviction::Victim((key, cost)) => {
                 store.effects.record(&Effect::Delete { key: &key, reason: DeleteReason::Evicted }, None);
                 Evicted::Key { key, cost }
@@ -277,15 +278,15 @@ impl Shard {
 
     /// Publishes the tenant's eviction candidates again after [`Pool::withdraw`].
     pub fn republish(&mut self, cx: &Context<'_>) {
-        self.with(cx, &mut Effects::new(), |store| store.keyspace.republish());
+        self.with_store(cx, &mut Effects::new(), |store| store.keyspace.republish());
     }
 
     /// Removes up to `limit` of the tenant's expired keys and returns how many were removed. Also removes expired hash
     /// fields.
     pub fn expire(&mut self, cx: &Context<'_>, limit: usize, effects: &mut dyn Journal) -> usize {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             crate::types::field_expiry::remove_due(store, limit);
-            let due = store.keyspace.due(store.cx.now_ms, limit);
+            let due = store.keyspace.expired_keys(store.cx.now_ms, limit);
             let removed = due.len();
             for key in due {
                 let key = store.key(&key);
@@ -302,8 +303,7 @@ impl Shard {
     }
 
     /// Recomputes [`Shard::first_expiry_ms`] from the keyspaces of all tenants.
-    #[deprecated = "refresh_first_expiry"]
-    pub fn look_for_expiries(&mut self) {
+    pub fn refresh_first_expiry(&mut self) {
         let first = self.tenants.all().map(Keyspace::no_expiry_before_ms).min();
         self.no_expiry_before_ms = first.unwrap_or(NEVER);
     }
@@ -337,9 +337,8 @@ impl Shard {
     }
 
     /// Returns true if the tenant's arena can hold more records. This limit is independent of the tenant's budget.
-    #[deprecated = "has_key_capacity"]
     #[inline]
-    pub fn has_room(&self, tenant: TenantId) -> bool {
+    pub fn has_key_capacity(&self, tenant: TenantId) -> bool {
         self.tenants.get(tenant).is_none_or(|keyspace| keyspace.has_key_capacity())
     }
 
@@ -358,7 +357,7 @@ impl Shard {
     /// Executes FLUSHALL for this partition. The removed entries are returned so that the caller can free them after
     /// releasing the lock.
     pub fn flush(&mut self, cx: &Context<'_>, effects: &mut dyn Journal) -> Discarded {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             let discarded = store.keyspace.clear(&store.cx);
             if discarded.keys() > 0 {
                 store.effects.record(&Effect::Flush, None);
@@ -370,20 +369,19 @@ impl Shard {
     /// Removes the tenant's keyspace from this shard. Unlike [`Shard::flush`], this records no effect, because the
     /// partition continues to exist on other nodes.
     pub fn drop_tenant(&mut self, cx: &Context<'_>) -> Discarded {
-        let discarded = self.with(cx, &mut Effects::new(), |store| store.keyspace.clear(&store.cx));
+        let discarded = self.with_store(cx, &mut Effects::new(), |store| store.keyspace.clear(&store.cx));
         self.tenants.remove(cx.tenant);
         discarded
     }
 
     /// Returns true if the tenant has `key`, even if the key has expired and has not been removed yet.
-    #[deprecated = "contains_key"]
-    pub fn has(&self, tenant: TenantId, key: &[u8]) -> bool {
+    pub fn contains_key(&self, tenant: TenantId, key: &[u8]) -> bool {
         self.tenants.get(tenant).is_some_and(|keyspace| keyspace.find(keyspace.hash(key), key).is_some())
     }
 
     /// Moves the tenant's entries from `old_pool` to the policy and budget of `cx.pool`. If the policy changes, recency
     /// and frequency are reset, and the entries are ranked in hash order.
     pub fn set_policy(&mut self, cx: &Context<'_>, old_pool: &Pool) {
-        self.with(cx, &mut Effects::new(), |store| store.keyspace.change_pool(&store.cx, old_pool));
+        self.with_store(cx, &mut Effects::new(), |store| store.keyspace.change_pool(&store.cx, old_pool));
     }
 }

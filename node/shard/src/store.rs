@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::effect::{DeleteReason, Effect, Journal};
 use crate::entry::Entry;
 use crate::keyspace::Keyspace;
-use crate::machine::Lines;
+use crate::machine::CacheLines;
 use crate::request::{Arg, Key};
 use crate::tuning::Tuning;
 use crate::value::Value;
@@ -49,7 +49,7 @@ impl Store<'_> {
     pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Vec<Key<'k>> {
         let keys: Vec<Key<'k>> =
             keys.map(|bytes| Key { bytes, hash: self.keyspace.prefetch(bytes) }).collect();
-        keys.iter().filter_map(|key| self.keyspace.record_lines(key.hash)).for_each(Lines::fetch);
+        keys.iter().filter_map(|key| self.keyspace.record_lines(key.hash)).for_each(CacheLines::prefetch);
         keys
     }
 

@@ -71,7 +71,7 @@ impl Shard {
         options: &ScanOptions,
         effects: &mut dyn Journal,
     ) -> ScanPage {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             let page = store.keyspace.page(from, options.count);
             let keys = page.handles.into_iter().map(Place::from_bits).filter_map(|at| {
                 let is_wanted = store.check_live(at) && options.accept(&store.entry(at));
@@ -89,7 +89,7 @@ impl Shard {
         pattern: &[u8],
         effects: &mut dyn Journal,
     ) -> Vec<Bytes> {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             collect(store, database, HashPosition::START, usize::MAX, |key| key_matches(pattern, key))
         })
     }
@@ -105,7 +105,7 @@ impl Shard {
             return Some(self.flush(cx, effects));
         }
         for key in self.keys(cx, database, b"*", effects) {
-            self.with(cx, effects, |store| store.delete(store.key(&database.stored(&key))));
+            self.with_store(cx, effects, |store| store.delete(store.key(&database.stored(&key))));
         }
         None
     }
@@ -127,7 +127,7 @@ impl Shard {
             .iterate(cx.tenant, HashPosition::START, usize::MAX, u64::MAX)
             .map_err(|_| "the device has failed")?
             .entries;
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             entries.retain(|entry| {
                 pair[0] != pair[1]
                     && pair.contains(&Database::split(&entry.key).0)
@@ -143,7 +143,7 @@ impl Shard {
                     Effect::Set { key, value, expire_at_ms: entry.expire_at_ms },
                     None,
                 );
-                store.effects.worked(crate::collection::work(entry.value.size_bytes()));
+                store.effects.record_work(crate::collection::work(entry.value.size_bytes()));
             }
         });
         Ok(())
@@ -156,7 +156,7 @@ impl Shard {
         database: Database,
         effects: &mut dyn Journal,
     ) -> Option<Bytes> {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             let mut word = cx.rng;
             for _ in 0..STRIDE {
                 word = predis_types::mix64(word);
@@ -186,7 +186,7 @@ impl Shard {
         limit: usize,
         effects: &mut dyn Journal,
     ) -> Vec<Bytes> {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             collect(store, database, HashPosition::START, limit, |key| key_slot(key) == slot)
         })
     }

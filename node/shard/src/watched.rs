@@ -67,7 +67,7 @@ impl Watched {
 impl Shard {
     /// Watches keys: whether one has changed since, [`Shard::is_unchanged`] says by the number that this returns.
     pub fn watch(&mut self, cx: &Context<'_>, keys: &[&[u8]], effects: &mut dyn Journal) -> u64 {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             let watch = |last: u64, bytes: &&[u8]| {
                 let key = store.key(bytes);
                 // One whose time has come is no key: that it is removed later would be no change.
@@ -86,7 +86,7 @@ impl Shard {
         since: u64,
         effects: &mut dyn Journal,
     ) -> bool {
-        self.with(cx, effects, |store| {
+        self.with_store(cx, effects, |store| {
             let key = store.key(key);
             store.lookup(key);
             store.keyspace.is_unchanged(key.hash, since)

@@ -39,7 +39,7 @@ impl Vacancies {
             .map(|key| (key, before.get(&key).copied().unwrap_or(now_us)))
             .collect();
         // Members below this metadata version cannot report saved replicas.
-        if self.since_us.is_empty() || state.level() < Kind::LEVEL {
+        if self.since_us.is_empty() || state.level() < Kind::METADATA_VERSION {
             return BTreeMap::new();
         }
         let replies = Replies::ask(meta, published, &self.loads, limit).await;

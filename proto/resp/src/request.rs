@@ -94,7 +94,7 @@ impl RequestDecoder {
     /// Returns an error if the input violates the protocol. Every later call returns the same error.
     #[inline]
     pub fn read<'b>(&mut self, buf: &'b [u8], args: &mut Vec<&'b [u8]>) -> Result<Read, ProtocolError> {
-        if self.is_between()
+        if self.is_between_commands()
             && let Some(size_bytes) = read_plain(buf, &self.limits, args)
         {
             return Ok(Read::Whole(size_bytes));
@@ -124,9 +124,8 @@ impl RequestDecoder {
     }
 
     /// Returns true if the decoder has not started to parse the next command and has not failed.
-    #[deprecated = "is_between_commands"]
     #[inline]
-    pub fn is_between(&self) -> bool {
+    pub fn is_between_commands(&self) -> bool {
         self.scanned == 0 && self.remaining_args == 0 && self.failed.is_none() && !self.has_detached_args()
     }
 

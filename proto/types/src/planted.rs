@@ -1,7 +1,7 @@
 //! Planted bugs: test-only switches at the decision points that keep a promise.
 //!
-//! The chaos suite turns one on, and the invariant that guards the promise must notice. Without the
-//! `planted` feature [`active`] is a constant `false` and the switch compiles to nothing.
+//! The chaos suite turns one on, and the invariant that guards the promise must notice. The switches exist only in
+//! builds with debug assertions. In a release build [`active`] is a constant `false`, and they compile to nothing.
 
 /// A bug that can be planted, each named after the rule it breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -131,7 +131,7 @@ impl Bug {
     ];
 }
 
-#[cfg(feature = "planted")]
+#[cfg(debug_assertions)]
 mod switch {
     use super::Bug;
     use std::cell::Cell;
@@ -151,12 +151,24 @@ mod switch {
     }
 }
 
-#[cfg(feature = "planted")]
+#[cfg(debug_assertions)]
 pub use switch::{active, plant};
 
-/// Whether the bug is planted on this thread: never, in a build without the `planted` feature.
-#[cfg(not(feature = "planted"))]
+/// Whether the bug is planted on this thread: never, in a build without debug assertions.
+#[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn active(_bug: Bug) -> bool {
     false
+}
+
+/// Does nothing, because a build without debug assertions has no switches.
+///
+/// # Panics
+/// If a bug is to be planted.
+#[cfg(not(debug_assertions))]
+pub fn plant(bug: Option<Bug>) {
+    assert!(
+        bug.is_none(),
+        "bugs can only be planted in a build with debug assertions, such as the profile `sim`"
+    );
 }

@@ -1,32 +1,25 @@
-//! Rule `layers`: which folder of a module may know which. Imports go down only, as between crates.
-//!
-//! Owns the table of folders, lowest first. Reads `use` declarations alone.
+//! Rule `layers`: within the engine, a module may import only the modules below it, as crates do. Only `use` declarations are read.
 
 use crate::report::Violation;
 use crate::tree::File;
 
-/// Modules whose folders lie one above the other.
-const LAYERS: [(&str, &[&str]); 1] =
-    [("node/src/shards", &["partitions", "streams", "memory", "copies", "serving", "backup"])];
+/// The source folder of the layered crate.
+const FOLDER: &str = "node/engine/src/";
 
-const RULE: &str = "layers";
+/// Its modules, lowest first.
+const LAYERS: [&str; 6] = ["partitions", "replication", "memory", "replicas", "executor", "backup"];
 
-/// Looks for imports from a folder further up.
+/// Finds imports from a higher layer.
 pub(crate) fn check(files: &[File]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for (module, layers) in LAYERS {
-        let name = module.rsplit('/').next().unwrap_or(module);
-        for file in files.iter().filter(|file| file.is_rust()) {
-            let folder =
-                file.path.strip_prefix(module).and_then(|path| path.strip_prefix('/')?.split('/').next());
-            let Some(at) = layers.iter().position(|layer| Some(*layer) == folder) else { continue };
-            for (line, import) in imports(&file.text) {
-                let Some((_, path)) = import.split_once(&format!("{name}::")) else { continue };
-                let above = layers[at + 1..].iter().find(|layer| names(path, layer));
-                if let Some(above) = above {
-                    let message = format!("{module}/{} may not know {above}, which is above it", layers[at]);
-                    violations.push(Violation::new(&file.path, line, RULE, message));
-                }
+    for file in files.iter().filter(|file| file.is_rust()) {
+        let module = file.path.strip_prefix(FOLDER).and_then(|path| path.split(['/', '.']).next());
+        let Some(at) = LAYERS.iter().position(|layer| Some(*layer) == module) else { continue };
+        for (line, import) in imports(&file.text) {
+            let Some((_, path)) = import.split_once("crate::") else { continue };
+            if let Some(above) = LAYERS[at + 1..].iter().find(|layer| names(path, layer)) {
+                let message = format!("{} may not import {above}, which is above it", LAYERS[at]);
+                violations.push(Violation::new(&file.path, line, "layers", message));
             }
         }
     }
@@ -59,13 +52,12 @@ mod tests {
 
     #[test]
     fn an_import_from_above_is_found_however_it_is_written() {
-        let path = "node/src/shards/memory/evict.rs";
-        assert!(found(path, "use crate::shards::streams::Occasion;\n").is_empty());
-        assert_eq!(found(path, "\nuse crate::shards::serving::Turn;\n"), [2]);
-        let grouped =
-            "use crate::{\n    shards::{\n        partitions::Queue,\n        copies::Copies,\n    },\n};\n";
+        let path = "node/engine/src/memory/evict.rs";
+        assert!(found(path, "use crate::replication::ChangeOrigin;\n").is_empty());
+        assert_eq!(found(path, "\nuse crate::executor::Batch;\n"), [2]);
+        let grouped = "use crate::{\n    partitions::Partition,\n    replicas::Replicas,\n};\n";
         assert_eq!(found(path, grouped), [1]);
-        assert!(found("node/src/shards/backup/mod.rs", grouped).is_empty(), "it is the highest");
-        assert!(found("node/src/front/round.rs", grouped).is_empty(), "it is elsewhere");
+        assert!(found("node/engine/src/backup.rs", grouped).is_empty(), "it is the highest");
+        assert!(found("node/server/src/pipeline.rs", grouped).is_empty(), "it is in another crate");
     }
 }

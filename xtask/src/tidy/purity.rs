@@ -1,9 +1,9 @@
-//! Rule `purity`: the sources of pure rooms name nothing that touches the world.
+//! Rule `purity`: the sources of pure crates name nothing that touches the world.
 //!
 //! Owns the words. Comments, literals, and tests (items under `#[cfg(test)]`, files called `tests.rs`, folders
 //! called `tests`) are free: a golden file has to be read from somewhere.
 
-use super::rooms::ROOMS;
+use super::crates::CRATES;
 use crate::report::Violation;
 use crate::rust_source::{is_word, line_at, production_code_of};
 use crate::tree::File;
@@ -30,17 +30,17 @@ const WORLDLY: &[(&str, &str)] = &[
     ("RandomState", "take the hash key as a parameter"),
 ];
 
-/// Looks through the sources of every pure room.
+/// Looks through the sources of every pure crate.
 pub(crate) fn check(files: &[File]) -> Vec<Violation> {
     files.iter().filter(|file| is_pure(&file.path)).flat_map(check_file).collect()
 }
 
-/// Whether the file is production source of a pure room.
+/// Whether the file is production source of a pure crate.
 fn is_pure(path: &str) -> bool {
-    let room = ROOMS.iter().filter(|room| room.pure_room).any(|room| {
-        path.strip_prefix(room.folder).is_some_and(|rest| rest.starts_with("/src/") && rest.ends_with(".rs"))
+    let row = CRATES.iter().filter(|row| row.is_pure).any(|row| {
+        path.strip_prefix(row.folder).is_some_and(|rest| rest.starts_with("/src/") && rest.ends_with(".rs"))
     });
-    room && !path.ends_with("/tests.rs") && !path.contains("/tests/")
+    row && !path.ends_with("/tests.rs") && !path.contains("/tests/")
 }
 
 fn check_file(file: &File) -> Vec<Violation> {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn impure_rooms_are_free() {
+    fn impure_crates_are_free() {
         assert!(lines("node/src/boot.rs", "use std::net;\n").is_empty());
         assert!(lines("raft/src/store.rs", "use std::fs;\n").is_empty());
         assert_eq!(lines("raft/meta/src/store.rs", "use std::fs;\n"), [1]);

@@ -26,9 +26,9 @@ use crate::{
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
-use predis_replica::{Decision, Reading, decide};
+use predis_replica::{Decision, ReadDecision, decide};
 use predis_resp::{CommandId, CommandSpec};
-use predis_shard::Lines;
+use predis_shard::CacheLines;
 use predis_types::{Epoch, PartitionId};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ impl Batch<'_> {
     #[inline]
     pub fn prefetch_index(&self, partition: PartitionId, hash: u64) {
         if let Some(directory) = self.executor.partitions.prefetch_directory(partition) {
-            directory.fetch(hash);
+            directory.prefetch(hash);
         }
     }
 
@@ -126,8 +126,8 @@ impl Batch<'_> {
             locked.replica.as_ref()?.shard.record_lines(self.caller.tenant, hash)
         };
         // All records are located first, so that the prefetches overlap and no lock operation comes between them.
-        let records: SmallVec<[Lines; PREFETCH_GROUP]> = keys.filter_map(locate).collect();
-        records.iter().for_each(|lines| lines.fetch());
+        let records: SmallVec<[CacheLines; PREFETCH_GROUP]> = keys.filter_map(locate).collect();
+        records.iter().for_each(|lines| lines.prefetch());
     }
 
     /// Executes a command and appends its reply to `replies`.
@@ -368,9 +368,9 @@ impl Batch<'_> {
         self.refresh_tenants();
         let decision = decide(&partitions.local_state_with_lease(&locked, self.lease_valid), &locked.owner);
         match self.executor.decide_replica_read(&locked, decision) {
-            Reading::Copy => {}
-            Reading::TooOld => return Some(Err(Rejection::Stale)),
-            Reading::As(_) => return None,
+            ReadDecision::FromReplica => {}
+            ReadDecision::TooStale => return Some(Err(Rejection::Stale)),
+            ReadDecision::Regular(_) => return None,
         }
         let rng = locked.random();
         let replica = locked.replica.as_mut()?;

@@ -77,7 +77,7 @@ impl Executor {
             memory,
             hold_us,
             max_stale_us: AtomicU64::new(u64::MAX),
-            metadata_version: AtomicU32::new(Kind::LEVEL),
+            metadata_version: AtomicU32::new(Kind::METADATA_VERSION),
             busy_ms: AtomicU64::new(DEFAULT_BUSY_MS),
             idle_vms: Mutex::default(),
         }
@@ -105,7 +105,7 @@ impl Executor {
     pub fn database(&self, number: &[u8]) -> Result<Database, &'static str> {
         let number = predis_resp::parse_integer(number).ok_or("value is not an integer or out of range")?;
         let database = Database::new(number).ok_or("DB index is out of range")?;
-        let is_supported = number == 0 || self.metadata_version.load(Relaxed) >= Kind::LEVEL;
+        let is_supported = number == 0 || self.metadata_version.load(Relaxed) >= Kind::METADATA_VERSION;
         is_supported.then_some(database).ok_or("only database 0 can be selected until all nodes are upgraded")
     }
 

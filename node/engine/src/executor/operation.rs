@@ -82,14 +82,14 @@ impl Operation<'_> {
             && !caller.no_touch
             && self.effects.recorded.is_none()
             && !request.command.flags.contains(Flag::Movablekeys)
-            && self.executor.metadata_version.load(Relaxed) >= Kind::LEVEL;
+            && self.executor.metadata_version.load(Relaxed) >= Kind::METADATA_VERSION;
         if needs_no_hooks {
-            self.shard.answer(&self.cx, request, self.effects, &mut out);
+            self.shard.execute_into(&self.cx, request, self.effects, &mut out);
         } else if let Err(error) = self.with_hooks(caller, request, |operation, request| {
             let Operation { shard, cx, effects, .. } = operation;
-            match caller.no_touch.then(|| shard.look(cx, request, *effects)).flatten() {
-                Some(reply) => out.say(&request.command.shape(request.args.len(), reply, protocol)),
-                None => shard.answer(cx, request, *effects, &mut out),
+            match caller.no_touch.then(|| shard.read_without_touching(cx, request, *effects)).flatten() {
+                Some(reply) => out.write_reply(&request.command.shape(request.args.len(), reply, protocol)),
+                None => shard.execute_into(cx, request, *effects, &mut out),
             }
         }) {
             error.encode(protocol, &mut replies.bytes);
@@ -104,7 +104,7 @@ impl Operation<'_> {
     /// Executes a command and returns its reply as a value, in its RESP3 shape.
     pub(super) fn execute_to_value(&mut self, caller: &Caller, request: &Request<'_>) -> Reply {
         let execute = |operation: &mut Self, request: &Request<'_>| {
-            operation.shard.reply(&operation.cx, request, operation.effects)
+            operation.shard.execute_request(&operation.cx, request, operation.effects)
         };
         self.with_hooks(caller, request, execute).unwrap_or_else(|error| error)
     }
@@ -141,14 +141,15 @@ impl Operation<'_> {
 
             // The events `keymiss`, `new` and `xgroup-createconsumer` do not follow from the effects. They are found by
             // comparing the keys before and after the command.
-            let mut absent: Vec<&[u8]> = request.keys().filter(|key| !self.shard.has(tenant, key)).collect();
+            let mut absent: Vec<&[u8]> =
+                request.keys().filter(|key| !self.shard.contains_key(tenant, key)).collect();
             let without_consumer_before = self.shard.lacking_consumer(tenant, request);
             let result = execute(self, request);
             let without_consumer: BTreeSet<&[u8]> =
                 self.shard.lacking_consumer(tenant, request).into_iter().collect();
             let with_new_consumer =
                 without_consumer_before.into_iter().filter(|key| !without_consumer.contains(key));
-            absent.retain(|key| is_read || self.shard.has(tenant, key));
+            absent.retain(|key| is_read || self.shard.contains_key(tenant, key));
             let (class, name) = if is_read { (b'm', "keymiss") } else { (b'n', "new") };
 
             let effects = self.effects.recorded_from(self.effects.notified);

@@ -7,7 +7,7 @@ use super::Executor;
 use bytes::{Bytes, BytesMut};
 use predis_device::{DeviceQueue, Ticket};
 use predis_resp::{Protocol, Reply, parse_integer};
-use predis_shard::{Gap, Long, Out, Resident};
+use predis_shard::{Gap, LargeString, ReplyWriter, Resident};
 use predis_types::limits::MAX_BULK_BYTES;
 
 const TOO_MUCH_FROM_DEVICE: &str = "ERR a command or transaction may read at most 512 MiB from the device";
@@ -18,7 +18,7 @@ pub struct ReplyBuffer {
     /// The encoded replies, without the contents of large strings.
     pub bytes: BytesMut,
     /// The large strings, each with the offset in `bytes` at which it belongs.
-    pub long: Vec<Long>,
+    pub long: Vec<LargeString>,
     device_reads: DeviceReads,
 }
 
@@ -36,13 +36,13 @@ struct DeviceReads {
 impl ReplyBuffer {
     /// Appends a reply.
     pub fn push(&mut self, reply: &Reply, protocol: Protocol) {
-        self.writer(protocol).say(reply);
+        self.writer(protocol).write_reply(reply);
     }
 
     /// Appends the replies of another buffer, whose device reads must have completed.
     pub fn append(&mut self, other: ReplyBuffer) {
         let start = self.bytes.len();
-        self.long.extend(other.long.into_iter().map(|long| Long { at: start + long.at, ..long }));
+        self.long.extend(other.long.into_iter().map(|long| LargeString { at: start + long.at, ..long }));
         self.bytes.extend_from_slice(&other.bytes);
     }
 
@@ -65,8 +65,11 @@ impl ReplyBuffer {
         for &start in starts.iter().rev() {
             let bytes = self.bytes.split_off(start);
             let first_long = self.long.partition_point(|long| long.at < start);
-            let long =
-                self.long.drain(first_long..).map(|long| Long { at: long.at - start, ..long }).collect();
+            let long = self
+                .long
+                .drain(first_long..)
+                .map(|long| LargeString { at: long.at - start, ..long })
+                .collect();
             replies.push(ReplyBuffer { bytes, long, device_reads: DeviceReads::default() });
         }
         replies.reverse();
@@ -81,8 +84,13 @@ impl ReplyBuffer {
 
     /// Returns the writer through which a shard appends its replies.
     #[inline(always)]
-    pub(super) fn writer(&mut self, protocol: Protocol) -> Out<'_> {
-        Out { protocol, bytes: &mut self.bytes, long: &mut self.long, gaps: &mut self.device_reads.gaps }
+    pub(super) fn writer(&mut self, protocol: Protocol) -> ReplyWriter<'_> {
+        ReplyWriter {
+            protocol,
+            bytes: &mut self.bytes,
+            long: &mut self.long,
+            gaps: &mut self.device_reads.gaps,
+        }
     }
 
     /// Returns true if the last reply needs strings from the device that have not been requested yet.

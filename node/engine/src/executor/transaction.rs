@@ -38,7 +38,7 @@ pub struct Transaction<'a> {
     pub watched: &'a [(Bytes, WatchVersion)],
     /// The commands, in order.
     pub commands: &'a [TransactionCommand<'a>],
-    /// Called for each command that is executed, for MONITOR and statistics. The partition is locked during the call.
+    /// Called for each command that is executed, for MONITOR and statistics. It must not block.
     pub observer: Observer<'a>,
 }
 

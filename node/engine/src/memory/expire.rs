@@ -91,7 +91,7 @@ impl Memory {
             self.replication.deliver(partition.id, replica, origin, &effects);
         }
         // Recompute the cached lower bound, now that the earliest keys are gone.
-        replica.shard.look_for_expiries();
+        replica.shard.refresh_first_expiry();
     }
 }
 

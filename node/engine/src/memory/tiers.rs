@@ -132,11 +132,10 @@ impl Tiers {
     pub fn sweep(&self) -> bool {
         let partitions = &self.memory.partitions;
         let Some(device) = partitions.device() else { return false };
-        let may_have_misplaced_strings = partitions
-            .all()
-            .iter()
-            .filter_map(|partition| partition.lock_unless_busy())
-            .any(|locked| locked.replica.as_ref().is_some_and(|replica| replica.shard.is_unsettled()));
+        let may_have_misplaced_strings =
+            partitions.all().iter().filter_map(|partition| partition.lock_unless_busy()).any(|locked| {
+                locked.replica.as_ref().is_some_and(|replica| replica.shard.needs_tier_sweep())
+            });
         if !may_have_misplaced_strings {
             return false;
         }

@@ -190,7 +190,7 @@ pub(crate) struct LocalReplica {
 impl LocalReplica {
     /// Creates a replica from an empty shard. No tenant has a pool in it yet.
     pub(crate) fn new(shard: Shard, role: ReplicaRole) -> LocalReplica {
-        LocalReplica { shard, pools: Pools::default(), role: role }
+        LocalReplica { shard, pools: Pools::default(), role }
     }
 
     /// Returns the shard and the context for an operation on a tenant's keys.

@@ -10,7 +10,7 @@ use super::local_replica::{LocalReplica, PrimaryState, ReplicaRole};
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
-use predis_replica::{HandOver, Held, Hold, Local, Ownership, Role};
+use predis_replica::{HandOver, Hold, Local, Ownership, ReplicaSummary, Role};
 use predis_types::{Epoch, PartitionId, Replica, TenantId, mix64};
 use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
@@ -77,22 +77,22 @@ impl LockedPartition {
 
     /// Returns the summary from which `predis_replica` decides what becomes of the local replica when the cluster metadata
     /// changes, or `None` if there is no local replica.
-    pub(crate) fn replica_summary(&self) -> Option<Held> {
+    pub(crate) fn replica_summary(&self) -> Option<ReplicaSummary> {
         let drained = self.switchover.as_ref().is_some_and(HandOver::is_drained);
         Some(match &self.replica.as_ref()?.role {
-            ReplicaRole::Primary(primary) => Held {
+            ReplicaRole::Primary(primary) => ReplicaSummary {
                 epoch: primary.stream.epoch(),
                 lost: primary.stream.members().lost,
                 whole: true,
                 clean: false,
-                role: Role::Lead { drained },
+                role: Role::Primary { drained },
             },
-            ReplicaRole::Replica(replica) => Held {
+            ReplicaRole::Replica(replica) => ReplicaSummary {
                 epoch: replica.stream.epoch(),
                 lost: replica.lost,
                 whole: replica.stream.is_whole(),
                 clean: replica.freshness.is_clean(&replica.stream),
-                role: Role::Follow,
+                role: Role::Replica,
             },
         })
     }

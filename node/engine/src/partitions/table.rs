@@ -11,7 +11,7 @@ use crate::{lease::Lease, steady::SteadyTime};
 use predis_device::DeviceQueue;
 use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
-use predis_shard::{KeyHasher, Shard, Signposts, Tuning};
+use predis_shard::{KeyHasher, PrefetchDirectory, Shard, Tuning};
 use predis_types::{Clock, Epoch, PartitionCount, PartitionId, Replica, Rng, mix64, probe::Probe};
 use std::{pin::pin, sync::Arc};
 
@@ -32,7 +32,7 @@ pub struct Partitions {
     /// The partitions, indexed by partition ID.
     all: Box<[Partition]>,
     /// For each partition, the addresses of its hash index, so that buckets can be prefetched without the lock.
-    prefetch_directories: Box<[Arc<Signposts>]>,
+    prefetch_directories: Box<[Arc<PrefetchDirectory>]>,
     /// The data type parameters that all shards share, such as `hll-sparse-max-bytes`.
     pub tuning: Arc<Tuning>,
     /// This node's ID and incarnation.
@@ -140,7 +140,7 @@ impl Partitions {
 
     /// Returns a partition's prefetch directory, which may be read without the partition's lock.
     #[inline]
-    pub(crate) fn prefetch_directory(&self, id: PartitionId) -> Option<&Arc<Signposts>> {
+    pub(crate) fn prefetch_directory(&self, id: PartitionId) -> Option<&Arc<PrefetchDirectory>> {
         self.prefetch_directories.get(usize::from(id.0))
     }
 
@@ -150,7 +150,7 @@ impl Partitions {
             .with_tuning(self.tuning.clone())
             .with_tier(self.device.clone().map(|device| device as _));
         match self.prefetch_directory(id) {
-            Some(directory) => shard.with_signposts(directory.clone()),
+            Some(directory) => shard.with_prefetch_directory(directory.clone()),
             None => shard,
         }
     }

@@ -11,7 +11,7 @@ use crate::{
     steady::SteadyTimestamp,
 };
 use predis_changes::{ChangeError, Changes, Laid, read};
-use predis_replica::{Cursor, Part, Row, may_tell};
+use predis_replica::{Cursor, Part, Row, may_replicate};
 use predis_shard::{Discarded, Effect, Value};
 use predis_types::{
     Epoch, PartitionId, Replica, TenantId,
@@ -56,7 +56,7 @@ impl Replicas {
         let mut locked = partition.lock();
         let owner = locked.owner;
         let rng = locked.random();
-        let is_from_current_primary = may_tell(&owner, from, part.epoch);
+        let is_from_current_primary = may_replicate(&owner, from, part.epoch);
         let Some(replica) = locked.replica.as_mut().filter(|_| is_from_current_primary) else {
             return ReplicaReply::OtherEpoch(owner.epoch);
         };

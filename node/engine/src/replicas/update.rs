@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use predis_changes::Changes;
-use predis_replica::{CopyStep, Follow, Freshness, Lead, Members, Ownership, copy_step};
+use predis_replica::{Follow, Freshness, Lead, Members, Ownership, ReplicaTransition, replica_transition};
 use predis_types::{
     Epoch, PartitionId, lock, mix64,
     planted::{self, Bug},
@@ -92,7 +92,7 @@ impl Replicas {
         let current = locked
             .replica_summary()
             .filter(|_| !self.prefers_retained(partition.id, &locked, &owner, &members));
-        let transition = copy_step(self.partitions.identity, current.as_ref(), &owner, &members);
+        let transition = replica_transition(self.partitions.identity, current.as_ref(), &owner, &members);
         let switchover_tasks =
             locked.switchover.as_mut().map_or_else(Vec::new, |switchover| switchover.observed(owner.epoch));
         if std::mem::replace(&mut locked.owner, owner) != owner {
@@ -102,10 +102,12 @@ impl Replicas {
 
         let drops_data = matches!(
             transition,
-            CopyStep::Discard | CopyStep::Lead { empty: true } | CopyStep::Follow { empty: true }
+            ReplicaTransition::Discard
+                | ReplicaTransition::Primary { empty: true }
+                | ReplicaTransition::Replica { empty: true }
         );
         // A primary ends when it is dropped, demoted, or restarted without its data.
-        let ends_primary = drops_data || matches!(transition, CopyStep::Follow { .. });
+        let ends_primary = drops_data || matches!(transition, ReplicaTransition::Replica { .. });
         if ends_primary
             && locked.primary().is_some()
             && let Some(sink) = self.replication.sink()
@@ -120,7 +122,7 @@ impl Replicas {
         }
 
         let mut garbage = Vec::new();
-        if transition == (CopyStep::Lead { empty: true }) && locked.primary().is_none() {
+        if transition == (ReplicaTransition::Primary { empty: true }) && locked.primary().is_none() {
             // Restarting from an out-of-date replica is better than restarting empty.
             garbage = self.retain(partition.id, &mut locked);
         } else if drops_data && let Some(mut replica) = locked.replica.take() {
@@ -129,17 +131,17 @@ impl Replicas {
             garbage = self.memory.clear_replica(&mut replica);
             locked = partition.lock();
         }
-        if transition != CopyStep::Keep {
+        if transition != ReplicaTransition::Keep {
             self.memory.release_reservation(partition.id);
         }
 
         match transition {
-            CopyStep::None | CopyStep::Discard => {}
-            CopyStep::Keep => self.update_members(partition.id, &mut locked, members),
-            CopyStep::Lead { empty: true } => {
+            ReplicaTransition::None | ReplicaTransition::Discard => {}
+            ReplicaTransition::Keep => self.update_members(partition.id, &mut locked, members),
+            ReplicaTransition::Primary { empty: true } => {
                 self.start_primary(partition.id, &mut locked, owner.epoch, members)
             }
-            CopyStep::Follow { empty: true } => {
+            ReplicaTransition::Replica { empty: true } => {
                 let state = ReplicaState {
                     stream: Follow::new(owner.epoch, self.replication.config),
                     freshness: Freshness::default(),
@@ -150,10 +152,12 @@ impl Replicas {
                 let shard = self.partitions.empty_shard(partition.id);
                 locked.replica = Some(LocalReplica::new(shard, ReplicaRole::Replica(state)));
             }
-            CopyStep::Lead { empty: false } => {
+            ReplicaTransition::Primary { empty: false } => {
                 self.continue_as_primary(partition.id, &mut locked, owner.epoch, members)
             }
-            CopyStep::Follow { empty: false } => self.continue_as_replica(&mut locked, owner.epoch, &members),
+            ReplicaTransition::Replica { empty: false } => {
+                self.continue_as_replica(&mut locked, owner.epoch, &members)
+            }
         }
         drop(locked);
         // Replies that wait for a commit must find out if their epoch has ended.

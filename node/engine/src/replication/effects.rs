@@ -188,7 +188,7 @@ impl EffectBuffer {
 }
 
 impl Journal for EffectBuffer {
-    fn worked(&mut self, fields: usize) {
+    fn record_work(&mut self, fields: usize) {
         self.elements_visited += fields;
     }
 

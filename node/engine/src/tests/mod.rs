@@ -32,7 +32,7 @@ use futures_util::FutureExt;
 use predis_policy::PolicyKind;
 use predis_replica::{HandOverConfig, Members, Ownership, StreamConfig};
 use predis_resp::{Protocol, Reply, ReplyDecoder, ReplyLimits, lookup};
-use predis_shard::{Long, Request};
+use predis_shard::{LargeString, Request};
 use predis_types::{
     Epoch, Incarnation, ManualClock, NodeId, PartitionCount, PartitionId, Replica, SplitMix64, TenantId,
     key_slot,
@@ -225,7 +225,7 @@ impl From<Result<ReplyBuffer, Rejection>> for Came {
             Err(refused) => return Came::Refused(refused),
         };
         let (mut whole, mut from) = (BytesMut::new(), 0);
-        for Long { at, bytes: long } in long {
+        for LargeString { at, bytes: long } in long {
             whole.extend_from_slice(&bytes[from..at]);
             whole.extend_from_slice(&long);
             from = at;

@@ -69,7 +69,7 @@ fn unfit(value: &Value, why: &str) -> Error {
 
 impl Writer<'_> {
     fn value(&mut self, value: &Value, levels: usize) -> Result<()> {
-        self.port.worked(1).and_then(|()| ensure_room(self.out.len()))?;
+        self.port.record_work(1).and_then(|()| ensure_room(self.out.len()))?;
         match value {
             Value::Nil | Value::LightUserData(_) => self.out.extend(b"null"),
             Value::Boolean(truth) => self.out.extend(truth.to_string().bytes()),
@@ -92,7 +92,7 @@ impl Writer<'_> {
     fn string(&mut self, string: &LuaString) -> Result<()> {
         self.out.push(b'"');
         for piece in string.as_bytes().chunks(64) {
-            self.port.worked(1).and_then(|()| ensure_room(self.out.len()))?;
+            self.port.record_work(1).and_then(|()| ensure_room(self.out.len()))?;
             for byte in piece {
                 match ESCAPES.iter().find(|(_, meant)| meant == byte) {
                     Some((letter, _)) => self.out.extend([b'\\', *letter]),
@@ -158,7 +158,7 @@ impl Reader<'_> {
     }
 
     fn value(&mut self, levels: usize) -> Result<Value> {
-        self.port.worked(1)?;
+        self.port.record_work(1)?;
         match ["\"", "{", "[", "true", "false", "null"].into_iter().find(|token| self.takes(token)) {
             Some("\"") => self.string(),
             Some("{" | "[") if levels == 0 => Err(Error::runtime("Found too many nested data structures")),
@@ -200,7 +200,10 @@ impl Reader<'_> {
     /// What follows an opening quote.
     fn string(&mut self) -> Result<Value> {
         let bytes = self.unescaped().ok_or_else(|| self.expected("the end of a string"))?;
-        self.port.worked(bytes.len() / 64).and_then(|()| self.lua.create_string(bytes)).map(Value::String)
+        self.port
+            .record_work(bytes.len() / 64)
+            .and_then(|()| self.lua.create_string(bytes))
+            .map(Value::String)
     }
 
     fn unescaped(&mut self) -> Option<Vec<u8>> {

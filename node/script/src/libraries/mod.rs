@@ -55,7 +55,7 @@ fn ensure_room(bytes: usize) -> Result<()> {
 /// How many keys a table has, and the highest, if all are positive integers.
 fn indexes(port: &Port, table: &Table) -> Result<(usize, Option<usize>)> {
     table.pairs::<Value, Value>().try_fold((0, Some(0)), |(count, highest), pair| {
-        port.worked(1)?;
+        port.record_work(1)?;
         let index = pair?.0.as_usize().filter(|index| *index > 0);
         Ok((count + 1, highest.zip(index).map(|(highest, index)| index.max(highest))))
     })
@@ -95,7 +95,7 @@ pub(crate) fn all(lua: &Lua, port: &Rc<Port>) -> Result<Table> {
     })?;
     native.add("rep", |lua, port, (text, count): (LuaString, f64)| {
         let size_bytes = text.as_bytes().len().saturating_mul(count as usize);
-        ensure_room(size_bytes).and_then(|()| port.worked(size_bytes / 256))?;
+        ensure_room(size_bytes).and_then(|()| port.record_work(size_bytes / 256))?;
         lua.create_string(text.as_bytes().repeat(size_bytes.min(count as usize)))
     })?;
     Ok(native.table)

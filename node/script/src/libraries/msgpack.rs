@@ -38,7 +38,7 @@ fn head((fixed, short): (u8, usize), (marker, least): (u8, usize), len: usize, o
 }
 
 fn write(port: &Port, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
-    port.worked(1).and_then(|()| ensure_room(out.len()))?;
+    port.record_work(1).and_then(|()| ensure_room(out.len()))?;
     match *value {
         Value::Boolean(truth) => out.push(0xc2 + u8::from(truth)),
         Value::Integer(number @ -32..128) => out.push(number as u8),
@@ -96,7 +96,8 @@ fn take<'a>(rest: &mut &'a [u8], len: u64) -> Result<&'a [u8]> {
 }
 
 fn read(lua: &Lua, port: &Port, rest: &mut &[u8], depth: usize) -> Result<Value> {
-    port.worked(1).and_then(|()| ensure(depth <= MAX_DEPTH, "Too many nested data structures in input."))?;
+    port.record_work(1)
+        .and_then(|()| ensure(depth <= MAX_DEPTH, "Too many nested data structures in input."))?;
     let marker = take(rest, 1)?[0];
     let width = match marker {
         0xc4..=0xc6 | 0xca..=0xd3 => 1 << (marker & 3),

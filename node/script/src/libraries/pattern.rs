@@ -78,7 +78,7 @@ fn first_item(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
 
 impl Search<'_> {
     fn fits_at(&self, item: &[u8], at: usize) -> Result<bool> {
-        self.port.worked(item.len()).map(|()| self.text.get(at).is_some_and(|byte| fits(item, *byte)))
+        self.port.record_work(item.len()).map(|()| self.text.get(at).is_some_and(|byte| fits(item, *byte)))
     }
 
     /// Where a match of a pattern ends that begins here.
@@ -95,7 +95,7 @@ impl Search<'_> {
                 [b'%', b'f', rest @ ..] => {
                     ensure(rest.starts_with(b"["), "missing '[' after '%f' in pattern")?;
                     let (set, rest) = first_item(rest)?;
-                    self.port.worked(set.len())?;
+                    self.port.record_work(set.len())?;
                     let [before, next] =
                         [self.text[..at].last(), ahead.first()].map(|byte| fits(set, *byte.unwrap_or(&0)));
                     ((next && !before).then_some(0), rest)
@@ -106,7 +106,7 @@ impl Search<'_> {
                         Some(Capture::Position(_)) => return Ok(None),
                         _ => return Err(Error::runtime("invalid capture index")),
                     };
-                    self.port.worked(1 + end - start)?;
+                    self.port.record_work(1 + end - start)?;
                     (ahead.starts_with(&self.text[start..end]).then_some(end - start), rest)
                 }
                 _ => match first_item(pattern)? {
@@ -127,7 +127,7 @@ impl Search<'_> {
             level += if *byte == close { -1 } else { i64::from(*byte == open) };
             level == 0
         });
-        self.port.worked(1 + found.unwrap_or(inner.len())).map(|()| found.map(|at| at + 2))
+        self.port.record_work(1 + found.unwrap_or(inner.len())).map(|()| found.map(|at| at + 2))
     }
 
     fn repeated(
@@ -152,7 +152,7 @@ impl Search<'_> {
 
     /// Opens or closes a capture, and takes that back if the rest does not match.
     fn capture(&mut self, at: usize, pattern: &[u8], depth: usize) -> Result<Option<usize>> {
-        self.port.worked(1)?;
+        self.port.record_work(1)?;
         let (before, is_position) = (self.captures.clone(), pattern.starts_with(b"()"));
         if pattern[0] == b'(' {
             ensure(before.len() < MAX_CAPTURES, "too many captures")?;
@@ -186,7 +186,7 @@ pub(super) fn search(
         .min(text.len());
     let mut search = Search { port, text: &text, captures: Vec::new() };
     let found = if is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
-        port.worked((text.len() - from) / 256)?;
+        port.record_work((text.len() - from) / 256)?;
         memchr::memmem::find(&text[from..], &pattern).map(|at| (from + at, from + at + pattern.len()))
     } else {
         let (pattern, last) =
@@ -213,7 +213,7 @@ pub(super) fn expand(
     let (template, mut out) = (template.as_bytes(), Vec::new());
     let mut bytes = template.iter().copied();
     while let Some(byte) = bytes.next() {
-        port.worked(1).and_then(|()| ensure_room(out.len()))?;
+        port.record_work(1).and_then(|()| ensure_room(out.len()))?;
         match if byte == b'%' { bytes.next() } else { None } {
             Some(digit @ b'0'..=b'9') => {
                 let capture = captures

@@ -17,7 +17,7 @@ pub(super) fn fill(module: &Module<'_>) -> Result<()> {
     })?;
     module.add("sha1hex", |_, port, text: Option<LuaString>| {
         let text = text.ok_or_else(|| Error::runtime("wrong number of arguments"))?;
-        port.worked(text.as_bytes().len() / 16).map(|()| crate::sha1(&text.as_bytes()))
+        port.record_work(text.as_bytes().len() / 16).map(|()| crate::sha1(&text.as_bytes()))
     })?;
     module.add("setresp", |_, port, version: i64| {
         ensure(matches!(version, 2 | 3), "RESP version must be 2 or 3.")?;

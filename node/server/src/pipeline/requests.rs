@@ -36,7 +36,7 @@ impl<'b> Requests<'b> {
         let mut last_bound = 0;
         let mut remaining = max_requests;
         let next = loop {
-            if remaining == 0 || rest.is_empty() && decoder.is_between() {
+            if remaining == 0 || rest.is_empty() && decoder.is_between_commands() {
                 break Ok(Read::Partial);
             }
             match decoder.read(rest, &mut args) {

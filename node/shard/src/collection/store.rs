@@ -42,7 +42,7 @@ impl Store<'_> {
         count: usize,
     ) -> Result<Fields<'_>, CommandError> {
         let (fields, journal) = self.lend_fields(key, kind)?;
-        journal.worked(fields.work() * count.min(fields.len()) / fields.len().max(1));
+        journal.record_work(fields.work() * count.min(fields.len()) / fields.len().max(1));
         Ok(fields)
     }
 
@@ -84,7 +84,7 @@ impl Store<'_> {
         }
         let (grown, is_empty) = self.keyspace.apply_edit(&self.cx, key, kind, fields);
         self.effects.record(&Effect::Edit { key: key.bytes, kind, fields }, None);
-        self.effects.worked(grown.min(0).unsigned_abs() as usize);
+        self.effects.record_work(grown.min(0).unsigned_abs() as usize);
         if is_empty {
             self.delete(key);
         }
@@ -118,7 +118,7 @@ impl Store<'_> {
     ) -> Result<(), CommandError> {
         ensure_fits(Fields::NONE, kind, fields)?;
         if !fields.is_empty() {
-            self.effects.worked(Unpack(fields).count() + super::work(fields.len()));
+            self.effects.record_work(Unpack(fields).count() + super::work(fields.len()));
             self.commit(
                 key.hash,
                 Effect::Set { key: key.bytes, value: Value::Collection(kind, fields), expire_at_ms },

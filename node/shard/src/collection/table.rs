@@ -94,7 +94,7 @@ impl Table {
         }
         if let Some(value) = value {
             let at = data.add(Rank::default(), name, Content::string(value, None), None, Form::STRING);
-            data.enter(hash, at);
+            data.add_to_index(hash, at);
         }
         old_bytes
     }

@@ -72,7 +72,7 @@ pub(crate) fn bitcount(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
     let ends = ends(&request.args[2..])?;
     let (bits, bytes) = cut(read_string(store, request.key())?, ends, 0);
     let count: i64 = bytes.map(|byte| i64::from(byte.count_ones())).sum();
-    store.effects.worked(work(bits.len()));
+    store.effects.record_work(work(bits.len()));
     Ok(count.into())
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn bitpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     let ends = ends(&request.args[3..])?;
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Integer(-bit)) };
     let (bits, bytes) = cut(store.keyspace.entry(at).string()?, ends, if bit == 0 { 0xff } else { 0 });
-    store.effects.worked(work(bits.len()));
+    store.effects.record_work(work(bits.len()));
     let found = bytes
         .zip(bits.start / 8..)
         .find(|(byte, _)| *byte != 0)
@@ -120,7 +120,7 @@ pub(crate) fn bitop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
         result.iter_mut().for_each(|byte| *byte = !*byte);
     }
     let len = result.len();
-    store.effects.worked(work(len * request.args.len()));
+    store.effects.record_work(work(len * request.args.len()));
     if len > 0 {
         store.set(request.key(), &Bytes::from(result.into_boxed_slice()), None);
     } else if store.lookup(request.key()).is_some() {

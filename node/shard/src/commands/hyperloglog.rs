@@ -152,7 +152,7 @@ fn set(store: &mut Store<'_>, key: Key<'_>, string: &[u8]) {
 
 fn union(store: &mut Store<'_>, request: &Request<'_>) -> Result<Registers, CommandError> {
     request.keys().try_fold(Vec::new(), |union, key| {
-        store.effects.worked(REGISTERS / 16);
+        store.effects.record_work(REGISTERS / 16);
         Ok(merged(union, decode(lookup(store, store.key(key))?)?))
     })
 }
@@ -236,7 +236,7 @@ pub(crate) fn pfselftest(store: &mut Store<'_>, _: &Request<'_>) -> Result<Reply
             ensure(decode(&encode(&registers, sparse_bytes))? == registers, "TESTFAILED Register error")?;
         }
         ensure(estimate(&registers).abs_diff(count as i64) <= count / 20, "TESTFAILED Too big error")?;
-        store.effects.worked(count as usize);
+        store.effects.record_work(count as usize);
     }
     Ok(Reply::ok())
 }

@@ -66,5 +66,5 @@ pub(crate) fn getrange(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
     let (start, end) = (integer(request.args[2])?, integer(request.args[3])?);
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Bulk(Bytes::new())) };
     let entry = store.entry(at);
-    Ok(Reply::Bulk(entry.part(span(start, end, entry.string_len()?))))
+    Ok(Reply::Bulk(entry.substring(span(start, end, entry.string_len()?))))
 }

@@ -66,7 +66,7 @@ impl Tiered {
 impl Data {
     /// Brings those of these entries' strings that lie on the device, in one batch, until the step ends.
     pub(crate) fn bring(&mut self, places: &[Place]) -> Result<(), DeviceFailed> {
-        let away: Vec<Resident> = places.iter().filter_map(|at| self.entry(*at).away()).collect();
+        let away: Vec<Resident> = places.iter().filter_map(|at| self.entry(*at).unfetched()).collect();
         let Some(tiered) = self.tiered.as_mut().filter(|_| !away.is_empty()) else { return Ok(()) };
         for (resident, bytes) in away.iter().zip(tiered.tier.read(&away)?) {
             tiered.brought.insert(resident.address, Apart::String { capacity_bytes: bytes.len(), bytes });

@@ -6,7 +6,7 @@
 //! A tag of 0 marks a free place. The others are bits of the hash, so that a look-up reads a record only if it is most
 //! likely the right one; all are compared at once. Does not know which entries belong here.
 
-use crate::machine::equal;
+use crate::machine::match_mask;
 
 /// Places in a bucket.
 pub(super) const WAYS: usize = 12;
@@ -45,13 +45,13 @@ impl Bucket {
     /// The places with this tag.
     #[inline]
     pub(super) fn with(&self, tag: u8) -> Ways {
-        Ways(equal(&self.head, tag) & ((1 << WAYS) - 1))
+        Ways(match_mask(&self.head, tag) & ((1 << WAYS) - 1))
     }
 
     /// The places that are not free.
     #[inline]
     pub(super) fn taken(&self) -> Ways {
-        Ways(!equal(&self.head, 0) & ((1 << WAYS) - 1))
+        Ways(!match_mask(&self.head, 0) & ((1 << WAYS) - 1))
     }
 
     /// How many buckets further an entry that belongs here may lie.

@@ -243,7 +243,7 @@ impl Keyspace {
         form: Form,
     ) {
         let at = self.data.add(Rank::default(), key, content, expire_at_ms, form);
-        self.data.enter(hash, at);
+        self.data.add_to_index(hash, at);
         self.databases.count(key, 1);
         let cost = self.data.cost_of(at);
         self.used += cost;
@@ -277,7 +277,7 @@ impl Keyspace {
             content => {
                 let now_at = self.data.add(rank, key, content, expire_at_ms, form);
                 self.data.index.replace(hash, at.bits(), now_at.bits());
-                self.data.kill(at);
+                self.data.free_record(at);
                 now_at
             }
         };

@@ -43,7 +43,7 @@ impl Shard {
 
     /// Leaves the partition's time as it is: a replica's is its primary's.
     fn aside<R>(&mut self, cx: &Context<'_>, work: impl FnOnce(&mut Keyspace) -> R) -> R {
-        self.at(cx, self.time_ms(), (&mut Effects::new(), true), |store| work(store.keyspace))
+        self.with_store_at(cx, self.time_ms(), (&mut Effects::new(), true), |store| work(store.keyspace))
     }
 }
 
@@ -96,7 +96,7 @@ impl Keyspace {
     }
 
     fn demote(&mut self, cx: &Context<'_>, keys: &[Bytes]) {
-        if self.bring(keys.iter().map(|key| &key[..])).is_err() {
+        if self.fetch_from_device(keys.iter().map(|key| &key[..])).is_err() {
             return;
         }
         for key in keys {

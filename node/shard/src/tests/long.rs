@@ -4,17 +4,21 @@ use bytes::{Bytes, BytesMut};
 use predis_resp::{LONG_BYTES, Protocol, lookup};
 
 use super::rig::{Rig, cx};
-use crate::{KeyHasher, Long, Out, Request};
+use crate::{KeyHasher, LargeString, ReplyWriter, Request};
 
 /// Runs a command whose arguments have memory of their own; its reply's bytes, and what belongs between them.
-fn run(rig: &mut Rig, args: &[Bytes]) -> (BytesMut, Vec<Long>) {
+fn run(rig: &mut Rig, args: &[Bytes]) -> (BytesMut, Vec<LargeString>) {
     let (mut bytes, mut long) = (BytesMut::new(), Vec::new());
     let borrowed: Vec<&[u8]> = args.iter().map(|arg| &arg[..]).collect();
     let hash = KeyHasher::new(super::rig::HASH_KEY).hash(&args[1]);
     let request = Request { command: lookup(args).unwrap(), args: &borrowed, hash, owned: args };
-    let out =
-        &mut Out { protocol: Protocol::Resp2, bytes: &mut bytes, long: &mut long, gaps: &mut Vec::new() };
-    rig.shard.answer(&cx!(rig), &request, &mut rig.effects, out);
+    let out = &mut ReplyWriter {
+        protocol: Protocol::Resp2,
+        bytes: &mut bytes,
+        long: &mut long,
+        gaps: &mut Vec::new(),
+    };
+    rig.shard.execute_into(&cx!(rig), &request, &mut rig.effects, out);
     (bytes, long)
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         return Ok(Reply::bulk(predis_rdb::dump(&Object::String(entry.value().to_vec()))));
     };
     let fields = entry.fields(kind)?;
-    store.effects.worked(fields.work());
+    store.effects.record_work(fields.work());
     let object = match kind {
         Kind::LIST => Object::List(fields.iter().map(|(_, element)| element.to_vec()).collect()),
         Kind::SET => Object::Set(fields.iter().map(|(member, _)| member.to_vec()).collect()),
@@ -88,7 +88,7 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     }
     set(store, key, &object, expire_at_ms)?;
     if let Some((history, at)) = history.zip(store.lookup(key)) {
-        store.keyspace.recall(&store.cx, (key.hash, at), history);
+        store.keyspace.restore_history(&store.cx, (key.hash, at), history);
     }
     Ok(Reply::ok())
 }

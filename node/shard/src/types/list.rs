@@ -181,7 +181,7 @@ pub(crate) fn lrange<'s>(
     let ends = (integer(request.args[2])?, integer(request.args[3])?);
     let (list, journal) = store.lend_fields(request.key(), LIST)?;
     let ranks = ranks(ends, list.len());
-    journal.worked(ranks.len());
+    journal.record_work(ranks.len());
     Ok(replies::array(ranks.len(), list.range(ranks).map(|(_, element)| element)))
 }
 
@@ -207,7 +207,7 @@ pub(crate) fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     let edit = removal(
         all.filter(|(_, element)| *element == request.args[3]).take(most(count.unsigned_abs() as usize)),
     );
-    store.effects.worked(seen);
+    store.effects.record_work(seen);
     Ok(Reply::Integer(-store.commit_edit(request.key(), LIST, &edit)))
 }
 
@@ -219,7 +219,7 @@ pub(crate) fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     let entry = store.keyspace.entry(at);
     let list = entry.fields(LIST)?;
     let (pivot, len) = (list.iter().position(|(_, element)| element == request.args[3]), list.len());
-    store.effects.worked(pivot.unwrap_or(len));
+    store.effects.record_work(pivot.unwrap_or(len));
     let Some(rank) = pivot.map(|pivot| pivot + usize::from(is_after)) else { return Ok(Reply::Integer(-1)) };
     let Some((left, right)) = rank.checked_sub(1).and_then(|left| list.at(left)).zip(list.at(rank)) else {
         return push(store, key, &[new], is_after);
@@ -262,6 +262,6 @@ pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         all.filter(|(_, (_, element))| *element == request.args[2]).skip(rank.unsigned_abs() as usize - 1);
     let index = |(at, _)| length(if rank < 0 { len - 1 - at } else { at }).into();
     let mut said: Vec<Reply> = found.take(count.map_or(1, most)).map(index).collect();
-    store.effects.worked(seen);
+    store.effects.record_work(seen);
     Ok(if count.is_some() { Reply::Array(said) } else { said.pop().unwrap_or(Reply::Null) })
 }

@@ -56,8 +56,7 @@ impl Kind {
     pub(crate) const EXPIRING_HASH: Kind = Kind(6);
 
     /// The first version of the cluster metadata in which members support all types and numbered databases.
-    #[deprecated = "METADATA_VERSION"]
-    pub const LEVEL: u32 = 6;
+    pub const METADATA_VERSION: u32 = 6;
 
     /// The type with this number, if this version knows one.
     pub fn numbered(number: u64) -> Option<Kind> {
@@ -82,7 +81,7 @@ impl Kind {
     /// What to do about it.
     pub fn ensure_writable(&Request { command, args, .. }: &Request<'_>, level: u32) -> Result<(), String> {
         use CommandId::*;
-        if level < Kind::LEVEL
+        if level < Kind::METADATA_VERSION
             && (matches!(command.id, Restore | Sort | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat)
                 || command.id == Copy
                     && args

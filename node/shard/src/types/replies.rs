@@ -51,7 +51,7 @@ pub(super) fn drawn(
 ) -> Result<Reply, CommandError> {
     let (wanted, seed) = (count.map_or(1, i64::unsigned_abs) as usize, store.cx.rng);
     let may_repeat = count.is_none_or(i64::is_negative);
-    store.effects.worked(if may_repeat { wanted } else { 0 });
+    store.effects.record_work(if may_repeat { wanted } else { 0 });
     let fields = store.walk_fields(key, kind, wanted)?;
     let drawn =
         if may_repeat { fields.draws(seed).take(wanted).collect() } else { fields.sample(wanted, seed) };

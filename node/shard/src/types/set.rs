@@ -126,7 +126,7 @@ fn combine<'s>(
     let mut allowed = 3 * MAX_FIELDS;
     let mut spend = |work: usize| {
         allowed = allowed.checked_sub(work).ok_or(CommandError::Other(TOO_MANY))?;
-        effects.worked(work);
+        effects.record_work(work);
         Ok::<(), CommandError>(())
     };
     if matches!(id, CommandId::Sunion | CommandId::Sunionstore) {

@@ -75,7 +75,7 @@ fn named(store: &mut Store<'_>, database: Database, pattern: &[u8], element: &By
         let value = store.read_fields(key, kind).ok()?.get(&tail[arrow + 2..])?;
         return Some(Bytes::copy_from_slice(field_expiry::split(kind, value).1));
     }
-    store.keyspace.bring([key.bytes].into_iter()).ok()?;
+    store.keyspace.fetch_from_device([key.bytes].into_iter()).ok()?;
     store
         .read(key)
         .map(|at| store.entry(at))
@@ -103,7 +103,7 @@ pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     let Options { by, mut gets, limit, backwards, by_bytes, destination } = options(request)?;
     gets.extend(gets.is_empty().then_some(&b"#"[..]));
     let (mut elements, is_ordered) = elements(store, request)?;
-    store.effects.worked(elements.len() * gets.len());
+    store.effects.record_work(elements.len() * gets.len());
     let (database, mut room) = (Database::split(request.args[1]).0, 2 * MAX_BULK_BYTES);
     let mut look_up = |pattern: &[u8], element: &Bytes| {
         let found = named(store, database, pattern, element);

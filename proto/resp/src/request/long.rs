@@ -22,17 +22,15 @@ pub(super) fn extract_argument(frame: &Bytes, span: Range<usize>) -> Bytes {
 
 impl RequestDecoder {
     /// Returns true if a large argument is currently arriving.
-    #[deprecated = "is_reading_large_argument"]
-    pub fn is_long(&self) -> bool {
+    pub fn is_reading_large_argument(&self) -> bool {
         self.bulk_len.is_some_and(|len| len >= LONG_BYTES)
     }
 
     /// If a large argument is arriving, returns its length in bytes and removes everything before the argument from
     /// `buf`. The caller must then read the argument and its CRLF, and call [`RequestDecoder::finish_large_argument`]
     /// before decoding anything else.
-    #[deprecated = "begin_large_argument"]
-    pub fn take_out(&mut self, buf: &mut BytesMut) -> Option<usize> {
-        let len = self.bulk_len.filter(|_| self.is_long())?;
+    pub fn begin_large_argument(&mut self, buf: &mut BytesMut) -> Option<usize> {
+        let len = self.bulk_len.filter(|_| self.is_reading_large_argument())?;
         self.detach_args(buf);
         buf.advance(self.position);
         self.begin_next();
@@ -40,8 +38,7 @@ impl RequestDecoder {
     }
 
     /// Adds the complete large argument, without its CRLF, to the current request.
-    #[deprecated = "finish_large_argument"]
-    pub fn put_in(&mut self, arg: Bytes) {
+    pub fn finish_large_argument(&mut self, arg: Bytes) {
         self.detached_bytes += arg.len();
         self.detached_args.push(arg);
         self.remaining_args = self.remaining_args.saturating_sub(1);
@@ -98,12 +95,12 @@ mod tests {
                 }
                 Read::Partial => {}
             }
-            if let Some(len) = decoder.take_out(&mut buf) {
+            if let Some(len) = decoder.begin_large_argument(&mut buf) {
                 while buf.len() < len + 2 {
                     buf.extend_from_slice(pieces.next().expect("the argument is whole"));
                 }
                 let arg = buf.split_to(len + 2).freeze().slice(..len);
-                decoder.put_in(arg);
+                decoder.finish_large_argument(arg);
                 continue;
             }
             match pieces.next() {
@@ -140,8 +137,8 @@ mod tests {
         for _ in 0..2 {
             buf.extend_from_slice(format!("$1\r\nk\r\n${LONG_BYTES}\r\n").as_bytes());
             assert_eq!(decoder.decode(&mut buf), Ok(None));
-            assert_eq!(decoder.take_out(&mut buf), Some(LONG_BYTES));
-            decoder.put_in(Bytes::copy_from_slice(&long));
+            assert_eq!(decoder.begin_large_argument(&mut buf), Some(LONG_BYTES));
+            decoder.finish_large_argument(Bytes::copy_from_slice(&long));
         }
         buf.extend_from_slice(format!("$1\r\nk\r\n${LONG_BYTES}\r\n").as_bytes());
         assert_eq!(decoder.decode(&mut buf), Err(crate::ProtocolError::TooBigRequest));

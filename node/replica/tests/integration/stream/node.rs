@@ -1,15 +1,15 @@
 //! One node as it has the partition: its copy and what it does with it. What decides is the real code.
 //!
 //! ```text
-//! Agreed --apply: copy_step--> Copy { Lead | Follow, data }      Message --hear--> Ack
+//! Agreed --apply: replica_transition--> Copy { Lead | Follow, data }      Message --hear--> Ack
 //! ```
 //! `history` is what the copy should be: every change that made it, in order. It is carried beside the data, by
 //! pages too, and decides nothing.
 
 use super::agreed::Agreed;
 use predis_replica::{
-    Ack, CopyStep, Cursor, Follow, Freshness, Held, Lead, Members, Ownership, PageHead, Part, Role,
-    StreamConfig, copy_step, may_tell,
+    Ack, Cursor, Follow, Freshness, Lead, Members, Ownership, PageHead, Part, ReplicaSummary,
+    ReplicaTransition, Role, StreamConfig, may_replicate, replica_transition,
 };
 use predis_types::{Epoch, Replica, TenantId};
 use std::collections::BTreeMap;
@@ -157,13 +157,13 @@ impl Copy {
         self.history.push(change);
     }
 
-    fn held(&self) -> Held {
+    fn held(&self) -> ReplicaSummary {
         let role = match self.stream {
-            Stream::Lead(_) => Role::Lead { drained: self.drained },
-            Stream::Follow(_) => Role::Follow,
+            Stream::Lead(_) => Role::Primary { drained: self.drained },
+            Stream::Follow(_) => Role::Replica,
         };
         let clean = self.following().is_some_and(|follow| self.fresh.is_clean(follow));
-        Held { epoch: self.epoch(), lost: self.lost, whole: self.is_whole(), clean, role }
+        ReplicaSummary { epoch: self.epoch(), lost: self.lost, whole: self.is_whole(), clean, role }
     }
 
     /// A page from a key on, of no more than `limit` keys.
@@ -217,22 +217,22 @@ impl Node {
             .map(|held| mutated(held, heard || state.owner.primary.is_none(), mutation, &members));
         let (epoch, lost) = (state.owner.epoch, members.lost);
         self.owner = state.owner;
-        match (copy_step(me, held.as_ref(), &state.owner, &members), self.copy.take()) {
-            (CopyStep::None | CopyStep::Discard, _) => {}
-            (CopyStep::Lead { empty: true }, _) => {
+        match (replica_transition(me, held.as_ref(), &state.owner, &members), self.copy.take()) {
+            (ReplicaTransition::None | ReplicaTransition::Discard, _) => {}
+            (ReplicaTransition::Primary { empty: true }, _) => {
                 let lead = Lead::new(me, epoch, members, 0, config);
                 self.copy = Some(Copy::new(Stream::Lead(lead), lost));
             }
-            (CopyStep::Follow { empty: true }, _) => {
+            (ReplicaTransition::Replica { empty: true }, _) => {
                 self.copy = Some(Copy::new(Stream::Follow(Follow::new(epoch, config)), lost));
             }
-            (CopyStep::Keep, Some(mut copy)) => {
+            (ReplicaTransition::Keep, Some(mut copy)) => {
                 if let Stream::Lead(lead) = &mut copy.stream {
                     lead.observed(members, 0);
                 }
                 self.copy = Some(copy);
             }
-            (CopyStep::Lead { empty: false }, Some(copy)) => {
+            (ReplicaTransition::Primary { empty: false }, Some(copy)) => {
                 let (lead, behind) = match copy.stream {
                     Stream::Lead(lead) => (lead.again(epoch, members, 0), Vec::new()),
                     Stream::Follow(follow) => {
@@ -245,7 +245,7 @@ impl Node {
                 behind.into_iter().for_each(|change| copy.take(change));
                 self.copy = Some(copy);
             }
-            (CopyStep::Follow { empty: false }, Some(copy)) => {
+            (ReplicaTransition::Replica { empty: false }, Some(copy)) => {
                 let follow = match copy.stream {
                     Stream::Lead(lead) => lead.retire(epoch),
                     Stream::Follow(follow) => follow.again(epoch),
@@ -260,7 +260,12 @@ impl Node {
                     ..copy
                 });
             }
-            (CopyStep::Keep | CopyStep::Lead { .. } | CopyStep::Follow { .. }, None) => {
+            (
+                ReplicaTransition::Keep
+                | ReplicaTransition::Primary { .. }
+                | ReplicaTransition::Replica { .. },
+                None,
+            ) => {
                 unreachable!("what is not there cannot go on")
             }
         }
@@ -297,7 +302,7 @@ impl Node {
         let follows = self.copy.as_ref().is_some_and(|copy| copy.following().is_some());
         self.life == message.to
             && (self.applied >= message.applied || mutation == Mutation::AheadTaken)
-            && may_tell(&self.owner, message.from, message.part.epoch)
+            && may_replicate(&self.owner, message.from, message.part.epoch)
             && follows
     }
 
@@ -347,12 +352,12 @@ fn cursor(position: u64) -> Cursor {
     Cursor { tenant: TenantId(0), position }
 }
 
-fn mutated(held: Held, heard: bool, mutation: Mutation, members: &Members) -> Held {
+fn mutated(held: ReplicaSummary, heard: bool, mutation: Mutation, members: &Members) -> ReplicaSummary {
     match mutation {
-        Mutation::AllRecovered if members.recovered => Held { lost: members.lost, ..held },
-        Mutation::LostIgnored => Held { lost: members.lost, ..held },
-        Mutation::OnlyIfHeard => Held { whole: held.whole && heard, clean: false, ..held },
-        Mutation::DirtyGoesOn => Held { clean: held.whole, ..held },
+        Mutation::AllRecovered if members.recovered => ReplicaSummary { lost: members.lost, ..held },
+        Mutation::LostIgnored => ReplicaSummary { lost: members.lost, ..held },
+        Mutation::OnlyIfHeard => ReplicaSummary { whole: held.whole && heard, clean: false, ..held },
+        Mutation::DirtyGoesOn => ReplicaSummary { clean: held.whole, ..held },
         _ => held,
     }
 }

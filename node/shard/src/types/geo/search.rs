@@ -144,6 +144,6 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         };
         Reply::Array(found.into_iter().map(say).collect())
     };
-    store.effects.worked(seen);
+    store.effects.record_work(seen);
     Ok(reply)
 }

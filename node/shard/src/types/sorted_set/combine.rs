@@ -125,7 +125,7 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     }
     let Options { aggregate, with_scores, limit } = options(id, args, &mut sources)?;
     let (members, work) = combine(id, sources, aggregate)?;
-    store.effects.worked(work);
+    store.effects.record_work(work);
     let count = length(if limit == 0 { members.len() } else { members.len().min(limit) });
     if stores {
         store.set_result(request.key(), ZSET, &pack(members), None)?;

@@ -133,7 +133,7 @@ pub(crate) fn zrange<'s>(
     }
     let (set, journal) = store.lend_fields(request.key(), ZSET)?;
     let taken = span.take(set, limit, backwards).into_iter();
-    journal.worked(taken.len());
+    journal.record_work(taken.len());
     Ok(if with_scores {
         Reply::Array(taken.map(|field| say(scored(field), true)).collect()).into()
     } else {

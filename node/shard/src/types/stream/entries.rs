@@ -205,7 +205,7 @@ pub(crate) fn range(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
         return Ok(Reply::Null);
     }
     let said = say_entries(stream, ids, count, backwards);
-    store.effects.worked(said.len());
+    store.effects.record_work(said.len());
     Ok(Reply::Array(said))
 }
 

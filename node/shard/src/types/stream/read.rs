@@ -191,7 +191,7 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
             break;
         }
     }
-    store.effects.worked(count);
+    store.effects.record_work(count);
     Ok(if said.is_empty() { Reply::Null } else { Reply::Map(said) })
 }
 

@@ -1,44 +1,43 @@
 //! The table is in order, and what breaks it is found.
 
 use super::*;
-use crate::metadata::Dependency;
 
-/// The whole house without dependencies, and one more dependency planted.
-fn house(package: &str, dependency: &str, kind: Option<&str>) -> Vec<Package> {
+/// The whole workspace without dependencies, and one more dependency planted.
+fn workspace(package: &str, dependency: &str, kind: Option<&str>) -> Vec<Package> {
     let dependency = Dependency { name: dependency.into(), kind: kind.map(str::to_string) };
-    let package_of = |room: &Room| Package {
-        name: room.package.into(),
-        manifest_path: format!("/root-of-it/{}/Cargo.toml", room.folder),
-        dependencies: if room.package == package { vec![dependency.clone()] } else { vec![] },
+    let package_of = |row: &Crate| Package {
+        name: row.package.into(),
+        manifest_path: format!("/root-of-it/{}/Cargo.toml", row.folder),
+        dependencies: if row.package == package { vec![dependency.clone()] } else { vec![] },
         ..Package::default()
     };
-    ROOMS.iter().map(package_of).collect()
+    CRATES.iter().map(package_of).collect()
 }
 
 fn found(package: &str, dependency: &str, kind: Option<&str>) -> usize {
-    check(&house(package, dependency, kind), &[], "/root-of-it").len()
+    check(&workspace(package, dependency, kind), &[], "/root-of-it").len()
 }
 
 #[test]
 fn arrows_go_down_only() {
-    for (index, room) in ROOMS.iter().enumerate() {
-        for known in room.may_know {
-            assert!(ROOMS[..index].iter().any(|lower| lower.package == *known), "{}: {known}", room.package);
+    for (index, row) in CRATES.iter().enumerate() {
+        for known in row.may_use {
+            assert!(CRATES[..index].iter().any(|lower| lower.package == *known), "{}: {known}", row.package);
         }
     }
 }
 
 #[test]
-fn a_pure_room_knows_pure_rooms_only() {
-    for room in ROOMS.iter().filter(|room| room.pure_room) {
-        for known in room.may_know {
-            assert!(ROOMS.iter().any(|other| other.package == *known && other.pure_room));
+fn a_pure_crate_uses_pure_crates_only() {
+    for row in CRATES.iter().filter(|row| row.is_pure) {
+        for known in row.may_use {
+            assert!(CRATES.iter().any(|other| other.package == *known && other.is_pure));
         }
     }
 }
 
 #[test]
-fn a_house_in_order_passes() {
+fn a_workspace_in_order_passes() {
     assert_eq!(found("predis-node", "predis-shard", None), 0);
     assert_eq!(found("predis-raft", "openraft", None), 0);
     assert_eq!(found("predis-shard", "proptest", Some("dev")), 0);
@@ -59,7 +58,7 @@ fn owned_crates_stay_with_their_owner() {
 }
 
 #[test]
-fn pure_rooms_take_no_worldly_crate() {
+fn is_pures_take_no_worldly_crate() {
     assert_eq!(found("predis-replica", "tokio", Some("dev")), 1);
     assert_eq!(found("predis-router", "futures-util", None), 1);
     assert_eq!(found("predis-meta", "rand_core", None), 1);
@@ -68,8 +67,8 @@ fn pure_rooms_take_no_worldly_crate() {
 }
 
 #[test]
-fn strangers_and_empty_rooms_are_found() {
-    let mut packages = house("", "", None);
+fn strangers_and_empty_crates_are_found() {
+    let mut packages = workspace("", "", None);
     packages.push(Package { name: "predis-attic".into(), ..Package::default() });
     packages.retain(|package| package.name != "predis-router");
     let messages: Vec<String> =
@@ -80,7 +79,7 @@ fn strangers_and_empty_rooms_are_found() {
 
 #[test]
 fn a_crate_in_the_wrong_folder_is_found() {
-    let mut packages = house("", "", None);
+    let mut packages = workspace("", "", None);
     packages[0].manifest_path = "/root-of-it/elsewhere/Cargo.toml".into();
     assert_eq!(check(&packages, &[], "/root-of-it").len(), 1);
 }
@@ -89,6 +88,6 @@ fn a_crate_in_the_wrong_folder_is_found() {
 fn the_manifest_line_is_named() {
     let manifest = "[dependencies]\nserde.workspace = true\nsled.workspace = true\n";
     let files = [File::new("node/Cargo.toml", manifest)];
-    let violations = check(&house("predis-node", "sled", None), &files, "/root-of-it");
+    let violations = check(&workspace("predis-node", "sled", None), &files, "/root-of-it");
     assert_eq!((violations[0].path.as_str(), violations[0].line), ("node/Cargo.toml", 3));
 }
