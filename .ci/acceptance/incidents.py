@@ -30,7 +30,7 @@ ACTIONS = {
     "slow-node": ("drain", "set_mode"),
     "tenant-burst": ("throttle", "update_tenant"),
     "memory-full": ("raise-budget", "update_tenant"),
-    "rollout": ("roll-back-rollout", "goes back"),
+    "rollout": ("roll-back-rollout", "rolls back"),
 }
 FAULTS = {}
 

@@ -28,7 +28,7 @@ PROGRAMS = pathlib.Path(__file__).resolve().parent / "repeats"
 # The error to an INCR; None closes the connection instead. The first is what Predis says (UNACKNOWLEDGED in
 # proto/resp), the others are there to see that the mock would show a repetition.
 REPLIES = {
-    "AMBIGUOUS": "AMBIGUOUS The outcome is unknown: the command may or may not have been carried out",
+    "AMBIGUOUS": "AMBIGUOUS The outcome is unknown: the command may or may not have been executed",
     "CLUSTERDOWN": "CLUSTERDOWN The cluster is down",
     "TRYAGAIN": "TRYAGAIN Multiple keys request during rehashing of slot",
     "LOADING": "LOADING Redis is loading the dataset in memory",

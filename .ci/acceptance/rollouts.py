@@ -305,7 +305,7 @@ def small(cluster, checks):
 def no_room(cluster, checks):
     """By default, partitions that do not fit stay where they are, and the rollout goes back after its patience."""
     cluster.start_both("--memory", "64kb")
-    goes_back(cluster, checks, "no_room", contextlib.nullcontext(), "nothing moves", flags=["--patience", "5s"])
+    goes_back(cluster, checks, "no_room", contextlib.nullcontext(), "no progress", flags=["--patience", "5s"])
 
 
 def steering(cluster, checks):

@@ -21,17 +21,17 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Runs the real nodes in a simulated world and breaks it, reproducibly: one seed, one trace.
+/// Runs real nodes in a simulated world and injects faults. The same seed always gives the same run.
 #[derive(Parser)]
 #[command(version)]
 struct Args {
-    /// How many seeds to run; with --all they are dealt out over the scenarios in turn.
+    /// Number of seeds to run. With --all, each seed runs the next scenario in the list.
     #[arg(long, default_value_t = 40)]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     first_seed: u64,
-    /// About how long a run is, in simulated seconds; longer if its script is.
+    /// Minimum length of a run, in simulated seconds.
     #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u64).range(4..=3000))]
     seconds: u64,
     /// Only this scenario.
@@ -46,7 +46,7 @@ struct Args {
     /// With --planted: try all seeds on each bug, and count those that catch it.
     #[arg(long, requires = "planted")]
     every_seed: bool,
-    /// How many runs to make at once, each in a process of its own.
+    /// Number of runs in parallel, each in its own process.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
     /// Print the trace of every run.
@@ -58,7 +58,7 @@ struct Args {
     /// Print the report as JSON instead of the last line.
     #[arg(long)]
     json: bool,
-    /// Say how far it has come every ten seconds, instead of a line for every run.
+    /// Print progress every ten seconds, instead of a line for each run.
     #[arg(long)]
     progress: bool,
     /// Make the runs asked for on standard input.

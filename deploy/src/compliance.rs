@@ -73,7 +73,7 @@ const CONTROLS: [Control; 13] = [
         name: "Traffic is encrypted",
         clauses: ["Art. 32(1)(a)", "164.312(e)(1)", "CC6.7", "4.2.1"],
         look: encrypted,
-        remedy: "predis certs init, then start all nodes with --tls-authority, --tls-certificate and --tls-key",
+        remedy: "predis certs init, then start all nodes with --tls-ca, --tls-certificate and --tls-key",
     },
     Control {
         name: "Certificates are valid for at least 30 more days",
@@ -110,7 +110,7 @@ const CONTROLS: [Control; 13] = [
         clauses: ["Art. 32(1)(b)", "164.308(a)(7)", "A1.2", ""],
         look: redundant,
         remedy: "add nodes with predis server --join until there are three; the cluster must have been \
-            bootstrapped with --copies 2",
+            bootstrapped with --replication-factor 2",
     },
     Control {
         name: "Clocks agree within 250 ms",

@@ -97,6 +97,8 @@ impl Server {
             .arg(predis)
             .args(["server", "--bootstrap", "--memory", "1gb", "--data-dir"])
             .arg(folder.join("data"));
+        // A long round trip makes leases long, so that the slowed-down node keeps its own.
+        command.args(["--round-trip-ms", "500"]);
         for (flag, addr) in ["--listen", "--grpc", "--metrics"].into_iter().zip(&addrs) {
             command.args([flag, &addr.to_string()]);
         }

@@ -22,7 +22,7 @@ impl Invariant for Rollouts {
     fn settled(&self, world: &World) -> Result<(), String> {
         let Some((last, state)) = last(world) else { return Ok(()) };
         for ((_, before), (_, next)) in last.history.iter().zip(last.history.iter().skip(1)) {
-            if next.contains("starts") != (before.contains("is done") || before.contains("is back")) {
+            if next.contains("starts") != (before.contains("is done") || before.contains("is rolled back")) {
                 return Err(format!("{before:?} is followed by {next:?}"));
             }
         }

@@ -142,7 +142,7 @@ Examples:
 pub(crate) const USERS_ROTATE: &str = "\
 Examples:
   # Give clients a day to switch to the new token
-  predis ctl users rotate shop-app --overlap 1d --token-out shop-app.token";
+  predis ctl users rotate shop-app --overlap 1d --token-out shop-app.next";
 
 pub(crate) const USERS_TOKEN: &str = "\
 Examples:

@@ -21,7 +21,7 @@ use serde_json::json;
 use std::path::PathBuf;
 
 /// The default for `--reason`.
-const WANTED: &str = "an operator decided so";
+const WANTED: &str = "requested by an operator";
 
 /// Manage the models of the `learned` eviction policy.
 #[derive(Debug, Subcommand)]

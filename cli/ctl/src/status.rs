@@ -128,7 +128,7 @@ fn round_trips(reply: &StatusReply) -> String {
 fn clocks(nodes: &[Node]) -> String {
     let known = nodes.iter().filter_map(|node| Some((node.clock_offset_ms?, node)));
     known.max_by_key(|(offset_ms, _)| offset_ms.abs()).map_or_else(String::new, |(offset_ms, node)| {
-        format!("clocks      off by {} ms at most ({} {})\n", offset_ms.abs(), node.id, node.name)
+        format!("clocks      off by {} ms at most (node {} {})\n", offset_ms.abs(), node.id, node.name)
     })
 }
 

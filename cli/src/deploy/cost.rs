@@ -26,7 +26,7 @@ impl PriceArgs {
         let Some(path) = &self.prices else {
             return Ok((
                 Prices::parse(EXAMPLE)?,
-                "example prices, not quotes: give yours by --prices".to_owned(),
+                "example prices, not quotes: pass your own with --prices".to_owned(),
             ));
         };
         let prices = Prices::parse(&super::read(path)?).map_err(|error| {

@@ -162,7 +162,7 @@ impl Gate {
             std::array::from_fn(|bucket| old.iter().map(|(_, (_, counts))| counts[bucket]).sum());
         // There are too few probes for a p99.
         new.iter().find_map(|(node, (_, counts))| {
-            slower(counts, &old, (1.0 - health, 0.9), &format!("node {node}'s answers"))
+            slower(counts, &old, (1.0 - health, 0.9), &format!("node {node}'s replies"))
         })
     }
 }
@@ -251,7 +251,7 @@ mod tests {
             ([30, 5, 0, 20], "calls failed"),
             ([2, 100, 0, 20], "calls took over 8 ms"),
             ([2, 5, 150, 20], "reads missed"),
-            ([2, 5, 0, 600], "node 1's answers"),
+            ([2, 5, 0, 600], "node 1's replies"),
         ] {
             assert!(
                 (0..10).all(|seed| verdict(seed, 5_000, [WELL, odds]).is_some_and(|why| why.contains(words))),

@@ -186,10 +186,10 @@ impl Rollout {
                 if now.share >= now.terms.until {
                     now.terms.until = 100;
                 }
-                Some(Rollout { phase: Phase::Running, ..now }.agree(state, at_ms, "goes on"))
+                Some(Rollout { phase: Phase::Running, ..now }.agree(state, at_ms, "resumes"))
             }
             (Order::Back, Phase::Running | Phase::Paused) => {
-                Some(now.go_back(state, at_ms, "it was told to"))
+                Some(now.go_back(state, at_ms, "requested by an operator"))
             }
             (_, phase) => {
                 return Err(format!(
@@ -222,7 +222,7 @@ impl Rollout {
     }
 
     pub(crate) fn go_back(self, state: &ClusterState, at_ms: u64, reason: &str) -> Action {
-        let words = format!("goes back from {}%: {reason}", self.share);
+        let words = format!("rolls back from {}%: {reason}", self.share);
         Rollout { phase: Phase::Returning, share: 0, reason: reason.to_owned(), ..self }
             .agree(state, at_ms, &words)
     }

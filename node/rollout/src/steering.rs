@@ -66,9 +66,11 @@ impl Steering {
         let has_waited = now_ms - self.progress.1 > terms.patience_ms;
         if now.phase == Phase::Returning {
             return match moved {
-                0 => Some(
-                    Rollout { phase: Phase::Returned, is_stuck: false, ..now }.agree(state, at_ms, "is back"),
-                ),
+                0 => Some(Rollout { phase: Phase::Returned, is_stuck: false, ..now }.agree(
+                    state,
+                    at_ms,
+                    "is rolled back",
+                )),
                 _ if has_waited && !now.is_stuck => {
                     let words = format!("is stuck: {moved} partitions have not come back to {}", terms.from);
                     Some(Rollout { is_stuck: true, ..now }.agree(state, at_ms, &words))
@@ -78,12 +80,12 @@ impl Steering {
         }
         if self.is_inherited {
             return (!planted::active(Bug::RolloutAbandoned))
-                .then(|| now.go_back(state, at_ms, "the leader that steered it is gone"));
+                .then(|| now.go_back(state, at_ms, "the Raft leader that was driving it is gone"));
         }
         let is_in_place = moved == wanted && copies_due == 0;
         let stuck = || {
             format!(
-                "nothing moves: it leads {moved} of {wanted} partitions, {copies_due} copies are not in sync"
+                "no progress: it is the primary of {moved} of {wanted} partitions, and {copies_due} replicas are not in sync"
             )
         };
         let failure = self
@@ -112,7 +114,7 @@ impl Steering {
         let next = (now.share + terms.step).min(terms.until);
         let (phase, words) = match now.share {
             100 => (Phase::Done, format!("is done: {} holds every partition", terms.to)),
-            share if share == next => (Phase::Paused, format!("pauses at its bound of {share}%")),
+            share if share == next => (Phase::Paused, format!("pauses at its limit of {share}%")),
             _ => (Phase::Running, format!("moves {next}% to {}", terms.to)),
         };
         Some(Rollout { phase, share: next, ..now }.agree(state, at_ms, &words))

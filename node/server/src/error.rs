@@ -25,7 +25,9 @@ pub(crate) enum Error {
     HelloNotAuthenticated,
     #[error("NOPERM User {user} has no permissions to run the '{command}' command")]
     NoPermission { user: Arc<str>, command: &'static str },
-    #[error("NOPERM User {user} has no permissions to run the '{command}' command on what tenants share")]
+    #[error(
+        "NOPERM User {user} has no permissions to run the '{command}' command because it affects all tenants"
+    )]
     NeedsClusterScope { user: Arc<str>, command: &'static str },
     #[error(transparent)]
     OverQuota(#[from] OverQuota),

@@ -13,7 +13,7 @@ use crate::types::Kind;
 /// Executes a command and encodes its reply for a client.
 #[inline]
 pub(crate) fn encode_reply(store: &mut Store<'_>, request: &Request<'_>, out: &mut ReplyWriter<'_>) {
-    if let Err(error) = execute(store, request, &mut Responder::Client(out)) {
+    if let Err(error) = execute(store, request, out) {
         out.write_reply(&error.into());
     }
 }
@@ -21,27 +21,24 @@ pub(crate) fn encode_reply(store: &mut Store<'_>, request: &Request<'_>, out: &m
 /// Executes a command and returns its reply as a value.
 pub(crate) fn reply(store: &mut Store<'_>, request: &Request<'_>) -> Reply {
     let mut reply = Reply::Null;
-    match execute(store, request, &mut Responder::Value(&mut reply)) {
+    match execute(store, request, &mut reply) {
         Ok(()) => reply,
         Err(error) => error.into(),
     }
 }
 
 #[inline(always)]
-fn execute(
+fn execute<R: Responder>(
     store: &mut Store<'_>,
     request: &Request<'_>,
-    responder: &mut Responder<'_, '_>,
+    responder: &mut R,
 ) -> Result<(), CommandError> {
     let command = request.command;
     command.check_arity(request.args.len())?;
-    let Some(function) = table::lookup(command.id) else {
-        return Err(CommandError::NotOnKeys(command.id.name()));
-    };
     if store.keyspace.tiered().is_some() {
-        fetch_from_device(store, request, responder)?;
+        fetch_from_device(store, request, R::DEFERS_DEVICE_READS)?;
     }
-    function(store, request, responder)
+    table::call(store, request, responder)
 }
 
 /// Moves the strings of a command's keys from the device to host memory, unless the command is known not to read them.
@@ -49,13 +46,12 @@ fn execute(
 fn fetch_from_device(
     store: &mut Store<'_>,
     request: &Request<'_>,
-    responder: &Responder<'_, '_>,
+    defers_reads: bool,
 ) -> Result<(), CommandError> {
     use CommandId::*;
     let &Request { command, args, .. } = request;
     let reads_strings = match command.id {
-        // A client's reply gets a gap for each string, which the engine fills after it has released the lock.
-        Get | Mget if matches!(responder, Responder::Client(_)) => false,
+        Get | Mget if defers_reads => false,
         Set => args[3..].iter().any(|option| option.eq_ignore_ascii_case(b"GET")),
         Setnx | Setex | Psetex | Mset | Msetnx | Strlen | Del | Unlink | Exists | Type | Touch => false,
         Expire | Pexpire | Expireat | Pexpireat | Ttl | Pttl | Expiretime | Pexpiretime | Persist => false,

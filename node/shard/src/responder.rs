@@ -38,64 +38,76 @@ impl ReplyRef<'_> {
 }
 
 /// Receives the reply of one command.
-pub(crate) enum Responder<'r, 'o> {
-    /// Encodes the reply for a client.
-    Client(&'r mut ReplyWriter<'o>),
-    /// Stores the reply as a value, in its RESP3 shape. The value must be nil at first.
-    Value(&'r mut Reply),
-}
+pub(crate) trait Responder {
+    /// Whether [`Responder::send_entry`] accepts a string that is still on the device.
+    const DEFERS_DEVICE_READS: bool;
 
-impl Responder<'_, '_> {
     /// Sends the whole reply to `request`.
-    #[inline]
-    pub(crate) fn send<'a>(&mut self, request: &Request<'_>, reply: impl Into<ReplyRef<'a>>) {
-        match (self, reply.into()) {
-            // This is the reply of SET, so it is worth a path that needs no further call.
-            (Responder::Client(out), ReplyRef::Ok) => encode_ok(out.bytes),
-            (responder, reply) => responder.send_any(request, reply),
-        }
-    }
+    fn send(&mut self, request: &Request<'_>, reply: ReplyRef<'_>);
 
-    #[inline(never)]
-    fn send_any(&mut self, request: &Request<'_>, reply: ReplyRef<'_>) {
-        let out = match self {
-            Responder::Client(out) => out,
-            Responder::Value(value) => return **value = reply.into_owned(),
-        };
-        match reply {
-            ReplyRef::Owned(reply) => {
-                out.write_reply(&request.command.shape(request.args.len(), reply, out.protocol))
-            }
-            ReplyRef::Ok => encode_ok(out.bytes),
-            ReplyRef::String(Some(string)) => encode_bulk(string, out.bytes),
-            ReplyRef::String(None) => out.write_reply(&Reply::Null),
-            ReplyRef::Strings(aggregate, strings) => aggregate.encode(&strings, out.protocol, out.bytes),
-        }
-    }
+    /// Sends `OK` as the whole reply.
+    fn send_ok(&mut self);
 
     /// Begins an array reply. The caller must then call [`Responder::send_entry`] `len` times.
-    pub(crate) fn begin_array(&mut self, len: usize) {
-        match self {
-            Responder::Client(out) => encode_array_len(len, out.bytes),
-            Responder::Value(value) => **value = Reply::Array(Vec::with_capacity(len)),
+    fn begin_array(&mut self, len: usize);
+
+    /// Sends an entry's string, or nil, as the whole reply or as the next element of an array. A large string is not copied.
+    fn send_entry(&mut self, entry: Option<Entry<'_>>);
+}
+
+/// Encodes the reply for a client.
+impl Responder for ReplyWriter<'_> {
+    // The reply gets a gap for the string, which the engine fills after it has released the lock.
+    const DEFERS_DEVICE_READS: bool = true;
+
+    fn send(&mut self, request: &Request<'_>, reply: ReplyRef<'_>) {
+        match reply {
+            ReplyRef::Owned(reply) => {
+                self.write_reply(&request.command.shape(request.args.len(), reply, self.protocol))
+            }
+            ReplyRef::Ok => self.send_ok(),
+            ReplyRef::String(Some(string)) => encode_bulk(string, self.bytes),
+            ReplyRef::String(None) => self.write_reply(&Reply::Null),
+            ReplyRef::Strings(aggregate, strings) => aggregate.encode(&strings, self.protocol, self.bytes),
         }
     }
 
-    /// Sends an entry's string, or nil, as the whole reply or as the next element of an array. A large string is not copied.
     #[inline(always)]
-    pub(crate) fn send_entry(&mut self, entry: Option<Entry<'_>>) {
-        match self {
-            Responder::Client(out) => out.write_entry(entry),
-            Responder::Value(value) => store_entry(value, entry),
-        }
+    fn send_ok(&mut self) {
+        encode_ok(self.bytes);
+    }
+
+    fn begin_array(&mut self, len: usize) {
+        encode_array_len(len, self.bytes);
+    }
+
+    #[inline(always)]
+    fn send_entry(&mut self, entry: Option<Entry<'_>>) {
+        self.write_entry(entry);
     }
 }
 
-#[inline(never)]
-fn store_entry(value: &mut Reply, entry: Option<Entry<'_>>) {
-    let string = entry.map_or(Reply::Null, |entry| Reply::Bulk(entry.to_bytes()));
-    match value {
-        Reply::Array(elements) => elements.push(string),
-        _ => *value = string,
+/// Stores the reply as a value, in its RESP3 shape. The value must be nil at first.
+impl Responder for Reply {
+    const DEFERS_DEVICE_READS: bool = false;
+
+    fn send(&mut self, _: &Request<'_>, reply: ReplyRef<'_>) {
+        *self = reply.into_owned();
+    }
+
+    fn send_ok(&mut self) {
+        *self = Reply::ok();
+    }
+
+    fn begin_array(&mut self, len: usize) {
+        *self = Reply::Array(Vec::with_capacity(len));
+    }
+
+    fn send_entry(&mut self, entry: Option<Entry<'_>>) {
+        let string = entry.map_or(Reply::Null, |entry| Reply::Bulk(entry.to_bytes()));
+        match self {
+            Reply::Array(elements) => elements.push(string),
+            _ => *self = string,
+        }
     }
 }

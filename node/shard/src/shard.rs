@@ -147,7 +147,7 @@ impl Shard {
     /// partitions.
     #[inline]
     pub fn executes(command: CommandId) -> bool {
-        table::lookup(command).is_some()
+        table::contains(command)
     }
 
     /// Returns true if `command` may run for tens of milliseconds.

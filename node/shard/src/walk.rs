@@ -121,7 +121,7 @@ impl Shard {
         effects: &mut dyn Journal,
     ) -> Result<(), &'static str> {
         if self.stats(cx.tenant).cost > SWAPPED_BYTES {
-            return Err("SWAPDB writes every key anew: the tenant's keys may take 16 MiB at most");
+            return Err("SWAPDB rewrites every key, so the tenant's keys may take at most 16 MiB");
         }
         let mut entries = self
             .iterate(cx.tenant, HashPosition::START, usize::MAX, u64::MAX)

@@ -57,7 +57,7 @@ impl cluster_server::Cluster for Cluster {
             (shared.meta.published(), HeardReply::default())
         } else {
             let read = shared.meta.read(shared.limit).await.map_err(|error| {
-                Status::unavailable(format!("{error}; set stale to read this node's local metadata"))
+                Status::unavailable(format!("{error}; use --stale to read this node's local metadata"))
             })?;
             (read, ask_what_was_heard(shared, shared.limit / 4).await)
         };

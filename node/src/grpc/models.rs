@@ -87,7 +87,7 @@ fn model(state: &ClusterState, (id, model): (&String, &predis_meta::Model)) -> a
 
 /// Why somebody wants it, or that nobody said.
 fn reason(text: &str) -> String {
-    if text.is_empty() { "an operator decided so" } else { text }.to_owned()
+    if text.is_empty() { "requested by an operator" } else { text }.to_owned()
 }
 
 #[tonic::async_trait]

@@ -55,7 +55,7 @@ pub(super) async fn recover(
         return Ok(reply);
     }
     let decision = format!(
-        "recover {}, given up {given_up}: {} partitions go on from copies there, {without_copy} have none; \
+        "recover {}, given up {given_up}: {} partitions resume from replicas there, {without_copy} have none; \
          changes lost at least {lost_entries}",
         request.region, reply.recovered,
     );

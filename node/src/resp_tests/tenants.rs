@@ -88,12 +88,11 @@ async fn keys_kept_together_meet_in_any_command_and_have_one_node() {
 async fn what_tenants_share_is_for_users_of_the_default_one() {
     let rig = shared().await;
     let (mut acme, mut beta, mut default) = (user(&rig, 1).await, user(&rig, 2).await, rig.client());
-    let words =
-        "NOPERM User acme-app has no permissions to run the 'config|set' command on what tenants share";
+    let words = "NOPERM User acme-app has no permissions to run the 'config|set' command because it affects all tenants";
     for line in ["CONFIG SET maxclients 5", "CONFIG SET maxmemory 1gb", "CONFIG SET timeout 1"] {
         assert_eq!(acme.error(line).await, words);
     }
-    assert!(acme.error("ACL LOG").await.contains("on what tenants share"));
+    assert!(acme.error("ACL LOG").await.contains("because it affects all tenants"));
     // How its own keys are evicted is its own affair.
     assert_eq!(acme.call("CONFIG SET maxmemory-policy fifo").await, Reply::ok());
     assert_eq!(items(acme.call("CONFIG GET maxmemory-policy").await)[1], bulk("fifo"));

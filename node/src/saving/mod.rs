@@ -170,7 +170,7 @@ pub async fn keep(serving: Arc<NodeState>) -> String {
         let is_due =
             period_s.is_some_and(|period_s| (serving.clock.mono_us() - tried_us) / 1_000_000 >= period_s);
         if serving.saves.is_wanted.swap(false, Relaxed) || is_due {
-            snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "cannot save keys"));
+            snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
             tried_us = serving.clock.mono_us();
         }
         let _ = tokio::time::timeout(LOOK, serving.saves.wanted.notified()).await;

@@ -117,7 +117,8 @@ impl Members {
                 }
                 return Ok(());
             }
-            tracing::info!(?voters, ?wanted, "changing the Raft voters");
+            let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+            tracing::info!(voters = ?ids(&voters), wanted = ?ids(&wanted), "changing the Raft voters");
             meta.set_voters(&wanted).await
         };
         // A change that waits for a member that does not answer must not keep the supervisor from judging.

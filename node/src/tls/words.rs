@@ -59,7 +59,7 @@ fn certificate(error: &CertificateError) -> String {
         E::ExpiredContext { time, not_after } => format!("expired {} ago", between(not_after, time)),
         E::NotValidYet => "is not valid yet".to_owned(),
         E::NotValidYetContext { time, not_before } => {
-            format!("is not valid yet, and becomes valid in {}: check the clocks", between(time, not_before))
+            format!("is not valid for another {}: check the clocks", between(time, not_before))
         }
         E::NotValidForName | E::NotValidForNameContext { .. } => {
             format!("is not a member certificate: {MEMBER_NAME} is not among its DNS names")

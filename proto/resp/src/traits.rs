@@ -172,7 +172,7 @@ pub enum Role {
 /// did may last or not. No client library sends a command again by itself that was answered this; on `CLUSTERDOWN` and
 /// `TRYAGAIN` most do.
 pub const UNACKNOWLEDGED: &str =
-    "AMBIGUOUS The outcome is unknown: the command may or may not have been carried out";
+    "AMBIGUOUS The outcome is unknown: the command may or may not have been executed";
 
 /// The library name with which the proxy endpoint marks a connection that many of its clients share. A node does not let a
 /// long command hold up such a connection, and replies [`WOULD_BLOCK`] instead.

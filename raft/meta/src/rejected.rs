@@ -22,7 +22,7 @@ pub enum Rejected {
     ClusterExists,
     #[error("{field}: {rule}, got {value}")]
     Invalid { field: Cow<'static, str>, value: String, rule: Cow<'static, str> },
-    #[error("there is no room for another {what}: the limit is {limit}")]
+    #[error("cannot add another {what}: the limit is {limit}")]
     Full { what: Cow<'static, str>, limit: usize },
     #[error("there is no node {node}")]
     UnknownNode { node: NodeId },

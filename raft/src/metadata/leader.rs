@@ -155,6 +155,9 @@ impl MetaRaft {
             Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(forward))) => {
                 Ok(not_leader(&forward))
             }
+            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
+                Err(ProposeError::Unavailable("a majority of the voters does not respond".into()))
+            }
             Err(error) => Err(ProposeError::Unavailable(error.to_string())),
         }
     }

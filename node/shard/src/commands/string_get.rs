@@ -10,10 +10,11 @@ use crate::responder::Responder;
 use crate::store::Store;
 
 /// `GET key`
+#[inline(always)]
 pub(crate) fn get(
     store: &mut Store<'_>,
     request: &Request<'_>,
-    responder: &mut Responder<'_, '_>,
+    responder: &mut impl Responder,
 ) -> Result<(), CommandError> {
     store.read_with(
         request.key(),
@@ -30,10 +31,11 @@ pub(crate) fn get(
 }
 
 /// `MGET key [key ...]`. As in Redis, a key of another type reads as nil.
+#[inline(never)]
 pub(crate) fn mget(
     store: &mut Store<'_>,
     request: &Request<'_>,
-    responder: &mut Responder<'_, '_>,
+    responder: &mut impl Responder,
 ) -> Result<(), CommandError> {
     responder.begin_array(request.args.len() - 1);
     for key in store.prefetch(request.args[1..].iter().copied()) {

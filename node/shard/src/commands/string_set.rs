@@ -6,7 +6,7 @@ use super::bulk;
 use super::deadline::{Deadline, Unit};
 use crate::error::CommandError;
 use crate::request::{Arg, Key, Request};
-use crate::responder::ReplyRef;
+use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
 
 /// The options of SET.
@@ -68,14 +68,20 @@ fn set_or_expire(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
 #[inline(always)]
-pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'static>, CommandError> {
+pub(crate) fn set(
+    store: &mut Store<'_>,
+    request: &Request<'_>,
+    responder: &mut impl Responder,
+) -> Result<(), CommandError> {
     if request.args.len() > 3 {
-        return set_with_options(store, request);
+        return set_with_options(store, request).map(|reply| responder.send(request, reply));
     }
     store.set(request.key(), request.value(2), None);
-    Ok(ReplyRef::Ok)
+    responder.send_ok();
+    Ok(())
 }
 
+#[inline(never)]
 fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'static>, CommandError> {
     let key = request.key();
     let options = SetOptions::parse(&request.args[3..])?;

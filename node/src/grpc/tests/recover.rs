@@ -55,7 +55,7 @@ async fn who_is_given_up_has_to_be_named_and_to_be_down() {
     assert_eq!(rig.state().config().get("home-region").map(String::as_str), Some("us"));
     let audit = rig.audit().list(ListAuditRequest { limit: 0 }).await.unwrap().into_inner();
     let subjects: Vec<&str> = audit.changes.iter().map(|change| change.subject.as_str()).collect();
-    let decided = "recover us, given up 2 node-2, 3 node-3: 0 partitions go on from copies there, 0 have none; \
+    let decided = "recover us, given up 2 node-2, 3 node-3: 0 partitions resume from replicas there, 0 have none; \
                    changes lost at least 0";
     assert!(subjects.contains(&decided), "{subjects:?}");
 }

@@ -75,7 +75,7 @@ fn a_certificate_that_others_would_refuse_is_refused() {
         (|rig| rig.authority.issue(Kind::Member, 0..NOW_S - 2 * DAY_S), "expired 2 days ago"),
         (
             |rig| rig.authority.issue(Kind::Member, NOW_S + 3_600..NOW_S + DAY_S),
-            "is not valid yet, and becomes valid in 60 min",
+            "is not valid for another 60 min",
         ),
         (|rig| rig.issue(Kind::Server), "member.predis.internal is not among its DNS names"),
         (|rig| rig.issue(Kind::Client), "is not valid for this purpose"),

@@ -78,7 +78,7 @@ async fn a_certificate_that_proves_nothing_is_refused_even_where_none_is_require
         (&|rig| rig.authority.issue(Kind::Client, 0..yesterday - DAY_S), "expired 2 days ago"),
         (
             &|rig| rig.authority.issue(Kind::Client, tomorrow..tomorrow + DAY_S),
-            "is not valid yet, and becomes valid in 24 h",
+            "is not valid for another 24 h",
         ),
         (&|rig| rig.issue(Kind::Server), "is not valid for this purpose"),
     ];
