@@ -70,7 +70,9 @@ pub(crate) fn read(root: &Path) -> anyhow::Result<Vec<File>> {
                 let bytes = std::fs::read(entry.path())
                     .with_context(|| format!("reading {}", entry.path().display()))?;
                 let path = entry.path().strip_prefix(root)?.to_string_lossy().replace('\\', "/");
-                files.extend(text_of(bytes).map(|text| File::new(path, text)));
+                // A picture is listed without its contents, so that links to it can be checked.
+                let text = if name.ends_with(".png") { Some(String::new()) } else { text_of(bytes) };
+                files.extend(text.map(|text| File::new(path, text)));
             }
         }
     }
