@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Test an eviction model on a share of the keys, with the other keys as the control.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExperimentsCommand {
-    /// List the models under evaluation: candidates in shadow caches, and models in an experiment.
+    /// List the eviction models under evaluation, whether in a simulated cache or on a share of real keys.
     List,
     /// Start an experiment with a model, or change the share of a running one.
     #[command(after_help = crate::examples::EXPERIMENTS_START)]

@@ -52,7 +52,7 @@ pub(crate) enum RolloutsCommand {
     Status,
     /// Wait until the rollout is done, paused or rolled back. Exits with 1 if it rolled back.
     Wait,
-    /// Pause the rollout at its current share. Health checks continue and can still roll it back.
+    /// Stop moving partitions to the new group of nodes. Health checks continue and can still roll it back.
     Pause,
     /// Resume a paused rollout, including one that stopped at its --until share.
     Resume,
@@ -67,7 +67,7 @@ pub struct Pace {
     /// The share of the partitions that each step of a rollout moves.
     #[arg(long, value_name = "N%", default_value = "10%", value_parser = share)]
     pub step: u32,
-    /// How long to monitor health after each step, such as 30s or 5m.
+    /// How long to monitor health after each step of a rollout, such as 30s or 5m.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub every: Duration,
     /// The share of requests that the new group must serve as well as the old group, such as 0.99 or 99%.
