@@ -203,11 +203,7 @@ mod tests {
     fn identity(role: Role, placement: TenantPlacement) -> Identity {
         let settings = TenantSettings::unlimited(Ack::Async, "lru");
         let tenant = Tenant { id: TenantId(1), name: "acme".into(), placement, settings, created_at_ms: 1 };
-        Identity::new(
-            Arc::from("somebody"),
-            Arc::new(TenantState::new(&tenant, PartitionCount::new(16))),
-            role,
-        )
+        Identity::new(Arc::from("app"), Arc::new(TenantState::new(&tenant, PartitionCount::new(16))), role)
     }
 
     fn words(line: &str) -> Vec<Bytes> {
@@ -237,9 +233,9 @@ mod tests {
 
     #[test]
     fn the_proxy_fans_out_commands_that_span_partitions() {
-        let somebody = identity(Role::ReadWrite, Spread);
+        let writer = identity(Role::ReadWrite, Spread);
         let gathered =
-            |line| matches!(plan(ListenerKind::Proxy, Some(&somebody), &words(line)), Plan::FanOut(_));
+            |line| matches!(plan(ListenerKind::Proxy, Some(&writer), &words(line)), Plan::FanOut(_));
         for line in ["mget a b", "mset a 1 b 2", "del a b", "dbsize", "scan 0", "flushall", "partition len 1"]
         {
             assert!(gathered(line), "{line}");

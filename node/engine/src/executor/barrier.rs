@@ -39,11 +39,11 @@ pub(super) struct Observation {
 
 /// Whether the replies that depend on an observation may be sent.
 enum CommitStatus {
-    /// They may be sent now.
+    /// The replies may be sent now.
     Committed,
-    /// They must wait for replicas.
+    /// The replies must wait until the in-sync replicas have what they observed.
     Pending,
-    /// They may never be sent, because this node has lost the partition or too many replicas.
+    /// The replies may never be sent, because this node has lost the partition or too many replicas.
     Lost,
 }
 

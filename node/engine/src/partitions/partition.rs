@@ -55,7 +55,7 @@ pub(crate) struct LockedPartition {
     pub(crate) script: Option<Arc<LongScript>>,
     /// Set while a long-running command has checked the shard out of the partition.
     pub(crate) checkout: Option<Arc<CheckoutRecord>>,
-    /// Whether eviction has skipped the partition. If so, the partition must offer its keys for eviction again.
+    /// Whether eviction has skipped the partition. Its keys are then not eviction candidates until it is added back.
     pub(crate) skipped_by_eviction: bool,
     /// The blocking commands that wait for keys of this partition.
     pub(crate) waiters: Waiters,

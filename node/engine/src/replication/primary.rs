@@ -193,7 +193,7 @@ impl Replication {
         let at_ms = replica.shard.time_ms();
         let Some(primary) = replica.as_primary_mut() else { return };
 
-        // There is no draft if no consumer needs the content. The log still advances its sequence number.
+        // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
         static EMPTY_DRAFT: Draft = Draft::new();
         let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).of(tenant, at_ms);
         primary.stream.append(at_us, |changes| changes.push(&change()));

@@ -193,7 +193,11 @@ fn a_copy_goes_on_behind_the_others_from_one_primary_to_the_next() {
     pair.replica.hold(0, Some(third), 5, behind.clone());
     assert_eq!(pair.read("GET k"), text("v"));
     pair.replica.hold(0, Some(third), 6, Members { lost: 8, ..behind });
-    assert_eq!(pair.read("GET k"), Came::Refused(Rejection::Moved(third.node)), "the partition began anew");
+    assert_eq!(
+        pair.read("GET k"),
+        Came::Refused(Rejection::Moved(third.node)),
+        "the partition restarted empty"
+    );
 }
 
 #[test]
