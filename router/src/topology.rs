@@ -131,6 +131,11 @@ impl Topology {
         self.owners.get(usize::from(partition.0))
     }
 
+    /// Returns the primary of a partition, if it has one.
+    pub fn primary(&self, partition: PartitionId) -> Option<NodeId> {
+        self.owner(partition)?.primary
+    }
+
     /// A member's addresses.
     pub fn node(&self, node: NodeId) -> Option<&NodeInfo> {
         self.nodes.get(&node)

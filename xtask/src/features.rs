@@ -6,9 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 
 use crate::{metadata, tree};
 
@@ -78,25 +77,8 @@ fn differing(root: &Path) -> anyhow::Result<Features> {
 }
 
 fn resolve(root: &Path, selection: &[&str]) -> anyhow::Result<Features> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .current_dir(root)
-        .args([
-            "tree",
-            "--quiet",
-            "--color",
-            "never",
-            "--charset",
-            "ascii",
-            "--no-dedupe",
-            "--format",
-            "{p};{f}",
-        ])
-        .args(selection)
-        .output()
-        .context("running cargo tree")?;
-    ensure!(output.status.success(), "cargo tree failed:\n{}", String::from_utf8_lossy(&output.stderr));
-    parse(&String::from_utf8_lossy(&output.stdout))
+    let tree = ["tree", "--quiet", "--color=never", "--charset=ascii", "--no-dedupe", "--format={p};{f}"];
+    parse(&String::from_utf8_lossy(&metadata::cargo(root, &[&tree, selection].concat())?))
 }
 
 /// Reads the output of `cargo tree`. A crate is compiled for the host if it is a macro, a build dependency, or below either.

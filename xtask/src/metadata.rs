@@ -58,18 +58,19 @@ pub(crate) fn everything(root: &Path, offline: bool) -> anyhow::Result<Metadata>
 }
 
 fn call(root: &Path, flags: &[&str]) -> anyhow::Result<Metadata> {
+    let output = cargo(root, &[&["metadata", "--format-version", "1"], flags].concat())?;
+    serde_json::from_slice(&output).context("reading the output of cargo metadata")
+}
+
+/// Runs cargo in the workspace, and returns its standard output.
+pub(crate) fn cargo(root: &Path, args: &[&str]) -> anyhow::Result<Vec<u8>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .current_dir(root)
-        .args(["metadata", "--format-version", "1"])
-        .args(flags)
-        .output()
-        .context("running cargo metadata")?;
+    let output = Command::new(cargo).current_dir(root).args(args).output().context("running cargo")?;
     anyhow::ensure!(
         output.status.success(),
-        "cargo metadata {} failed:\n{}",
-        flags.join(" "),
+        "cargo {} failed:\n{}",
+        args.join(" "),
         String::from_utf8_lossy(&output.stderr).trim_end()
     );
-    serde_json::from_slice(&output.stdout).context("reading cargo metadata's answer")
+    Ok(output.stdout)
 }

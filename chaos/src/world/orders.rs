@@ -4,6 +4,7 @@ use super::{GRPC_PORT, host_name};
 use predis_engine::{Caller, Engine};
 use predis_meta::{Action, MetaCommand};
 use predis_node::Status;
+use predis_proto::admin::WaitReason;
 use predis_proto::admin::{
     AcceptLossReply, AcceptLossRequest, RecoverReply, RecoverRequest, RolloutTerms, SetConfigReply,
     SetConfigRequest, StartRolloutReply, StartRolloutRequest, StatusRequest, Wait,
@@ -80,7 +81,7 @@ impl Orders {
                     let needs_decision = |wait: &Wait| {
                         let is_hopeless =
                             wait.remaining_ms.is_none() && wait.nodes.iter().any(|node| gone.contains(node));
-                        wait.reason == "operator" || is_hopeless
+                        wait.reason() == WaitReason::Operator || is_hopeless
                     };
                     if waits(node, meta).await.is_ok_and(|waits| waits.iter().any(needs_decision)) {
                         let _ = accept_loss(node, meta).await;

@@ -205,8 +205,7 @@ impl<'p> Pipeline<'p> {
         let local_partition = |batch: &Batch<'_>, slot| {
             let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
             let Some(topology) = &proxy_topology else { return Some(partition) };
-            let primary = topology.owner(partition)?.primary;
-            (!batch.is_quorum() && primary == Some(context.node())).then_some(partition)
+            (!batch.is_quorum() && topology.primary(partition) == Some(context.node())).then_some(partition)
         };
 
         let requests = self.requests;

@@ -26,8 +26,7 @@ impl Location {
     pub(crate) fn for_keyless(connection: &Connection) -> Location {
         let context = &connection.server.context;
         let topology = context.topology.load();
-        let is_local =
-            |id: &PartitionId| topology.owner(*id).is_some_and(|owner| owner.primary == Some(context.node()));
+        let is_local = |id: &PartitionId| topology.primary(*id) == Some(context.node());
         let partition = connection
             .session
             .colocated_partition()
@@ -40,7 +39,7 @@ impl Location {
     /// Returns the MOVED or CLUSTERDOWN error for this location, or `None` if this node is its primary.
     pub(crate) fn redirect(self, connection: &Connection) -> Option<Error> {
         let context = &connection.server.context;
-        let primary = context.topology.load().owner(self.partition).and_then(|owner| owner.primary);
+        let primary = context.topology.load().primary(self.partition);
         match primary {
             Some(primary) if primary == context.node() => None,
             Some(primary) => Some(self.error(connection, Rejection::Moved(primary))),

@@ -2,6 +2,7 @@
 //!
 //! The one place where the admin API's messages become routing. Knows nothing of how they arrive.
 
+use predis_proto::admin::Ack;
 use predis_proto::admin::{self, TopologyView};
 use predis_resp::{CommandSpec, Flag, Retry};
 use predis_router::{Endpoint, NodeInfo, Owner, Topology};
@@ -67,6 +68,7 @@ impl TryFrom<TopologyView> for View {
                 _ => return Err(bad("colocated_in", &id, "must be a partition")),
             },
         };
+        let quorum = message.ack() == Ack::Quorum;
         let topology = Topology {
             version: message.version,
             cluster,
@@ -75,7 +77,7 @@ impl TryFrom<TopologyView> for View {
             owners: message.owners.into_iter().map(owner).collect(),
         };
         let tenant = TenantId(message.tenant);
-        Ok(View { topology, tenant, colocated_in, quorum: message.ack == "quorum" })
+        Ok(View { topology, tenant, colocated_in, quorum })
     }
 }
 

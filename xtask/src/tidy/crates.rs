@@ -158,7 +158,6 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-raft",
             "predis-policy",
             "predis-model",
-            "predis-rdb",
             "predis-script",
             "predis-shard",
             "predis-replica",

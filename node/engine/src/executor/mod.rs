@@ -118,7 +118,7 @@ impl Executor {
     ) -> Vec<Result<ReplyBuffer, Rejection>> {
         let execute = |batch: &mut Batch<'_>, index: usize| {
             let OwnedCommand { spec, args: owned } = &commands[index];
-            let args: Vec<&[u8]> = owned.iter().map(|arg| &arg[..]).collect();
+            let args = operation::borrowed(owned);
             let request = Request { command: spec, args: &args, owned, hash: batch.hash_of(spec, &args) };
             let command = KeyCommand {
                 partition,

@@ -199,7 +199,7 @@ struct Router<'a> {
 impl Router<'_> {
     /// Executes commands on one partition in order, on whichever node is its primary.
     async fn execute(&self, partition: PartitionId, commands: &[OwnedCommand]) -> Vec<Outcome> {
-        let primary = self.context.topology.load().owner(partition).and_then(|owner| owner.primary);
+        let primary = self.context.topology.load().primary(partition);
         if primary == Some(self.context.node()) {
             self.execute_locally(partition, commands).await
         } else {
