@@ -130,6 +130,7 @@ impl Client {
 
     /// The same for a node's proxy endpoint, whose callers did not choose the deadline. A command that runs long, or waits
     /// behind one that does, moves to a connection of its own and has no deadline while its node is the primary.
+    /// A blocking command has none while its node replies to pings.
     pub fn for_proxy(parts: Parts) -> Client {
         Client::assemble(parts, Arc::default(), JoinSet::new(), Origin::Proxy)
     }

@@ -212,13 +212,17 @@ impl Core {
         trail: &mut Trail,
     ) -> Result<Reply, Failed> {
         let soon = Instant::now() + self.reach.settings.silence_limit;
-        let (lane, due) = match place {
-            _ if trail.runs_long => (0, soon + FOR_EVER),
-            Place::Partition { lane, .. } if call.is_quick() => (lane, soon),
-            Place::Partition { lane, .. } => (lane, soon.max(deadline.earliest())),
-            Place::Any => (0, soon.max(deadline.earliest())),
-        };
         let blocks = call.timeout().is_some() || trail.runs_long;
+        // A blocking command can outlast its timeout, because it runs long or queues behind a command that does. The proxy's
+        // client is owed that reply, so the proxy waits for as long as the node is alive.
+        let is_unbounded = trail.runs_long || (blocks && self.reach.is_proxy);
+        let overdue = deadline.earliest();
+        let (lane, due) = match place {
+            _ if is_unbounded => (0, soon + FOR_EVER),
+            Place::Partition { lane, .. } if call.is_quick() => (lane, soon),
+            Place::Partition { lane, .. } => (lane, soon.max(overdue)),
+            Place::Any => (0, soon.max(overdue)),
+        };
         let mode = if call.spec.runs_script() { Mode::Script } else { mode };
         let connection =
             if blocks { upstream.lend().await? } else { upstream.connection(mode, lane).await? };
@@ -238,9 +242,10 @@ impl Core {
                 biased;
                 answer = answer => answer.ok(),
                 () = self.deposed(upstream, place), if blocks => None,
+                () = self.unreachable(upstream, overdue), if is_unbounded && !trail.runs_long => None,
             }
         };
-        let answer = if trail.runs_long { deadline.suspend(answer).await } else { answer.await };
+        let answer = if is_unbounded { deadline.suspend(answer).await } else { answer.await };
         let answer = answer.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
         trail.sent = false;
         match answer {
@@ -268,6 +273,21 @@ impl Core {
             let serves =
                 self.routing().primary(partition).is_some_and(|primary| primary.addr == upstream.addr);
             looks = if serves { 0 } else { looks + 1 };
+        }
+    }
+
+    /// Resolves when a node fails to reply to a PING. The first one is sent at `from`.
+    async fn unreachable(&self, upstream: &Arc<Upstream>, from: Instant) {
+        let settings = &self.reach.settings;
+        let ping = || async {
+            let connection = upstream.connection(Mode::Primary, 0).await.ok()?;
+            let reply = connection.send((&[b"PING"], &[]), Instant::now() + settings.deadline).await.ok()?;
+            reply.await.ok()?.ok()
+        };
+        tokio::time::sleep_until(from).await;
+        // Boxed, so that every call's future does not carry the size of this rare one.
+        while Box::pin(ping()).await.is_some() {
+            tokio::time::sleep(settings.silence_limit).await;
         }
     }
 

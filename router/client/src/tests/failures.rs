@@ -131,3 +131,29 @@ async fn when_the_retry_budget_is_spent_calls_fail_at_once() {
     node.answer("GET foo", "$1\r\nx\r\n").await;
     assert_eq!(call.await.unwrap(), Ok(Reply::bulk("x")), "first attempts are free");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_proxy_waits_for_an_overdue_blocking_command_while_its_node_replies_to_pings() {
+    for is_reachable in [true, false] {
+        let mut rig = Rig::proxy();
+        let call = rig.call_within("XREAD BLOCK 100 STREAMS foo 0", Duration::from_secs(5));
+        let mut exclusive = rig.nodes[1].accept().await;
+        exclusive.expect("XREAD BLOCK 100 STREAMS foo 0").await;
+        let started = Instant::now();
+
+        let mut shared = rig.nodes[1].accept().await;
+        assert!(started.elapsed() >= Duration::from_secs(5), "a command that is not overdue causes no PING");
+        shared.hear().await;
+        shared.say("+OK\r\n").await;
+        while started.elapsed() < Duration::from_secs(40) {
+            shared.answer("PING", "+PONG\r\n").await;
+        }
+        if is_reachable {
+            exclusive.say(":1\r\n").await;
+            assert_eq!(call.await.unwrap(), Ok(Reply::Integer(1)));
+        } else {
+            assert!(matches!(call.await.unwrap(), Err(CallError::Ambiguous { .. })));
+            assert!(started.elapsed() < Duration::from_secs(60));
+        }
+    }
+}

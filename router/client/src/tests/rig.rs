@@ -227,10 +227,19 @@ impl Rig {
     }
 
     pub(super) fn as_somebody(settings: Settings, view: View, credentials: Credentials) -> Rig {
+        Rig::build(settings, view, credentials, Client::with_parts)
+    }
+
+    /// The client of a proxy, on [`two_nodes`].
+    pub(super) fn proxy() -> Rig {
+        Rig::build(Settings::default(), two_nodes(), Credentials::None, Client::for_proxy)
+    }
+
+    fn build(settings: Settings, view: View, credentials: Credentials, client: fn(Parts) -> Client) -> Rig {
         let net = Net::default();
         let nodes = view.topology.nodes.keys().map(|id| net.listen(&addr(id.0))).collect();
         let (view, receiver) = watch::channel(Arc::new(view));
-        let client = Client::with_parts(Parts {
+        let client = client(Parts {
             view: receiver,
             connector: Arc::new(net.clone()),
             tls: None,
