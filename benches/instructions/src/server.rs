@@ -1,11 +1,12 @@
 //! Counts the instructions that a whole `predis server` process executes for each GET and SET, under callgrind.
 //!
 //! The count includes the runtime, the sockets' user-space side and the replication log. What the node's timers execute anyway
-//! is measured while it is idle, and subtracted.
+//! is measured while it is idle, and subtracted. Slower timers fall into only some measurements, so each figure is a median.
 
 use crate::figures::Figures;
 use anyhow::{Context, bail, ensure};
 use std::{
+    collections::BTreeMap,
     fs,
     io::{Read, Write},
     net::{TcpListener, TcpStream},
@@ -21,8 +22,11 @@ const VALUE_BYTES: usize = 64;
 /// The pipeline depths that are measured, each with its number of passes over all keys.
 const DEPTHS: [(usize, usize); 2] = [(1, 1), (16, 8)];
 
+/// How often each figure is measured.
+const ROUNDS: usize = 9;
+
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-const IDLE: Duration = Duration::from_secs(3);
+const IDLE: Duration = Duration::from_secs(2);
 
 /// A server under callgrind. Dropping it kills the process and removes its files.
 struct Server {
@@ -46,20 +50,29 @@ pub(crate) fn count(predis: &Path) -> anyhow::Result<Figures> {
 
     // The first pass creates the keys, so that every measured SET is an overwrite.
     exchange(&mut client, &sets, 16, "+OK\r\n")?;
-    let (idle, idle_time) = server.measure(|| {
-        sleep(IDLE);
-        Ok(())
-    })?;
-    let mut figures = Figures::new();
-    for (depth, passes) in DEPTHS {
-        for (name, requests, reply) in [("get", &gets, found.as_str()), ("set", &sets, "+OK\r\n")] {
-            let (total, time) = server
-                .measure(|| (0..passes).try_for_each(|_| exchange(&mut client, requests, depth, reply)))?;
-            let background = idle * time.div_duration_f64(idle_time);
-            figures.insert(format!("server_{name}_{depth}"), (total - background) / (passes * KEYS) as f64);
+    let mut samples: BTreeMap<String, Vec<f64>> = BTreeMap::new();
+    for _ in 0..ROUNDS {
+        let (idle, idle_time) = server.measure(|| {
+            sleep(IDLE);
+            Ok(())
+        })?;
+        for (depth, passes) in DEPTHS {
+            for (name, requests, reply) in [("get", &gets, found.as_str()), ("set", &sets, "+OK\r\n")] {
+                let (total, time) = server.measure(|| {
+                    (0..passes).try_for_each(|_| exchange(&mut client, requests, depth, reply))
+                })?;
+                let background = idle * time.div_duration_f64(idle_time);
+                let each = (total - background) / (passes * KEYS) as f64;
+                samples.entry(format!("server_{name}_{depth}")).or_default().push(each);
+            }
         }
     }
-    Ok(figures)
+    Ok(samples.into_iter().map(|(name, samples)| (name, median(samples))).collect())
+}
+
+fn median(mut samples: Vec<f64>) -> f64 {
+    samples.sort_by(f64::total_cmp);
+    samples[samples.len() / 2]
 }
 
 /// Sends the requests, `depth` at a time, and checks that each gets `reply`.
