@@ -8,6 +8,9 @@ use crate::{Category, CommandId, CommandSpec, Flag, Group, Retry, Role};
 /// The version of Predis that introduced these commands.
 const SINCE: &str = "0.1.0";
 
+/// The version of Predis that introduced the commands for transactions across slots.
+const LOCKS_SINCE: &str = "0.2.0";
+
 /// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] =
     &[CommandSpec::new(CommandId::Partition, -2, Group::Generic, SINCE)
@@ -16,6 +19,13 @@ pub(super) static COMMANDS: &[CommandSpec] =
         .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec::new(CommandId::PartitionCommit, 3, Group::Generic, LOCKS_SINCE)
+        .summary("Executes the parts of a transaction that PARTITION LOCK has prepared on this node")
+        .complexity("Depends on the commands")
+        .flags(&[Flag::Noscript])
+        .categories(&[Category::Transaction])
+        .role(Role::ReadOnly)
+        .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PartitionExec, -4, Group::Generic, SINCE)
         .summary("Executes commands atomically on one partition, unless a watched key has changed")
         .complexity("Depends on the commands")
@@ -43,11 +53,24 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace]),
+    CommandSpec::new(CommandId::PartitionLock, -4, Group::Generic, LOCKS_SINCE)
+        .summary("Locks the keys of a transaction across slots on this node")
+        .complexity("O(1) for every key")
+        .flags(&[Flag::Noscript])
+        .categories(&[Category::Transaction])
+        .role(Role::ReadOnly)
+        .retry(Retry::Ambiguous),
     CommandSpec::new(CommandId::PartitionRandomkey, 3, Group::Generic, SINCE)
         .summary("Returns a random key from one partition")
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
+    CommandSpec::new(CommandId::PartitionUnlock, 3, Group::Generic, LOCKS_SINCE)
+        .summary("Releases the locks of a transaction without executing it")
+        .complexity("O(1) for every key")
+        .flags(&[Flag::Noscript, Flag::Fast])
+        .categories(&[Category::Transaction])
+        .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionScan, -4, Group::Generic, SINCE)
         .summary("Iterates over the keys in one partition")
         .complexity("O(1) for every call; O(N) for the whole iteration over N keys")
