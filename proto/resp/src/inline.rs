@@ -10,8 +10,11 @@
 use crate::ProtocolError;
 use bytes::Bytes;
 
-/// The arguments of `line`, which has no line end. An argument without quotes is a slice of the line.
-pub(crate) fn split(line: &Bytes) -> Result<Vec<Bytes>, ProtocolError> {
+/// Returns the arguments of `line`, which has no line end. An argument without quotes is a slice of the line.
+///
+/// # Errors
+/// Fails if a quote is not closed, or if a closing quote is followed by another character.
+pub fn split(line: &Bytes) -> Result<Vec<Bytes>, ProtocolError> {
     let mut args = Vec::new();
     let mut at = 0;
     loop {
