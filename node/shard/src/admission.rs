@@ -75,7 +75,7 @@ impl Shard {
         for (request, cost) in
             requests.iter().map(|request| (request, stated_cost(request))).filter(|(_, cost)| *cost > 0)
         {
-            let key = request.args[1];
+            let key = request.keys().next().unwrap_or_default();
             let total = match costs.get(key) {
                 None => self.cost_after_write(cx, request, cost, effects),
                 Some(before) if extends_value(request) => {
@@ -154,6 +154,9 @@ fn stated_cost(request: &Request<'_>) -> u64 {
         CommandId::Mset | CommandId::Msetnx => {
             let pairs = args.get(1..).unwrap_or_default().chunks_exact(2);
             pairs.map(|pair| cost(pair.first(), pair[1].len())).sum()
+        }
+        CommandId::Msetex => {
+            request.command.keys_of(args).map(|index| cost(args.get(index), size(index + 1))).sum()
         }
         _ if request.command.flags.contains(Flag::Denyoom) && Kind::written_by(request.command).is_some() => {
             // Estimate the cost as if each argument became a field of a large collection.

@@ -8,7 +8,7 @@ use predis_types::TenantId;
 use crate::collection;
 use crate::request::Request;
 use crate::shard::Shard;
-use crate::types::{Kind, visited_entries};
+use crate::types::{Kind, hash_combined, visited_entries};
 
 /// A command runs long if it visits this many elements, which takes a few milliseconds.
 pub const LONG_WORK: usize = 1 << 15;
@@ -53,6 +53,7 @@ impl Shard {
                     visited_entries(entry.fields(Kind::STREAM).ok()?, request, position)
                 }
                 _ if matches!(reach, Reach::Stream) => 0,
+                kind if matches!(reach, Reach::PlainHash) && kind != Some(Kind::HASH) => 0,
                 Some(kind) => reach.of(entry.fields(kind).ok()?.len()),
                 None => collection::work(entry.string_len().ok()?),
             })
@@ -79,6 +80,8 @@ enum Reach {
     Exactly(usize),
     /// The stream module counts them.
     Stream,
+    /// All fields of a hash in which no field has had an expiry time, because the first one converts the whole hash.
+    PlainHash,
     /// Inclusive ranks; negative ones count from the end.
     Ranks(i64, i64),
     /// All but those ranks.
@@ -90,7 +93,7 @@ enum Reach {
 impl Reach {
     fn of(self, len: usize) -> usize {
         match self {
-            Reach::All | Reach::Stream => len,
+            Reach::All | Reach::Stream | Reach::PlainHash => len,
             Reach::Exactly(count) => count,
             Reach::AtMost(count) => count.min(len),
             Reach::AllBut(start, stop) => len - Reach::Ranks(start, stop).of(len),
@@ -126,6 +129,8 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
         | Sunionstore | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore
         | Zdiffstore | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move
         | Bitcount | Bitpos | Bitop => Some(Reach::All),
+        Hexpire | Hpexpire | Hexpireat | Hpexpireat => Some(Reach::PlainHash),
+        Hgetex | Hsetex if hash_combined::has_expiry_time(request) => Some(Reach::PlainHash),
         Srandmember | Hrandfield | Zrandmember if integer(2)? < 0 => {
             Some(Reach::Exactly(integer(2)?.unsigned_abs() as usize))
         }
@@ -197,6 +202,28 @@ mod tests {
         }
         assert!(rig.runs_long("ZREMRANGEBYSCORE ranked -inf 5"));
         assert!(!rig.runs_long("ZRANGEBYSCORE ranked -inf 5 LIMIT 0 10"));
+    }
+
+    #[test]
+    fn only_the_first_expiry_time_in_a_large_hash_runs_long() {
+        let mut rig = Rig::new();
+        let fields: String = (0..LONG_WORK).map(|number| format!(" {number} {number}")).collect();
+        rig.script(&[(&format!("HSET big{fields}"), ":32768")]);
+        let converting =
+            ["HSETEX big EX 9 FIELDS 1 0 v", "HGETEX big FIELDS 1 0 PX 9", "HEXPIRE big 9 FIELDS 1 0"];
+        let short = [
+            "HSETEX big KEEPTTL FIELDS 1 EX 9",
+            "HSETEX missing EX 9 FIELDS 1 0 v",
+            "HGETEX big PERSIST FIELDS 1 0",
+            "HGETEX",
+            "HGETDEL big FIELDS 1 0",
+            "MSETEX 1 big v EX 9",
+        ];
+        converting.iter().for_each(|line| assert!(rig.runs_long(line), "{line}"));
+        short.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
+        rig.script(&[(converting[0], ":1")]);
+        converting.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
+        assert!(rig.runs_long(&format!("MSETEX {LONG_WORK}{fields}")));
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use predis_resp::{CommandId, Group};
 use predis_types::packed::Unpack;
 
+use crate::commands::string_set::keeps_ttl;
+use crate::types::{field_expiry, hash_combined};
 use crate::{DeleteReason, Effect, Request};
 
 /// Something that happened to a key.
@@ -16,7 +18,8 @@ pub struct Event<'a> {
     pub key: &'a [u8],
 }
 
-/// The events of a command's effects, or of those that no command had.
+/// Returns the events of a command's effects or, without a request, of effects that no command had. Hash fields that had
+/// expired must have been removed before the command, by [`crate::Shard::expire_fields_for`].
 pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<Event<'a>> {
     let mut events = Vec::new();
     for effect in effects {
@@ -29,18 +32,8 @@ pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<E
             (Effect::Delete { .. }, None) => Some((b'g', "del")),
             (_, None) => None,
         };
-        let sets_expiry =
-            matches!((named, effect), (Some((_, "set")), Effect::Set { expire_at_ms: Some(_), .. }))
-                && request.is_some_and(|request| {
-                    !request.args[3..].iter().any(|option| option.eq_ignore_ascii_case(b"KEEPTTL"))
-                });
-        events.extend(
-            named.into_iter().chain(sets_expiry.then_some((b'g', "expire"))).map(|(class, name)| Event {
-                class,
-                name,
-                key,
-            }),
-        );
+        let expiry = request.zip(named).and_then(|(request, (_, name))| expiry_event(request, name, effect));
+        events.extend(named.into_iter().chain(expiry).map(|(class, name)| Event { class, name, key }));
     }
     events.dedup();
     // What is moved is added first, and told last.
@@ -50,6 +43,20 @@ pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<E
         std::mem::swap(to, from);
     }
     events
+}
+
+/// Returns the event that follows the event `name` if the effect sets an expiry time together with a value.
+fn expiry_event(request: &Request<'_>, name: &str, effect: &Effect) -> Option<(u8, &'static str)> {
+    match effect {
+        Effect::Set { expire_at_ms: Some(_), .. } if name == "set" && !keeps_ttl(request) => {
+            Some((b'g', "expire"))
+        }
+        Effect::Edit { kind, fields, .. } if request.command.id == CommandId::Hsetex => {
+            let (expire_at_ms, _) = field_expiry::split(*kind, Unpack(fields).next()?.1?);
+            (expire_at_ms.is_some() && hash_combined::has_expiry_time(request)).then_some((b'h', "hexpire"))
+        }
+        _ => None,
+    }
 }
 
 fn of_command(request: &Request<'_>, effect: &Effect) -> Option<(u8, &'static str)> {
@@ -80,12 +87,13 @@ fn of_command(request: &Request<'_>, effect: &Effect) -> Option<(u8, &'static st
     Some((b'g', generic))
 }
 
-fn name(&Request { command, args, .. }: &Request<'_>, removes: bool) -> Option<&'static str> {
+fn name(request: &Request<'_>, removes: bool) -> Option<&'static str> {
     use CommandId::*;
+    let &Request { command, args, .. } = request;
     let is = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
     let end = command.keys_of(args).last()? + 1;
     Some(match (command.id, removes) {
-        (Setnx | Setex | Psetex | Getset | Mset | Msetnx | Bitop, _) => "set",
+        (Setnx | Setex | Psetex | Getset | Mset | Msetnx | Msetex | Bitop, _) => "set",
         (Incr | Decr | Decrby, _) => "incrby",
         (Bitfield, _) => "setbit",
         (Pfmerge, _) => "pfadd",
@@ -98,10 +106,11 @@ fn name(&Request { command, args, .. }: &Request<'_>, removes: bool) -> Option<&
         (Sort, _) => "sortstore",
         (Smove, true) => "srem",
         (Smove, false) => "sadd",
-        (Hdel | Hexpire | Hpexpire | Hexpireat | Hpexpireat, true) => "hdel",
-        (_, true) if command.group == Group::Hash => "hexpired",
+        (_, true) if command.group == Group::Hash => "hdel",
         (Hpexpire | Hexpireat | Hpexpireat, _) => "hexpire",
-        (Hmset | Hsetnx, _) => "hset",
+        (Hgetex, _) if hash_combined::has_expiry_time(request) => "hexpire",
+        (Hgetex, _) => "hpersist",
+        (Hmset | Hsetnx | Hsetex, _) => "hset",
         (Zadd, _) if (2..args.len() - 2).take(6).any(|at| is(at, "INCR")) => "zincr",
         (Zincrby, _) => "zincr",
         (Zmpop | Bzmpop, _) if is(end, "MAX") => "zpopmax",

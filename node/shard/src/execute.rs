@@ -52,8 +52,11 @@ fn fetch_from_device(
     let &Request { command, args, .. } = request;
     let reads_strings = match command.id {
         Get | Mget if defers_reads => false,
-        Set => args[3..].iter().any(|option| option.eq_ignore_ascii_case(b"GET")),
-        Setnx | Setex | Psetex | Mset | Msetnx | Strlen | Del | Unlink | Exists | Type | Touch => false,
+        Set => args[3..]
+            .iter()
+            .any(|option| option.eq_ignore_ascii_case(b"GET") || option.eq_ignore_ascii_case(b"IFEQ")),
+        Setnx | Setex | Psetex | Mset | Msetnx | Msetex => false,
+        Strlen | Del | Unlink | Exists | Type | Touch => false,
         Expire | Pexpire | Expireat | Pexpireat | Ttl | Pttl | Expiretime | Pexpiretime | Persist => false,
         ObjectRefcount | ObjectIdletime | ObjectFreq | MemoryUsage | PredisHint => false,
         // Collections are always stored on the host.

@@ -13,7 +13,7 @@ use crate::error::CommandError;
 use crate::request::Request;
 use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
-use crate::types::{dump, field_expiry, geo, hash, list, set, sort, sorted_set, stream};
+use crate::types::{dump, field_expiry, geo, hash, hash_combined, list, set, sort, sorted_set, stream};
 
 /// Defines [`contains`] and [`call`] from rows of the form `ids => function`. A function takes the store, the request and a
 /// [`Responder`], and either sends one reply or returns an error.
@@ -72,6 +72,7 @@ command_table! {
     Getset => returning(string_set::getset),
     Mset => returning(string_set::mset),
     Msetnx => returning(string_set::msetnx),
+    Msetex => returning(string_set::msetex),
     Incr => returning(counter::incr),
     Decr => returning(counter::decr),
     Incrby => returning(counter::incrby),
@@ -141,6 +142,9 @@ command_table! {
     Hexpire | Hpexpire | Hexpireat | Hpexpireat => returning(field_expiry::expire),
     Httl | Hpttl | Hexpiretime | Hpexpiretime => returning(field_expiry::ttl),
     Hpersist => returning(field_expiry::persist),
+    Hgetdel => returning(hash_combined::hgetdel),
+    Hgetex => returning(hash_combined::hgetex),
+    Hsetex => returning(hash_combined::hsetex),
 
     // Lists
     Lpush | Rpush | Lpushx | Rpushx => returning(list::lpush),

@@ -8,6 +8,8 @@ use std::ops::Range;
 pub(crate) enum Movable {
     /// Behind this argument, which says how many there are.
     Counted(usize),
+    /// In key-value pairs that follow the argument at this index, which is the number of pairs.
+    CountedPairs(usize),
     /// In the first half of what follows STREAMS; options begin at this argument.
     Streams(usize),
     /// Behind the last STORE or STOREDIST; options begin at this argument.
@@ -17,12 +19,16 @@ pub(crate) enum Movable {
 impl Movable {
     /// Arguments that are wrong have no keys: whoever carries the command out says why.
     #[inline(never)]
-    fn find<A: AsRef<[u8]>>(self, args: &[A]) -> Option<Range<usize>> {
+    pub(crate) fn find<A: AsRef<[u8]>>(self, args: &[A]) -> Option<Range<usize>> {
         let is = |at: usize, word: &str| args[at].as_ref().eq_ignore_ascii_case(word.as_bytes());
         match self {
             Movable::Counted(at) => {
                 let count = usize::try_from(parse_integer(args.get(at)?.as_ref())?).ok()?;
                 (count < args.len() - at).then(|| at + 1..at + 1 + count)
+            }
+            Movable::CountedPairs(at) => {
+                let count = usize::try_from(parse_integer(args.get(at)?.as_ref())?).ok()?;
+                (count <= (args.len() - at - 1) / 2).then(|| at + 1..at + 1 + 2 * count)
             }
             Movable::Streams(from) => {
                 let is_name = |at: usize| (at.saturating_sub(2)..at).any(|before| is(before, "GROUP"));
@@ -91,6 +97,8 @@ impl CommandSpec {
             None if self.id == CommandId::Set => {
                 if has(b"GET") {
                     &[Rw, Access, Update]
+                } else if has(b"IFEQ") {
+                    &[Rw, Update]
                 } else {
                     &[Ow, Update]
                 }
@@ -101,7 +109,7 @@ impl CommandSpec {
                 .flatten()
                 .rfind(|range| range.first <= index)
                 .map_or(&[], |range| range.flags),
-            Some(Movable::Stored(_)) => &[Ow, Update],
+            Some(Movable::Stored(_) | Movable::CountedPairs(_)) => &[Ow, Update],
             // A fixed key before them is where the result goes.
             Some(Movable::Counted(_)) if self.may_write() && self.keys.first == 0 => {
                 if self.runs_script() {
@@ -122,7 +130,13 @@ impl CommandSpec {
             Ok(last) => (last + 1).min(args.len()),
             Err(_) => (args.len() + 1).saturating_sub(self.keys.last.unsigned_abs()),
         };
-        let movable = self.movable.and_then(|movable| movable.find(args)).unwrap_or_default();
-        KeyIndexes { fixed: self.keys.first..end, step: self.keys.step, movable }
+        let fixed = KeyIndexes { fixed: self.keys.first..end, step: self.keys.step, movable: 0..0 };
+        let Some(movable) = self.movable else { return fixed };
+        let found = movable.find(args).unwrap_or_default();
+        match movable {
+            // A command with pairs has no other keys, so the pairs can take the range that has a step.
+            Movable::CountedPairs(_) => KeyIndexes { fixed: found, step: 2, ..fixed },
+            _ => KeyIndexes { movable: found, ..fixed },
+        }
     }
 }

@@ -106,22 +106,32 @@ impl CommandSpec {
 
     /// Whether this call may be sent again when its answer was lost, options considered.
     pub fn retry_of<A: AsRef<[u8]>>(&self, args: &[A]) -> Retry {
-        // From the third argument on, a condition makes the second execution answer, or do, something else.
-        let conditional = || {
-            args.iter().skip(3).any(|arg| {
-                [&b"NX"[..], b"XX", b"GT", b"LT", b"GET"]
-                    .iter()
-                    .any(|word| word.eq_ignore_ascii_case(arg.as_ref()))
-            })
+        // With a condition, a second execution may have another reply or another effect. A value that is spelled like an
+        // option is taken for one, which only costs a retry.
+        let has_any = |from: usize, options: &[&[u8]]| {
+            args.iter()
+                .skip(from)
+                .any(|arg| options.iter().any(|option| option.eq_ignore_ascii_case(arg.as_ref())))
         };
-        use CommandId::{Expire, Expireat, Pexpire, Pexpireat, Set, Zadd};
-        match self.id {
-            Set | Expire | Pexpire | Expireat | Pexpireat if conditional() => Retry::Ambiguous,
-            Zadd if args.iter().skip(2).take(6).any(|arg| arg.as_ref().eq_ignore_ascii_case(b"INCR")) => {
-                Retry::Ambiguous
+        use CommandId::{Expire, Expireat, Hgetex, Hsetex, Msetex, Pexpire, Pexpireat, Set, Zadd};
+        let is_ambiguous = match self.id {
+            Set => has_any(3, &[b"NX", b"XX", b"GET", b"IFEQ"]),
+            Expire | Pexpire | Expireat | Pexpireat => has_any(3, &[b"NX", b"XX", b"GT", b"LT"]),
+            Msetex => !self.is_splittable(args),
+            Hsetex => has_any(2, &[b"FNX", b"FXX"]),
+            // A time that has passed deletes the fields, so a second execution would not return their values.
+            Hgetex => {
+                let is_zero_ttl = |option: &[A]| {
+                    let name = option[0].as_ref();
+                    (name.eq_ignore_ascii_case(b"EX") || name.eq_ignore_ascii_case(b"PX"))
+                        && option[1].as_ref() == b"0"
+                };
+                has_any(2, &[b"EXAT", b"PXAT"]) || args.windows(2).skip(2).any(is_zero_ttl)
             }
-            _ => self.retry,
-        }
+            Zadd => args.iter().skip(2).take(6).any(|arg| arg.as_ref().eq_ignore_ascii_case(b"INCR")),
+            _ => false,
+        };
+        if is_ambiguous { Retry::Ambiguous } else { self.retry }
     }
 
     pub(crate) const fn new(id: CommandId, arity: i32, group: Group, since: &'static str) -> Self {

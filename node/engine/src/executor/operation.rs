@@ -139,6 +139,13 @@ impl Operation<'_> {
                 return execute(self, request);
             }
 
+            // Expired hash fields are removed before the command, so that their removal is not reported as its work.
+            self.shard.expire_fields_for(&self.cx, request, self.effects);
+            if let expired @ [_, ..] = self.effects.recorded_from(self.effects.notified) {
+                sink.events(tenant, &events(None, expired));
+                self.effects.notified += expired.len();
+            }
+
             // The events `keymiss`, `new` and `xgroup-createconsumer` do not follow from the effects. They are found by
             // comparing the keys before and after the command.
             let mut absent: Vec<&[u8]> =

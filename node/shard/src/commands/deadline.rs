@@ -8,7 +8,7 @@ use crate::error::CommandError;
 
 /// How a time of expiry is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unit {
+pub(crate) enum Unit {
     /// Seconds from now.
     Ex,
     /// Milliseconds from now.
@@ -21,7 +21,7 @@ pub(super) enum Unit {
 
 impl Unit {
     /// The unit an option names, in whatever case.
-    pub(super) fn named(option: &[u8]) -> Option<Unit> {
+    pub(crate) fn named(option: &[u8]) -> Option<Unit> {
         let units = [(&b"EX"[..], Unit::Ex), (b"PX", Unit::Px), (b"EXAT", Unit::ExAt), (b"PXAT", Unit::PxAt)];
         units.into_iter().find(|(name, _)| option.eq_ignore_ascii_case(name)).map(|(_, unit)| unit)
     }

@@ -6,7 +6,7 @@
 pub(crate) mod bit_field;
 pub(crate) mod bits;
 pub(crate) mod counter;
-mod deadline;
+pub(crate) mod deadline;
 pub(crate) mod decimal;
 pub(crate) mod expire;
 pub(crate) mod generic;

@@ -1,35 +1,38 @@
-//! The commands that replace strings: SET, SETNX, SETEX, PSETEX, GETSET, MSET and MSETNX.
+//! The commands that replace strings: SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX and MSETEX.
 
-use predis_resp::{Reply, WrongArity};
+use predis_resp::{CommandId, Reply, WrongArity, parse_integer};
 
-use super::bulk;
 use super::deadline::{Deadline, Unit};
+use super::{bulk, ensure};
+use crate::arena::Place;
 use crate::error::CommandError;
 use crate::request::{Arg, Key, Request};
 use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
 
-/// The options of SET.
+/// The options of SET and MSETEX.
 #[derive(Default)]
 struct SetOptions<'a> {
     nx: bool,
     xx: bool,
+    /// The value that the key must have, from IFEQ.
+    expected: Option<&'a [u8]>,
     get: bool,
     keep_ttl: bool,
     deadline: Option<Deadline<'a>>,
 }
 
 impl<'a> SetOptions<'a> {
-    /// Parses the options of SET. If an expiry option is repeated, the last occurrence applies. NX and XX are mutually
+    /// Parses the options of SET. If an option is repeated, the last occurrence applies. NX, XX and IFEQ are mutually
     /// exclusive, and so are EX, PX, EXAT, PXAT and KEEPTTL.
     fn parse(options: &[&'a [u8]]) -> Result<SetOptions<'a>, CommandError> {
         let mut parsed = SetOptions::default();
         let mut rest = options.iter();
         while let Some(option) = rest.next() {
             let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
-            if is(b"NX") && !parsed.xx {
+            if is(b"NX") && !parsed.xx && parsed.expected.is_none() {
                 parsed.nx = true;
-            } else if is(b"XX") && !parsed.nx {
+            } else if is(b"XX") && !parsed.nx && parsed.expected.is_none() {
                 parsed.xx = true;
             } else if is(b"GET") {
                 parsed.get = true;
@@ -41,6 +44,8 @@ impl<'a> SetOptions<'a> {
             {
                 let argument = rest.next().ok_or(CommandError::Syntax)?;
                 parsed.deadline = Some(Deadline { unit, argument });
+            } else if is(b"IFEQ") && !parsed.nx && !parsed.xx {
+                parsed.expected = Some(rest.next().ok_or(CommandError::Syntax)?);
             } else {
                 return Err(CommandError::Syntax);
             }
@@ -50,8 +55,28 @@ impl<'a> SetOptions<'a> {
 
     /// Returns true if the existing key must be looked up before it is overwritten.
     fn needs_lookup(&self) -> bool {
-        self.nx || self.xx || self.get || self.keep_ttl
+        self.nx || self.xx || self.expected.is_some() || self.get || self.keep_ttl
     }
+
+    /// Returns true if NX or XX forbids the write. `found` is the place of the key, if it exists.
+    fn forbids(&self, found: Option<Place>) -> bool {
+        if found.is_some() { self.nx } else { self.xx }
+    }
+}
+
+/// Returns true if the request is a SET or an MSETEX with KEEPTTL.
+pub(crate) fn keeps_ttl(request: &Request<'_>) -> bool {
+    let options = match request.command.id {
+        CommandId::Set => &request.args[3..],
+        _ => request.command.options_after_pairs(request.args),
+    };
+    SetOptions::parse(options).is_ok_and(|options| options.keep_ttl)
+}
+
+/// Stores a value without changing the expiry time of the key, which is at `found` if it exists.
+fn set_keeping_ttl(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, found: Option<Place>) {
+    let expire_at_ms = found.and_then(|at| store.entry(at).expire_at_ms());
+    store.set(key, value, expire_at_ms);
 }
 
 /// Stores a value with an optional expiry time. If that time has already passed, deletes the key instead.
@@ -66,7 +91,7 @@ fn set_or_expire(store: &mut Store<'_>, key: Key<'_>, value: Arg<'_>, expire_at_
     store.set(key, value, expire_at_ms);
 }
 
-/// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+/// `SET key value [NX | XX | IFEQ value] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
 #[inline(always)]
 pub(crate) fn set(
     store: &mut Store<'_>,
@@ -85,7 +110,7 @@ pub(crate) fn set(
 fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'static>, CommandError> {
     let key = request.key();
     let options = SetOptions::parse(&request.args[3..])?;
-    let mut expire_at_ms = match &options.deadline {
+    let expire_at_ms = match &options.deadline {
         Some(deadline) => Some(deadline.at_ms(&store.cx, "set")?),
         None => None,
     };
@@ -96,11 +121,17 @@ fn set_with_options(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
             // The reply must own the old value, because the key is overwritten before the reply is written.
             reply = bulk(store, found)?.into();
         }
-        if (options.nx && found.is_some()) || (options.xx && found.is_none()) {
+        let is_forbidden = match (options.expected, found) {
+            (Some(expected), Some(at)) => store.entry(at).string()? != expected,
+            (Some(_), None) => true,
+            (None, _) => options.forbids(found),
+        };
+        if is_forbidden {
             return Ok(if options.get { reply } else { Reply::Null.into() });
         }
         if options.keep_ttl {
-            expire_at_ms = found.and_then(|at| store.entry(at).expire_at_ms());
+            set_keeping_ttl(store, key, request.value(2), found);
+            return Ok(reply);
         }
     }
     set_or_expire(store, key, request.value(2), expire_at_ms);
@@ -183,4 +214,32 @@ pub(crate) fn msetnx(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
         store_all(store, request, keys);
     }
     Ok(Reply::Integer(i64::from(absent)))
+}
+
+/// `MSETEX numkeys key value [key value ...] [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+pub(crate) fn msetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let is_valid_count =
+        parse_integer(request.args[1]).is_some_and(|count| (1..=i32::MAX.into()).contains(&count));
+    ensure(is_valid_count, "ERR invalid numkeys value")?;
+    let keys = store.prefetch(request.keys());
+    ensure(!keys.is_empty(), "ERR wrong number of key-value pairs")?;
+    let options = SetOptions::parse(request.command.options_after_pairs(request.args))?;
+    if options.get || options.expected.is_some() {
+        return Err(CommandError::Syntax);
+    }
+    let expire_at_ms =
+        options.deadline.as_ref().map(|deadline| deadline.at_ms(&store.cx, "msetex")).transpose()?;
+    if (options.nx || options.xx) && keys.iter().any(|key| options.forbids(store.lookup(*key))) {
+        return Ok(Reply::Integer(0));
+    }
+    for (key, key_index) in keys.into_iter().zip(request.command.keys_of(request.args)) {
+        let value = request.value(key_index + 1);
+        if options.keep_ttl {
+            let found = store.lookup(key);
+            set_keeping_ttl(store, key, value, found);
+        } else {
+            set_or_expire(store, key, value, expire_at_ms);
+        }
+    }
+    Ok(Reply::Integer(1))
 }

@@ -11,6 +11,7 @@ mod model_agreement;
 mod replay;
 pub(crate) mod rig;
 mod scripts;
+mod scripts_combined;
 mod scripts_expire;
 mod scripts_keys;
 mod types;

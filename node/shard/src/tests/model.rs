@@ -88,6 +88,7 @@ impl Model {
             b"GETEX" => self.getex(&words),
             b"SET" => self.set(&words),
             b"SETNX" | b"MSETNX" | b"MSET" => self.set_many(&words),
+            b"MSETEX" => self.msetex(&words),
             b"SETEX" => {
                 self.deadline("EX", words[2]).map(|at| self.put(words[1], words[3], Some(at))).map(ok)
             }
@@ -189,13 +190,15 @@ impl Model {
 
     fn set(&mut self, words: &[&[u8]]) -> ReplyRef {
         let (mut flags, mut unit, mut number) = (Vec::new(), String::new(), &b""[..]);
+        let mut expected = None;
         let mut at = 3;
         while at < words.len() {
             let option = String::from_utf8_lossy(words[at]).to_uppercase();
             let has = |flag: &str| flags.iter().any(|given: &String| given == flag);
             let fits = match &*option {
-                "NX" => !has("XX"),
-                "XX" => !has("NX"),
+                "NX" => !has("XX") && expected.is_none(),
+                "XX" => !has("NX") && expected.is_none(),
+                "IFEQ" => !has("NX") && !has("XX") && at + 1 < words.len(),
                 "GET" => true,
                 "KEEPTTL" => unit.is_empty(),
                 "EX" | "PX" | "EXAT" | "PXAT" => {
@@ -210,6 +213,9 @@ impl Model {
                 unit = option;
                 number = words[at + 1];
                 at += 1;
+            } else if option == "IFEQ" {
+                expected = Some(words[at + 1]);
+                at += 1;
             } else {
                 flags.push(option);
             }
@@ -218,7 +224,9 @@ impl Model {
         let has = |flag: &str| flags.iter().any(|given| given == flag);
         let until = if unit.is_empty() { None } else { Some(self.deadline(&unit, number)?) };
         let old = self.value(words[1]);
-        let stopped = has("NX") && old.is_some() || has("XX") && old.is_none();
+        let stopped = has("NX") && old.is_some()
+            || has("XX") && old.is_none()
+            || expected.is_some() && expected != old.as_deref();
         if !stopped {
             // Kept as it was, a time that is just now does not delete the key: the map is written directly.
             if has("KEEPTTL") {
@@ -233,6 +241,34 @@ impl Model {
             (false, true) => Reply::Null,
             (false, false) => Reply::ok(),
         })
+    }
+
+    /// Tries a SET for each pair on a copy of the keys. If every one would succeed, runs them all without the condition.
+    fn msetex(&mut self, words: &[&[u8]]) -> ReplyRef {
+        let (pairs, options) = words[2..].split_at_checked(2 * int(words[1])? as usize).ok_or(Refused)?;
+        let is_any =
+            |option: &[u8], names: [&[u8]; 2]| names.iter().any(|name| name.eq_ignore_ascii_case(option));
+        if options.iter().any(|option| is_any(option, [b"GET", b"IFEQ"])) {
+            return Err(Refused);
+        }
+        let set_words = |pair: &[&[u8]], options: &[&[u8]]| -> Vec<Bytestring> {
+            [&[&b"SET"[..]], pair, options].concat().into_iter().map(<[u8]>::to_vec).collect()
+        };
+        let set = |model: &mut Model, words: Vec<Bytestring>| {
+            model.set(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        };
+        for pair in pairs.chunks(2) {
+            let mut trial = Model { map: self.map.clone(), now: self.now };
+            if set(&mut trial, set_words(pair, options))? == Reply::Null {
+                return reply(0);
+            }
+        }
+        let unconditional: Vec<&[u8]> =
+            options.iter().copied().filter(|option| !is_any(option, [b"NX", b"XX"])).collect();
+        for pair in pairs.chunks(2) {
+            set(self, set_words(pair, &unconditional))?;
+        }
+        reply(1)
     }
 
     fn set_many(&mut self, words: &[&[u8]]) -> ReplyRef {

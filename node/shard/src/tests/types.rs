@@ -196,6 +196,60 @@ fn hashes_whose_fields_expire() {
 }
 
 #[test]
+fn hashes_under_hsetex_hgetex_and_hgetdel() {
+    type Hash = BTreeMap<usize, (usize, Option<u64>)>;
+    let step = |hash: &mut Hash, [choice, a, b]: [usize; 3], now_ms: u64| {
+        hash.retain(|_, (_, at_ms)| at_ms.is_none_or(|at_ms| at_ms >= now_ms));
+        // The two names are sometimes the same, and a time to live of 0 deletes.
+        let names = [a, b];
+        let ttl_ms = (a * b % 1_500) as u64;
+        let values =
+            |hash: &Hash| names.map(|name| hash.get(&name).map(|(value, _)| *value)).into_iter().flatten();
+        match choice {
+            ..9 => {
+                let existing = names.iter().filter(|name| hash.contains_key(name)).count();
+                let (condition, is_allowed) =
+                    [("", true), ("", true), (" FNX", existing == 0), (" FXX", existing == 2)][(a + b) % 4];
+                let expiry = [String::new(), " KEEPTTL".into(), format!(" PX {ttl_ms}")];
+                for (name, value) in [(a, choice), (b, a)].into_iter().filter(|_| is_allowed) {
+                    let old_ms = hash.get(&name).and_then(|(_, at_ms)| *at_ms);
+                    hash.insert(name, (value, [None, old_ms, Some(now_ms + ttl_ms)][choice % 3]));
+                    if choice % 3 == 2 && ttl_ms == 0 {
+                        hash.remove(&name);
+                    }
+                }
+                let line = format!("HSETEX k{condition}{} FIELDS 2 {a} {choice} {b} {a}", expiry[choice % 3]);
+                asked(line, [u8::from(is_allowed)])
+            }
+            9 | 10 if ttl_ms > 0 => {
+                let at_ms = (choice == 9).then_some(now_ms + ttl_ms);
+                for name in names {
+                    hash.entry(name).and_modify(|field| field.1 = at_ms);
+                }
+                let expiry = at_ms.map_or("PERSIST".into(), |at_ms| format!("PXAT {at_ms}"));
+                asked(format!("HGETEX k {expiry} FIELDS 2 {a} {b}"), values(hash))
+            }
+            9..13 => {
+                let command = if choice < 12 { "HGETDEL k" } else { "HGETEX k EXAT 1" };
+                let taken = names.iter().filter_map(|name| hash.remove(name)).map(|(value, _)| value);
+                asked(format!("{command} FIELDS 2 {a} {b}"), taken)
+            }
+            13 => asked(format!("HGETEX k FIELDS 2 {a} {b}"), values(hash)),
+            _ => asked(
+                format!("HPEXPIRETIME k FIELDS 1 {a}"),
+                [hash.get(&a).map_or(-2, |(_, at_ms)| at_ms.map_or(-1, |at_ms| at_ms as i64))],
+            ),
+        }
+    };
+    check(step, |hash| {
+        asked(
+            (0..5_000).fold("HMGET k".into(), |line, name| format!("{line} {name}")),
+            hash.values().map(|(value, _)| value),
+        )
+    });
+}
+
+#[test]
 fn a_hash_goes_with_its_last_field_though_nobody_asks() {
     let mut rig = Rig::new();
     rig.script(&[("HSET k a 1", ":1"), ("HPEXPIRE k 5 FIELDS 1 a", "[:1]"), ("SLEEP 6", "")]);

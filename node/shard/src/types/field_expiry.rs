@@ -15,6 +15,7 @@ use crate::commands::{at_least, ensure, integer, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::store::Store;
+use crate::{Context, Journal, Shard};
 
 pub(super) const TYPE: Type = Type {
     name: "hash",
@@ -83,6 +84,16 @@ fn remove_due_of(store: &mut Store<'_>, key: Key<'_>, limit: usize) -> usize {
     store.commit_edit(key, kind, &edit).unsigned_abs() as usize
 }
 
+impl Shard {
+    /// Removes the expired fields of the hash that `request` names, as the command itself would do first. The caller can then
+    /// tell these effects from the command's own.
+    pub fn expire_fields_for(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) {
+        if request.command.group == Group::Hash && request.command.check_arity(request.args.len()).is_ok() {
+            self.with_store(cx, effects, |store| kind_of(store, request.key()));
+        }
+    }
+}
+
 /// Removes up to `limit` fields whose time has come, of any keys.
 pub(crate) fn remove_due(store: &mut Store<'_>, mut limit: usize) {
     while limit > 0
@@ -96,7 +107,7 @@ pub(crate) fn remove_due(store: &mut Store<'_>, mut limit: usize) {
 }
 
 /// `FIELDS numfields field [field ...]`; `rule` is the error of a number that is none.
-fn names<'a>(args: &'a [&'a [u8]], rule: &'static str) -> Result<&'a [&'a [u8]], CommandError> {
+pub(super) fn names<'a>(args: &'a [&'a [u8]], rule: &'static str) -> Result<&'a [&'a [u8]], CommandError> {
     ensure(
         *word(args[0]) == *b"FIELDS",
         "ERR Mandatory argument FIELDS is missing or not at the right position",
@@ -108,22 +119,41 @@ fn names<'a>(args: &'a [&'a [u8]], rule: &'static str) -> Result<&'a [&'a [u8]],
     Ok(&args[2..])
 }
 
-/// Has a field that is there expire then.
+/// Writes fields that were packed by [`pack`]. A plain hash is converted first, which rewrites all of its fields.
+pub(super) fn write_fields(store: &mut Store<'_>, key: Key<'_>, fields: &[u8]) -> Result<(), CommandError> {
+    if let Some(entry) = store.lookup(key).map(|at| store.entry(at))
+        && let Ok(plain) = entry.fields(Kind::HASH)
+    {
+        let converted = pack(plain.iter().map(|(name, value)| (name, None, value)));
+        store.set_fields(key, Kind::EXPIRING_HASH, &converted, entry.expire_at_ms())?;
+    }
+    store.edit_packed(key, Kind::EXPIRING_HASH, fields).map(drop)
+}
+
+/// Sets or removes the expiry time of an existing field.
 fn set_expiry(
     store: &mut Store<'_>,
     key: Key<'_>,
     name: &[u8],
     at_ms: Option<u64>,
 ) -> Result<(), CommandError> {
-    let kind = Kind::EXPIRING_HASH;
-    if let Some(entry) = store.lookup(key).map(|at| store.entry(at))
-        && let Ok(plain) = entry.fields(Kind::HASH)
-    {
-        let fields = pack(plain.iter().map(|(known, value)| (known, at_ms.filter(|_| known == name), value)));
-        return store.set_fields(key, kind, &fields, entry.expire_at_ms());
-    }
+    let kind = kind_of(store, key);
     let field = pack(store.lookup_fields(key, kind)?.get(name).map(|old| (name, at_ms, split(kind, old).1)));
-    store.edit_packed(key, kind, &field).map(drop)
+    write_fields(store, key, &field)
+}
+
+/// Parses a field's expiry time, which is given in units of `unit_ms` after `base_ms`, and returns it as a Unix time in
+/// milliseconds. `command` is the name for error messages.
+pub(super) fn parse_time(
+    argument: &[u8],
+    unit_ms: u64,
+    base_ms: u64,
+    command: &'static str,
+) -> Result<u64, CommandError> {
+    let time = integer(argument)?;
+    ensure(time >= 0, "ERR invalid expire time, must be >= 0")?;
+    let at_ms = time.unsigned_abs().saturating_mul(unit_ms).saturating_add(base_ms);
+    if at_ms > LAST_MS as u64 { Err(CommandError::InvalidExpireTime(command)) } else { Ok(at_ms) }
 }
 
 /// Answers for each field what `act` makes of it and its expiry.
@@ -150,13 +180,10 @@ fn scale(id: CommandId, now_ms: u64) -> (u64, u64) {
 
 /// `HEXPIRE`, `HPEXPIRE`, `HEXPIREAT`, `HPEXPIREAT key time [NX|XX|GT|LT] FIELDS numfields field [field ...]`
 pub(crate) fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (key, now_ms, time) = (request.key(), store.wall_ms(), integer(request.args[2])?);
-    ensure(time >= 0, "ERR invalid expire time, must be >= 0")?;
+    let key = request.key();
+    let now_ms = store.wall_ms();
     let (unit_ms, base_ms) = scale(request.command.id, now_ms);
-    let at_ms = time.unsigned_abs().saturating_mul(unit_ms).saturating_add(base_ms);
-    if at_ms > LAST_MS as u64 {
-        return Err(CommandError::InvalidExpireTime(request.command.name));
-    }
+    let at_ms = parse_time(request.args[2], unit_ms, base_ms, request.command.name)?;
     let condition: Option<fn(u64, u64) -> bool> = match &*word(request.args[3]) {
         b"NX" => Some(|old, _| old == NEVER),
         b"XX" => Some(|old, _| old != NEVER),
@@ -180,7 +207,7 @@ pub(crate) fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     })
 }
 
-const NO_COUNT: &str = "ERR Number of fields must be a positive integer";
+pub(super) const NO_COUNT: &str = "ERR Number of fields must be a positive integer";
 
 /// `HTTL`, `HPTTL`, `HEXPIRETIME`, `HPEXPIRETIME key FIELDS numfields field [field ...]`
 pub(crate) fn ttl(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {

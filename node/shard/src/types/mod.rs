@@ -7,6 +7,7 @@ pub(crate) mod dump;
 pub(crate) mod field_expiry;
 pub(crate) mod geo;
 pub(crate) mod hash;
+pub(crate) mod hash_combined;
 pub(crate) mod list;
 mod ordinal;
 mod replies;
@@ -48,7 +49,7 @@ struct Type {
 pub struct Kind(u8);
 
 impl Kind {
-    const HASH: Kind = Kind(1);
+    pub(crate) const HASH: Kind = Kind(1);
     const SET: Kind = Kind(2);
     const LIST: Kind = Kind(3);
     const SORTED_SET: Kind = Kind(4);
@@ -83,6 +84,7 @@ impl Kind {
         use CommandId::*;
         if level < Kind::METADATA_VERSION
             && (matches!(command.id, Restore | Sort | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat)
+                || matches!(command.id, Hgetex | Hsetex)
                 || command.id == Copy
                     && args
                         .windows(2)

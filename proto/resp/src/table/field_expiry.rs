@@ -62,4 +62,16 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update]),
+    CommandSpec::new(CommandId::Hgetex, -5, Group::Hash, "8.0.0")
+        .summary("Returns the values of hash fields and optionally changes their expiration time")
+        .complexity("O(log N) for each element")
+        .flags(&[Flag::Write, Flag::Fast])
+        .categories(&[Category::Hash])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update]),
+    CommandSpec::new(CommandId::Hsetex, -6, Group::Hash, "8.0.0")
+        .summary("Sets hash fields and optionally their expiration time")
+        .complexity("O(log N) for each element")
+        .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
+        .categories(&[Category::Hash])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Update]),
 ];

@@ -109,4 +109,11 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Ro, KeyFlag::Access])
         .tips(&["nondeterministic_output"]),
+    CommandSpec::new(CommandId::Hgetdel, -5, Group::Hash, "8.0.0")
+        .summary("Returns the values of hash fields and deletes the fields")
+        .complexity("O(1) for each field")
+        .flags(&[Flag::Write, Flag::Fast])
+        .categories(&[Category::Hash])
+        .key(1, &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete])
+        .retry(Retry::Ambiguous),
 ];

@@ -210,5 +210,8 @@ mod tests {
         let most = commands().map(probes).max();
         let total: usize = commands().map(probes).sum();
         assert!(most <= Some(5) && total <= COUNT * 3 / 2, "at most {most:?}, {total} for {COUNT} names");
+        for name in ["get", "set"] {
+            assert_eq!(command_named(name.as_bytes()).map(probes), Some(1), "{name}");
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The command table entries for string commands.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Retry};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, KeyFlag, Movable, Retry};
 
 /// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] = &[
@@ -100,6 +100,13 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .categories(&[Category::String])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
         .keys_to_end(2, &[KeyFlag::Ow, KeyFlag::Update]),
+    CommandSpec::new(CommandId::Msetex, -4, Group::String, "8.4.0")
+        .summary("Sets several strings with a shared expiration time")
+        .complexity("O(N), where N is the number of keys set")
+        .flags(&[Flag::Write, Flag::Denyoom])
+        .categories(&[Category::String])
+        .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
+        .movable(Movable::CountedPairs(1)),
     CommandSpec::new(CommandId::Msetnx, -3, Group::String, "1.0.1")
         .summary("Atomically sets several strings unless any of the keys exists")
         .complexity("O(N), where N is the number of keys set")

@@ -129,7 +129,9 @@ fn the_introduction_gives_the_syntax_of_every_predis_command() {
     for spec in executable_commands() {
         let is_own = spec.name.starts_with("partition|") || spec.name.starts_with("predis.");
         if is_own && spec.short_name() != "help" {
-            let syntax = format!("\n{} ", display_name(spec));
+            // A command without arguments has a line to itself.
+            let after_name = if spec.arity == 2 && spec.name.contains('|') { '\n' } else { ' ' };
+            let syntax = format!("\n{}{after_name}", display_name(spec));
             assert!(introduction.contains(&syntax), "the page lacks the syntax of {}", spec.name);
         }
     }

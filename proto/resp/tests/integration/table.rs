@@ -123,6 +123,11 @@ fn keys_are_extracted_from_arguments() {
         ("mset a 1 b 2", &["a", "b"]),
         ("mset a 1 b", &["a", "b"]),
         ("msetnx a 1", &["a"]),
+        ("msetex 2 a 1 b 2 ex 9", &["a", "b"]),
+        ("msetex 2 a 1 b", &[]),
+        ("msetex 9223372036854775807 a 1", &[]),
+        ("msetex -1 a 1", &[]),
+        ("msetex", &[]),
         ("copy a b db 0 replace", &["a", "b"]),
         ("rename a b", &["a", "b"]),
         ("object encoding a", &["a"]),
@@ -143,6 +148,32 @@ fn keys_are_extracted_from_arguments() {
         assert_eq!(keys_of(line), keys, "{line}");
     }
     assert_eq!(spec_of("mset a 1 b 2").keys_of(&words("mset a 1 b 2")).len(), 2);
+    assert_eq!(spec_of("msetex").keys_of(&words("msetex 2 a 1 b 2 nx")).len(), 2);
+}
+
+#[test]
+fn only_commands_that_treat_keys_independently_are_splittable() {
+    for line in ["mget a b", "mset a 1 b 2", "del a b", "msetex 2 a 1 b 2 ex 9", "msetex 2 nx xx b nx"] {
+        assert!(spec_of(line).is_splittable(&words(line)), "{line}");
+    }
+    for line in ["msetnx a 1 b 2", "rename a b", "msetex 2 a 1 b 2 NX", "msetex 2 a 1 b 2 ex 9 xx"] {
+        assert!(!spec_of(line).is_splittable(&words(line)), "{line}");
+    }
+}
+
+#[test]
+fn a_part_has_its_keys_with_their_values_and_all_options() {
+    for (line, key_indexes, part) in [
+        ("mget a b c", &[1, 3][..], "mget a c"),
+        ("mset a 1 b 2 c 3", &[1, 5], "mset a 1 c 3"),
+        ("mset a 1 b", &[3], "mset b"),
+        ("MSETEX 3 a 1 b 2 c 3 PX 9", &[2, 6], "MSETEX 2 a 1 c 3 PX 9"),
+        ("msetex 2 a 1 b 2", &[4], "msetex 1 b 2"),
+    ] {
+        let args: Vec<&str> = line.split(' ').collect();
+        let key_count = key_indexes.len().to_string();
+        assert_eq!(spec_of(line).part(&args, key_indexes, &key_count).join(" "), part);
+    }
 }
 
 #[test]
@@ -193,6 +224,16 @@ fn commands_are_classified_as_safe_or_ambiguous_to_retry() {
         ("set k v nx", Retry::Ambiguous),
         ("set k v EX 10 XX", Retry::Ambiguous),
         ("set k v Get", Retry::Ambiguous),
+        ("set k v IFEQ old", Retry::Ambiguous),
+        ("msetex 2 a nx b 2 ex 9", Retry::Safe),
+        ("msetex 1 a 1 ex 9 nx", Retry::Ambiguous),
+        ("hsetex k ex 9 fields 1 f v", Retry::Safe),
+        ("hsetex k fnx fields 1 f v", Retry::Ambiguous),
+        ("hsetex k fields 1 f v FXX", Retry::Ambiguous),
+        ("hgetex k ex 9 fields 1 0", Retry::Safe),
+        ("hgetex k px 0 fields 1 f", Retry::Ambiguous),
+        ("hgetex k exat 1 fields 1 f", Retry::Ambiguous),
+        ("hgetdel k fields 1 f", Retry::Ambiguous),
         ("expireat k 1", Retry::Safe),
         ("expire k 1 gt", Retry::Ambiguous),
         ("incr k", Retry::Ambiguous),
@@ -276,6 +317,19 @@ fn getkeys_returns_the_keys_or_an_error() {
     assert_eq!(answer("object nope a"), "-ERR Invalid command specified ");
     assert_eq!(answer("ping a"), "-ERR The command has no key arguments ");
     assert_eq!(answer("get a b"), "-ERR Invalid number of arguments specified for command ");
+}
+
+#[test]
+fn getkeysandflags_depends_on_the_options() {
+    for (line, reply) in [
+        ("set k v", "*1 *2 $1 k ~2 +OW +update "),
+        ("set k v ifeq old", "*1 *2 $1 k ~2 +RW +update "),
+        ("set k v ifeq old get", "*1 *2 $1 k ~3 +RW +access +update "),
+        ("msetex 1 k v nx", "*1 *2 $1 k ~2 +OW +update "),
+    ] {
+        let args: Vec<bytes::Bytes> = line.split(' ').map(Into::into).collect();
+        assert_eq!(wire(&command_getkeys_reply(&args, true)), reply, "{line}");
+    }
 }
 
 #[test]

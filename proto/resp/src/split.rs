@@ -1,0 +1,43 @@
+//! Splits a multi-key command into parts that each name some of its keys, so that the keys may be in different slots.
+//!
+//! The caller groups the keys, executes the parts and merges their replies.
+
+use crate::{CommandId, CommandSpec};
+
+impl CommandSpec {
+    /// Returns true if this call treats each key independently of the others, so that it can be executed in parts.
+    pub fn is_splittable<A: AsRef<[u8]>>(&self, args: &[A]) -> bool {
+        use CommandId::{Del, Exists, Mget, Mset, Msetex, Touch, Unlink};
+        match self.id {
+            Mget | Mset | Del | Unlink | Exists | Touch => true,
+            // NX and XX are conditions on all keys together.
+            Msetex => !self.options_after_pairs(args).iter().any(|option| {
+                option.as_ref().eq_ignore_ascii_case(b"NX") || option.as_ref().eq_ignore_ascii_case(b"XX")
+            }),
+            _ => false,
+        }
+    }
+
+    /// Returns the arguments of the part that has the keys at `key_indexes`, which [`CommandSpec::keys_of`] returned for
+    /// `args`. A key's value goes with the key, and options go with every part.
+    ///
+    /// `key_count` is the length of `key_indexes` in decimal, which MSETEX needs as an argument. The caller provides it so
+    /// that `A` can be a borrowed type.
+    pub fn part<A: AsRef<[u8]> + Clone>(&self, args: &[A], key_indexes: &[usize], key_count: A) -> Vec<A> {
+        let is_counted = self.id == CommandId::Msetex;
+        let args_per_key = if is_counted { 2 } else { self.keys.step.max(1) };
+        let mut part = vec![args[0].clone()];
+        part.extend(is_counted.then_some(key_count));
+        for &index in key_indexes {
+            part.extend_from_slice(&args[index..(index + args_per_key).min(args.len())]);
+        }
+        part.extend_from_slice(self.options_after_pairs(args));
+        part
+    }
+
+    /// Returns the options of MSETEX. They are empty for other commands, and if the number of keys is invalid.
+    pub fn options_after_pairs<'a, A: AsRef<[u8]>>(&self, args: &'a [A]) -> &'a [A] {
+        let pairs = self.movable.filter(|_| self.id == CommandId::Msetex).and_then(|pairs| pairs.find(args));
+        pairs.map_or(&[], |pairs| &args[pairs.end..])
+    }
+}
