@@ -154,7 +154,10 @@ impl Server {
         nanos: u64,
     ) {
         let Executed { spec, args, reply } = executed;
-        let Some((key, rest)) = args.get(spec.keys.first..).and_then(<[A]>::split_first) else { return };
+        let Some((key, rest)) = spec.keys_of(args).next().and_then(|first| args[first..].split_first())
+        else {
+            return;
+        };
         let engine = &self.context.engine;
         let key_hash = engine.partitions.hash(key.as_ref());
         let is_get = matches!(spec.id, CommandId::Get | CommandId::Getex | CommandId::Getdel);

@@ -92,10 +92,10 @@ impl KeySampler {
         let mut next = session.commands_until_sample.load(Relaxed);
         while next < count as u64 {
             let now_us = context.clock.mono_us();
-            if let Some(Executed { spec, args, reply }) =
-                command(next as usize).filter(|executed| executed.spec.keys.first > 0)
+            if let Some(Executed { spec, args, reply }) = command(next as usize)
+                && let Some(first) = spec.keys_of(args).next()
             {
-                self.record(session.tenant(), args.get(spec.keys.first..).unwrap_or_default(), reply, now_us);
+                self.record(session.tenant(), &args[first..], reply, now_us);
             }
             // The gap is pseudo-random with a mean of `SAMPLE_ONE_IN`, so that a periodic workload does not bias the sample.
             next += 1 + mix64(now_us ^ next << 48) % (2 * SAMPLE_ONE_IN - 1);

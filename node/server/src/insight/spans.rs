@@ -67,8 +67,8 @@ pub(super) fn record_command<A: AsRef<[u8]>>(
     else {
         return;
     };
-    let writes_key = spec.keys.first > 0 && spec.flags.contains(Flag::Write);
-    let Some(key) = args.get(spec.keys.first).filter(|_| writes_key) else { return };
+    let Some(first) = spec.keys_of(args).next().filter(|_| spec.flags.contains(Flag::Write)) else { return };
+    let key = &args[first];
     let server = connection.server.clone();
     let started_us = connection.now_us().saturating_sub(took_us);
     let partition = Location::of_slot(connection, key_slot(key.as_ref())).partition;
