@@ -1,0 +1,34 @@
+"""Celery with Redis as its broker and result backend: a task, a chain and a chord."""
+
+# mypy: disable-error-code="import-not-found,untyped-decorator"
+
+import rounds
+from celery import Celery, chord
+
+app = Celery("celery_app", broker=rounds.URL, backend=rounds.URL)
+
+
+@app.task
+def add(left: int, right: int) -> int:
+    """Adds two numbers."""
+    return left + right
+
+
+@app.task
+def total(numbers: list[int]) -> int:
+    """Adds the results of a chord's header."""
+    return sum(numbers)
+
+
+def job(number: int) -> None:
+    """Runs one round."""
+    timeout_s = rounds.JOB_TIMEOUT_S
+    rounds.expect("task", add.delay(number, 4).get(timeout_s), number + 4)
+    rounds.expect("chain", (add.s(number, 1) | add.s(2))().get(timeout_s), number + 3)
+    header = [add.s(number, index) for index in range(10)]
+    rounds.expect("chord", chord(header)(total.s()).get(timeout_s), 10 * number + 45)
+
+
+if __name__ == "__main__":
+    rounds.supervise_worker("celery", "-A", "celery_app", "worker")
+    rounds.run(job)

@@ -1,0 +1,37 @@
+"""Dramatiq with Redis as its broker and result backend: a message, a delayed message, a pipeline and a group."""
+
+# mypy: disable-error-code="import-not-found,untyped-decorator"
+
+import dramatiq
+import rounds
+from dramatiq.brokers.redis import RedisBroker
+from dramatiq.results import Results
+from dramatiq.results.backends import RedisBackend
+
+broker = RedisBroker(url=rounds.URL)
+broker.add_middleware(Results(backend=RedisBackend(url=rounds.URL)))
+dramatiq.set_broker(broker)
+
+
+@dramatiq.actor(store_results=True)
+def add(left: int, right: int) -> int:
+    """Adds two numbers."""
+    return left + right
+
+
+def job(number: int) -> None:
+    """Runs one round."""
+    wait = {"block": True, "timeout": 1000 * rounds.JOB_TIMEOUT_S}
+    plain = add.send(number, 1)
+    delayed = add.send_with_options(args=(number, 2), delay=100)
+    pipeline = (add.message(number, 1) | add.message(2)).run()
+    group = dramatiq.group([add.message(number, index) for index in range(3)]).run()
+    rounds.expect("message", plain.get_result(**wait), number + 1)
+    rounds.expect("delayed message", delayed.get_result(**wait), number + 2)
+    rounds.expect("pipeline", pipeline.get_result(**wait), number + 3)
+    rounds.expect("group", list(group.get_results(**wait)), [number, number + 1, number + 2])
+
+
+if __name__ == "__main__":
+    rounds.start_worker("dramatiq", "dramatiq_app")
+    rounds.run(job)

@@ -1,0 +1,28 @@
+"""RQ: jobs on two queues, a job that depends on another, and a job that fails."""
+
+# mypy: disable-error-code="import-not-found,untyped-decorator"
+
+import rounds
+from redis import Redis
+from rq import Queue
+
+connection = Redis.from_url(rounds.URL)
+default = Queue(connection=connection)
+high = Queue("high", connection=connection)
+
+
+def job(number: int) -> None:
+    """Runs one round."""
+    first = default.enqueue("operator.add", number, 1)
+    urgent = high.enqueue("operator.add", number, 2)
+    dependent = default.enqueue("operator.add", number, 3, depends_on=first)
+    failing = default.enqueue("operator.truediv", number, 0)
+    jobs = [first, urgent, dependent]
+    rounds.wait_for("the jobs", lambda: all(one.is_finished for one in jobs) and failing.is_failed)
+    rounds.expect("results", [one.return_value() for one in jobs], [number + 1, number + 2, number + 3])
+    rounds.wait_for("the registry of failed jobs", lambda: failing.id in default.failed_job_registry)
+
+
+if __name__ == "__main__":
+    rounds.supervise_worker("rq.cli", "worker", "--url", rounds.URL, "high", "default")
+    rounds.run(job)
