@@ -2,7 +2,8 @@
 
 usage: suites.py PREDIS [PART ...] --redis-server PATH [--unit NAME ...] [--failures FILE] [--cache FILE] [OPTION ...]
 
-compat      --compat CHECKOUT of tair-opensource/resp-compatibility, at 7.0.0: all but five cases in each mode
+compat      --compat CHECKOUT of tair-opensource/resp-compatibility, at 7.0.0: all but five cases in each mode, and every
+            case on `predis standalone` without settings (the unit standalone-mode)
 tcl         --redis-source CHECKOUT of Redis 7.2, in external mode: 97 % of Redis's passes in every unit, none aborted
 redis-py    --redis-py CHECKOUT, the tests that speak to one plain server: 97 % of Redis's passes in all
 benchmarks  --redis-benchmark PATH and --memtier PATH run to their end
@@ -26,10 +27,12 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 
 import lab
+import standalone
 import types_lab
 
 HELPERS = pathlib.Path(__file__).resolve().with_suffix("")
 SHARE = 0.97
+STANDALONE_MODE = "standalone-mode"
 DENIED_TAGS = "-needs:debug -needs:repl -needs:save"
 PYTHON_UNITS = """commands hash pipeline pubsub scripting function lock encoding monitor cache keyspace_notifications
     connection_pool multiprocessing""".split()
@@ -100,9 +103,10 @@ class Suites:
         self.log = folder / "suite.log"
 
     @contextlib.contextmanager
-    def server(self, is_cluster: bool, redis: str | None) -> Iterator[int]:
-        """The port of an empty server: this Redis, or Predis."""
+    def server(self, unit: str, redis: str | None) -> Iterator[int]:
+        """The port of an empty server for a unit: this Redis, or Predis."""
         args, port = self.args, self.args.base_port + 10
+        is_cluster = unit == "cluster"
         if redis and is_cluster:
             with types_lab.redis_cluster(redis, port, self.folder):
                 yield port
@@ -111,6 +115,11 @@ class Suites:
                 yield port
         elif args.port:
             yield args.port
+        elif unit == STANDALONE_MODE:
+            node = standalone.Node(args.predis, port, types_lab.fresh(self.folder, "standalone"), join=None)
+            with lab.running([node]):
+                node.start_and_wait()
+                yield port
         elif is_cluster:
             with types_lab.cluster(args, self.folder, 3, ["--partitions", "16"]) as nodes:
                 yield nodes[0].resp
@@ -122,7 +131,7 @@ class Suites:
         """A unit, and again without a test that hangs."""
         hung: list[str] = []
         while True:
-            with self.server(unit == "cluster", redis) as port:
+            with self.server(unit, redis) as port:
                 outcome = runner(unit, port, hung)
             if not outcome.hung or len(hung) == self.args.hangs:
                 outcome.aborts += [f"hangs: {name}" for name in hung]
@@ -174,16 +183,19 @@ class Suites:
         return rows
 
     def compat(self) -> None:
-        """Both modes."""
+        """One partition, `predis standalone`, and cluster mode."""
 
         def runner(unit: str, port: int, _: list[str]) -> Outcome:
-            command = [sys.executable, HELPERS / "compat.py", self.args.compat, port, unit]
+            mode = "cluster" if unit == "cluster" else "standalone"
+            command = [sys.executable, HELPERS / "compat.py", self.args.compat, port, mode]
             code, said = types_lab.run(command, self.log, self.args.unit_seconds)
             results = (json.loads(line) for line in said.splitlines() if line.startswith('["'))
             return Outcome(aborts=[] if code == 0 else [said[-300:]]).add(results)
 
-        for unit, (ours, theirs) in self.table("compat", runner, ["standalone", "cluster"], self.args.redis_server).items():
-            self.checks.that(ours >= theirs - 5, f"compat, {unit}: {ours} of {theirs}")
+        units = ["standalone", STANDALONE_MODE, "cluster"]
+        for unit, (ours, theirs) in self.table("compat", runner, units, self.args.redis_server).items():
+            allowed_failures = 0 if unit == STANDALONE_MODE else 5
+            self.checks.that(ours >= theirs - allowed_failures, f"compat, {unit}: {ours} of {theirs}")
 
     def tcl(self) -> None:
         """In a copy of the tests, since they write beside themselves."""
@@ -254,7 +266,7 @@ class Suites:
             if not program:
                 print(f"{name}: skipped, there is none", flush=True)
                 continue
-            with self.server(False, args.redis_server if args.on_redis else None) as port:
+            with self.server(name, args.redis_server if args.on_redis else None) as port:
                 code, said = types_lab.run([program, "-p", port, *options], self.log, args.unit_seconds)
             complaints = re.findall(r"(?:WARNING|ERROR|Error from|error response|error:).*", said)
             what = f"{name}: status {code} {brief(' '.join(complaints[:3]))}"
