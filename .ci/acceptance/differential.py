@@ -29,6 +29,7 @@ LATER_FIELDS = (b"idmp-", b"pids-", b"iids-", b"nacked-")
 # Differences that are counted and do not fail, as patterns of "command -> Redis's reply -> ours".
 KNOWN = {
     r"-> '?\"?-[A-Z]+ .* -> '?\"?-[A-Z]+ ": "both refuse, in other words",
+    r"^SET .* IFEQ .*(NX|XX).* -> .-ERR syntax error": "Redis takes NX or XX after IFEQ, though not before it",
     r"^LSET .* 1099511627776 ": "Redis cuts the index to 32 bits",
     r"^Z(INTER|UNION).* WEIGHTS .*[',]-0'": "the sign of a zero",
     r"^X.*  1 ": "Redis takes a space before an id",
@@ -311,6 +312,9 @@ def main() -> None:
     if not args.redis_server or not re.match(r"Redis (7\.4|8\.)", types_lab.version(args.redis_server)):
         print("differential: skipped, it needs a --redis-server of version 7.4 or 8")
         return
+    if not re.match(r"Redis 8\.([4-9]|\d\d)", types_lab.version(args.redis_server)):
+        print("differential: hash8 and string8 are skipped, they need Redis 8.4 or later")
+        args.parts = [family for family in args.parts if not family.endswith("8")]
     with lab.workplace("differential") as folder:
         with types_lab.attempt("cut short", checks):
             compare(args, folder, checks)

@@ -10,10 +10,13 @@ from typing import Any
 
 from types_lab import FAR, Words
 
-KINDS = ("hash", "list", "set", "zset", "stream", "bits", "hll", "geo")
+KINDS = ("text", "hash", "list", "set", "zset", "stream", "bits", "hll", "geo")
 KEYS = {kind: [f"{{t}}{kind}{number}" for number in (1, 2, 3)] for kind in KINDS}
 STRING = "{t}string"
 WHEN = "[(NX|XX|GT|LT)] FIELDS #<name>"
+# Times to live either delete at once or outlast the run.
+FIELD_EXPIRY = "(EX|PX) (0|90000000)|EXAT second|PXAT millisecond"
+KEY_EXPIRY = "(EXAT second|PXAT millisecond|KEEPTTL|EX 0)"
 END = "(LEFT|RIGHT)"
 MERGE = "(#<(zset|zset|set)>|2 zset zset WEIGHTS weight weight) [AGGREGATE (SUM|MIN|MAX)]"
 RANGE = "(index index|bound bound BYSCORE [LIMIT index count]) [REV]"
@@ -31,6 +34,13 @@ PATTERNS = {
         HEXPIREAT hash second {WHEN}; HPEXPIREAT hash millisecond {WHEN}; (HEXPIRE|HPEXPIRE) hash (0|-1) {WHEN};
         (HEXPIRE|HPEXPIRE) hash 90000000 [(NX|XX)] FIELDS #<name>;
         (HTTL|HPTTL|HEXPIRETIME|HPEXPIRETIME|HPERSIST) hash FIELDS #<name>""",
+    "hash8": f"""HSETEX hash [(FNX|FXX)] [({FIELD_EXPIRY}|KEEPTTL)] FIELDS #<name value>; HSET hash <name value>;
+        HSETEX hash FIELDS #<name value> [({FIELD_EXPIRY}|KEEPTTL|PERSIST)] [(FNX|FXX)] [(FNX|KEEPTTL)];
+        HGETEX hash [({FIELD_EXPIRY}|PERSIST)] FIELDS #<name>; HGETEX hash [PERSIST] FIELDS #<name> ({FIELD_EXPIRY}|KEEPTTL);
+        HGETDEL hash FIELDS #<name>; HPEXPIRETIME hash FIELDS #<name>; HINCRBY hash name integer""",
+    "string8": f"""MSETEX #<text short> [(NX|XX)] [{KEY_EXPIRY}]; MSETEX #<(text|hash) value> [{KEY_EXPIRY}] [(NX|XX|GET)];
+        SET (text|hash) short IFEQ short [GET] [{KEY_EXPIRY}]; SET text short [{KEY_EXPIRY}] [(NX|XX|GET)] IFEQ (short|value);
+        HSET hash name value; MGET <text>""",
     "list": f"""(LPUSH|RPUSH) list <value>; (LPUSHX|RPUSHX) list <value>; (LPOP|RPOP) list [count]; LLEN list; LINDEX list index;
         LRANGE list index index; LSET list index value; LINSERT list (BEFORE|AFTER) value value; LREM list count value;
         LTRIM list index index; LPOS list value [RANK index] [COUNT count] [MAXLEN count]; RPOPLPUSH list list;
@@ -96,6 +106,8 @@ SCRIPTS = [f"{first}return {last.strip()}" for last in EXPRESSIONS.split(";") fo
 CHOICES: dict[str, Words] = {
     "name": [*range(4), *"abcd", *range(4), *"abcd", "m7", "m130", "", b"\0\xff", "n" * 70, "N" * 5000],
     "value": [*"aabbc", "", 0, 7, -3, "07", 2**63 - 1, b"\0\r\n\xff", b"\xff\xff", "v" * 130, "w" * 9000],
+    # Few enough that IFEQ often matches.
+    "short": ["a", "a", "", 7, "07"],
     "integer": [0, 1, -5, 127, 200, -129, 2**31, 2**63 - 1, -(2**63)],
     "index": [0, 0, 0, 1, 2, 5, 127, 300, -1, -1, -1, -2, -7, -300, 2**40],
     "count": [0, 1, 1, 2, 3, 5, 40, 1000, -1, -3],
@@ -149,7 +161,7 @@ class Dice:
     def __init__(self, family: str, seed: str) -> None:
         self.random, self.family = random.Random(seed), family
         self.patterns, self.on_keys = patterns(PATTERNS[family]), patterns(ON_KEYS)
-        self.own = next(word for word in PATTERNS[family].split() if word in KEYS)
+        self.own = next(word for word in re.findall(r"\w+", PATTERNS[family]) if word in KEYS)
         # The time of the latest stream entry.
         self.clock = 0
         # Entries that are pending in a group.
