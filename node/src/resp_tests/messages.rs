@@ -66,6 +66,27 @@ async fn what_happens_to_a_key_is_told_by_its_name() {
 }
 
 #[tokio::test]
+async fn an_expired_field_is_notified_as_expired_by_the_command_that_finds_it() {
+    let rig = Rig::new().await;
+    let (mut listener, mut client) = (rig.client(), rig.client());
+    client.call("CONFIG SET notify-keyspace-events KA").await;
+    agent::apply(&rig.serving, &rig.serving.meta.published());
+    listener.call("SUBSCRIBE __keyspace@3__:k").await;
+    for line in ["SELECT 3", "HSETEX k PX 5 FIELDS 1 short 1", "HSETEX k FIELDS 1 long 2"] {
+        client.call(line).await;
+    }
+    rig.clock.advance_ms(9);
+    assert_eq!(
+        client.call("HGETDEL k FIELDS 2 short long").await,
+        Reply::Array(vec![Reply::Null, bulk("2")])
+    );
+    client.call("MSETEX 1 k v EX 9").await;
+    for event in ["hset", "hexpire", "hset", "hexpired", "hdel", "del", "set", "expire"] {
+        assert_eq!(heard(&mut listener).await, format!("message __keyspace@3__:k {event}"));
+    }
+}
+
+#[tokio::test]
 async fn a_client_that_blocks_gets_its_messages_meanwhile() {
     let rig = Rig::new().await;
     let (mut listener, mut client) = (rig.client(), rig.client());
