@@ -91,10 +91,17 @@ impl Interpreter {
             Job::Register(script) => self
                 .library(&script)
                 .map(|all| Step::Registered(all.iter().map(|(facts, _)| facts.clone()).collect())),
-            Job::Run { script, function, args, keys, seed } => {
+            Job::Run { script, function, args, keys, seed, json_settings } => {
                 self.port.random.set(seed);
                 self.port.protocol.set(Protocol::Resp2);
-                self.run(&script, function, args.split_at(keys.min(args.len()))).map(Step::Done)
+                // The job works on a copy, so that scripts on other partitions cannot change its settings midway.
+                let inherited = json_settings.get();
+                self.port.json_settings.set(inherited);
+                let result = self.run(&script, function, args.split_at(keys.min(args.len())));
+                if self.port.json_settings.get() != inherited {
+                    json_settings.set(self.port.json_settings.get());
+                }
+                result.map(Step::Done)
             }
         };
         self.port

@@ -17,6 +17,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+pub use libraries::SharedJsonSettings;
 pub use machine::Machine;
 pub use port::{Input, Job, Step};
 pub use source::{Flags, Function, Library, Script, sha1};

@@ -7,7 +7,7 @@ use corosensei::{Coroutine, Yielder, stack::DefaultStack};
 use predis_resp::Reply;
 use std::{rc::Rc, sync::Arc};
 
-/// Several times what Lua's 200 levels of calls and our 1000 of tables take unoptimised. Only what is used takes memory.
+/// Several times what Lua's 200 levels of calls and our 2000 of tables take unoptimised. Only what is used takes memory.
 const STACK_BYTES: usize = 32 << 20;
 
 /// How often a library may pause while it registers its functions: a million instructions.

@@ -1,10 +1,11 @@
 //! What goes into a machine and what comes out, and the door between its stack and its driver's.
 
+use crate::libraries::{JsonSettings, SharedJsonSettings};
 use crate::source::{Function, Script};
 use bytes::Bytes;
 use corosensei::Yielder;
 use predis_resp::{Protocol, Reply};
-use std::{cell::Cell, ptr::NonNull, sync::Arc};
+use std::{cell::Cell, ptr::NonNull, rc::Rc, sync::Arc};
 
 /// After so many steps of a library's own work a machine pauses.
 const STEPS: usize = 1024;
@@ -28,6 +29,8 @@ pub enum Job {
         keys: usize,
         /// Of `math.random`.
         seed: u64,
+        /// The settings of `cjson`. If the job changes them, they are written back when it ends.
+        json_settings: SharedJsonSettings,
     },
 }
 
@@ -51,6 +54,8 @@ pub enum Step {
     Call(Vec<Bytes>, Protocol),
     /// It asks whether its user may call a command.
     MayCall(Vec<Bytes>),
+    /// It asks for the time of a monotonic clock, in seconds, as a [`Reply::Double`].
+    Clock,
     /// It has computed for a while.
     Pause,
     /// Its job is done.
@@ -66,6 +71,8 @@ pub(crate) struct Port {
     pub(crate) killed: Cell<Option<&'static str>>,
     pub(crate) protocol: Cell<Protocol>,
     pub(crate) random: Cell<u64>,
+    /// The settings of the global `cjson` table.
+    pub(crate) json_settings: Rc<Cell<JsonSettings>>,
 }
 
 #[allow(unsafe_code)]
@@ -79,6 +86,7 @@ impl Port {
             killed: Cell::new(None),
             protocol: Cell::new(Protocol::Resp2),
             random: Cell::new(0),
+            json_settings: Rc::default(),
         }
     }
 

@@ -3,9 +3,10 @@
 local native = ...
 local ensure_alive, message, search = native.ensure_alive, native.message, native.search
 local type, select, error, pcall, xpcall, unpack = type, select, error, pcall, xpcall, unpack
+local next, rawget = next, rawget
 local sub, concat, resume = string.sub, table.concat, coroutine.resume
 
--- Tables that cannot be changed
+-- Read-only tables. Scripts get an empty view of each, and `frozen` maps the view to its contents, which they never get.
 
 local frozen = setmetatable({}, {__mode = 'k'})
 
@@ -14,12 +15,12 @@ local function refuse()
 end
 
 local sealed = setmetatable({}, {__newindex = refuse, __metatable = false})
-frozen[sealed] = true
+frozen[sealed] = {}
 
-local function freeze(contents)
+local function freeze(contents, view)
     local meta = {__index = contents, __newindex = refuse, __metatable = sealed}
-    local view = setmetatable({}, meta)
-    frozen[view] = true
+    view = setmetatable(view or {}, meta)
+    frozen[view] = contents
     return view, meta
 end
 
@@ -38,12 +39,40 @@ end
 
 local globals = strict({
     _VERSION = _VERSION, assert = assert, error = error, gcinfo = gcinfo, getmetatable = getmetatable, ipairs = ipairs,
-    next = next, pairs = pairs, rawequal = rawequal, rawget = rawget, select = select, tonumber = tonumber,
-    tostring = tostring, type = type, rawset = unless_frozen(rawset), setmetatable = unless_frozen(setmetatable),
+    rawequal = rawequal, select = select, tonumber = tonumber, tostring = tostring, type = type,
+    rawset = unless_frozen(rawset), setmetatable = unless_frozen(setmetatable),
 })
 local environment, lookup = freeze(globals)
 globals._G = environment
-getmetatable('').__metatable = sealed
+freeze({__is_cjson_array = true}, native.json_array_metatable)
+
+-- These functions ignore metatables, so they have to be given the contents of a view.
+
+local function reject_non_table(name, value)
+    error("bad argument #1 to '" .. name .. "' (table expected, got " .. type(value) .. ')', 3)
+end
+
+function globals.next(target, key)
+    if type(target) ~= 'table' then reject_non_table('next', target) end
+    return next(frozen[target] or target, key)
+end
+
+function globals.pairs(target)
+    if type(target) ~= 'table' then reject_non_table('pairs', target) end
+    return frozen[target] and globals.next or next, target, nil
+end
+
+function globals.rawget(target, key)
+    if type(target) ~= 'table' then reject_non_table('rawget', target) end
+    return rawget(frozen[target] or target, key)
+end
+
+local foreach = table.foreach
+
+function table.foreach(target, visit)
+    if type(target) ~= 'table' then reject_non_table('foreach', target) end
+    return foreach(frozen[target] or target, visit)
+end
 
 -- Errors: they are caught as strings, and being killed is not caught at all
 
@@ -97,6 +126,17 @@ end
 
 function globals.loadstring(text)
     return native.load(text, environment)
+end
+
+function globals.load(read)
+    local pieces = {}
+    repeat
+        local ok, piece = caught(pcall(read))
+        if not ok then return nil, piece end
+        if piece ~= nil and type(piece) ~= 'string' then return nil, 'reader function must return a string' end
+        pieces[#pieces + 1] = piece
+    until piece == nil or piece == ''
+    return native.load(concat(pieces), environment)
 end
 
 function globals.collectgarbage(option)
@@ -209,10 +249,11 @@ end
 
 for name, library in pairs({
     string = string, table = table, math = math, coroutine = coroutine, redis = redis, server = redis,
-    bit = native.bit, cjson = native.cjson, cmsgpack = native.cmsgpack, struct = native.struct,
+    bit = native.bit, cjson = native.cjson, cmsgpack = native.cmsgpack, struct = native.struct, os = {clock = native.clock},
 }) do
     globals[name] = freeze(library)
 end
+getmetatable('').__metatable = freeze({__index = globals.string})
 
 -- Libraries: while they are loaded they see nothing but how to register functions
 

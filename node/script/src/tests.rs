@@ -1,22 +1,30 @@
 //! Scripts against a driver that echoes their calls.
 
-use crate::{Input, Job, Machine, Script, Step};
+mod libraries;
+
+use crate::{Input, Job, Machine, Script, SharedJsonSettings, Step};
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64};
 
-fn start(text: &str) -> Input {
+fn start(text: &str, json_settings: &SharedJsonSettings) -> Input {
     Input::Start(Job::Run {
         script: Script::new(text.as_bytes()).unwrap().into(),
         function: None,
         args: vec!["k".into(), "v".into()],
         keys: 1,
         seed: 1,
+        json_settings: json_settings.clone(),
     })
 }
 
 /// The reply as text; a script is killed after 2000 pauses.
 fn run(machine: &mut Machine, text: &str) -> String {
-    let (mut input, mut pauses) = (start(text), 0..2_000);
+    run_with(machine, text, &SharedJsonSettings::default())
+}
+
+/// Like [`run`], with the `cjson` settings that earlier scripts have left.
+fn run_with(machine: &mut Machine, text: &str, json_settings: &SharedJsonSettings) -> String {
+    let (mut input, mut pauses) = (start(text, json_settings), 0..2_000);
     loop {
         input = match machine.resume(input) {
             Step::Call(args, _) if args[0] == "fail" => Input::Reply(Reply::error("NOPE no")),
@@ -68,7 +76,8 @@ fn the_sandbox_holds() {
         ("x = 1", "readonly table"),
         ("rawset(redis, 'call', 1)", "readonly table"),
         ("getmetatable('').__index = {}", "readonly table"),
-        ("return os", "nonexistent global variable 'os'"),
+        ("return io", "nonexistent global variable 'io'"),
+        ("os.execute('true')", "attempt to call field 'execute'"),
         ("return loadstring('return getfenv')()", "nonexistent global variable 'getfenv'"),
         ("return tostring((loadstring(string.dump(function() end))))", "nil"),
         ("return unpack({}, 0, 2147483647)", "too many results"),
@@ -87,6 +96,8 @@ fn nothing_escapes_being_killed() {
         "local function f() while true do xpcall(f, f) end end f()",
         "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
         "return ('a'):rep(9999):find('.-.-.-.-b')",
+        "load(function() while true do end end) return 'escaped'",
+        "cjson.encode_sparse_array(false, 0) return cjson.encode({[2^40] = 1})",
     ];
     check(&endless.map(|text| (text, "ERR killed")));
 }
@@ -94,7 +105,8 @@ fn nothing_escapes_being_killed() {
 #[test]
 fn a_script_goes_on_in_another_thread_and_may_be_dropped_half_way() {
     let mut machine = Machine::new().unwrap();
-    assert!(matches!(machine.resume(start("redis.call(select(2, pcall(redis.call, 'a')))")), Step::Call(..)));
+    let input = start("redis.call(select(2, pcall(redis.call, 'a')))", &SharedJsonSettings::default());
+    assert!(matches!(machine.resume(input), Step::Call(..)));
     let step = std::thread::spawn(move || machine.resume(Input::Reply(Reply::error("b")))).join().unwrap();
     assert!(matches!(step, Step::Call(args, _) if args == ["b"]));
 }

@@ -1,11 +1,22 @@
-//! `cjson`. Strings are any bytes, an empty table is an object, and numbers have 14 digits.
+//! `cjson`, with the functions, settings and error messages that Redis's version of Lua CJSON 2.1.0 has.
 
-use super::{MAX_DEPTH, Module, ensure, ensure_room, indexes};
+mod decode;
+mod encode;
+mod number;
+mod settings;
+
+pub(crate) use settings::JsonSettings;
+pub use settings::SharedJsonSettings;
+
+use super::Module;
 use crate::port::Port;
-use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use mlua::{Error, IntoLuaMulti, Lua, MultiValue, Result, Table, Value};
 use std::{cell::Cell, rc::Rc};
 
-/// What stands behind a backslash, and for what.
+/// Tables never nest deeper than this, whatever the settings say, because each level takes slots on Lua's bounded stack.
+const MAX_DEPTH: usize = 2_000;
+
+/// The letters that may follow a backslash, each with the byte that it stands for.
 const ESCAPES: [(u8, u8); 8] = [
     (b'"', b'"'),
     (b'\\', b'\\'),
@@ -17,220 +28,131 @@ const ESCAPES: [(u8, u8); 8] = [
     (b't', b'\t'),
 ];
 
-/// Adds a function by which scripts read and change a setting: a number up to [`MAX_DEPTH`], or a truth.
-fn setting(module: &Module<'_>, name: &str, first: usize) -> Result<Rc<Cell<usize>>> {
-    let setting = Rc::new(Cell::new(first));
-    let shared = setting.clone();
-    module.add(name, move |_, _, value: Value| {
-        shared.set(
-            value.as_usize().or(value.as_boolean().map(usize::from)).unwrap_or(shared.get()).min(MAX_DEPTH),
-        );
-        Ok(shared.get())
-    })?;
-    Ok(setting)
+/// The key in Lua's registry of the metatable that `decode_array_with_array_mt` gives to arrays.
+const ARRAY_METATABLE: &str = "cjson_array_metatable";
+
+/// How much work creating an instance counts as.
+const INSTANCE_WORK: usize = 64;
+
+/// Creates the metatable of decoded arrays. All arrays share it, so the sandbox makes it read-only.
+pub(super) fn create_array_metatable(lua: &Lua) -> Result<Table> {
+    let metatable = lua.create_table()?;
+    lua.set_named_registry_value(ARRAY_METATABLE, &metatable)?;
+    Ok(metatable)
 }
 
+/// Fills the global `cjson` table.
 pub(super) fn fill(module: &Module<'_>) -> Result<()> {
-    module.table.set("null", Value::NULL)?;
-    setting(module, "encode_keep_buffer", 0)?;
-    let (depth, invalid) =
-        (setting(module, "encode_max_depth", MAX_DEPTH)?, setting(module, "encode_invalid_numbers", 0)?);
-    let sparse = setting(module, "encode_sparse_array", 0)?;
-    module.add("encode", move |lua, port, value: Value| {
-        let mut writer = Writer {
-            lua,
-            port,
-            out: Vec::new(),
-            takes_any_number: invalid.get() > 0,
-            takes_sparse: sparse.get() > 0,
-        };
-        writer.value(&value, depth.get()).and_then(|()| lua.create_string(writer.out))
-    })?;
-    let depth = setting(module, "decode_max_depth", MAX_DEPTH)?;
-    module.add("decode", move |lua, port, text: LuaString| {
-        let text = text.as_bytes();
-        let mut reader = Reader { lua, port, rest: &text, size_bytes: text.len() };
-        let value = reader.value(depth.get())?;
-        if reader.rest.trim_ascii().is_empty() { Ok(value) } else { Err(reader.expected("the end")) }
-    })
+    Instance { module, settings: module.port.json_settings.clone() }.fill()
 }
 
-struct Writer<'a> {
+/// The global `cjson` table or a result of `cjson.new`, while it is being filled. Each has its own settings.
+struct Instance<'a> {
+    module: &'a Module<'a>,
+    settings: Rc<Cell<JsonSettings>>,
+}
+
+impl Instance<'_> {
+    fn fill(&self) -> Result<()> {
+        let table = &self.module.table;
+        table.set("_NAME", "cjson")?;
+        table.set("_VERSION", "2.1.0")?;
+        table.set("null", Value::NULL)?;
+
+        self.add("encode", |arguments, port, settings| {
+            arguments.lua.create_string(encode::encode(arguments.lua, port, settings, arguments.only()?)?)
+        })?;
+        self.add("decode", |arguments, port, settings| {
+            let text = arguments.lua.coerce_string(arguments.only()?.clone())?;
+            let text = text.ok_or_else(|| arguments.type_error(1, "string"))?;
+            decode::decode(arguments.lua, port, settings, &text.as_bytes())
+        })?;
+        for (name, access) in settings::ACCESSORS {
+            self.add(name, move |arguments, _, settings| access(settings, arguments))?;
+        }
+
+        let port = self.module.port.clone();
+        self.module.add("new", move |lua, _, ()| {
+            port.record_work(INSTANCE_WORK)?;
+            let module = Module { lua, port: &port, table: lua.create_table()? };
+            Instance { module: &module, settings: Rc::default() }.fill()?;
+            Ok(module.table)
+        })
+    }
+
+    /// Adds a function that has access to the instance's settings.
+    fn add<R: IntoLuaMulti>(
+        &self,
+        name: &'static str,
+        function: impl Fn(&Arguments<'_>, &Port, &mut JsonSettings) -> Result<R> + 'static,
+    ) -> Result<()> {
+        let stored = self.settings.clone();
+        self.module.add(name, move |lua, port, values: MultiValue| {
+            let mut settings = stored.get();
+            let result = function(&Arguments { lua, function: name, values }, port, &mut settings);
+            stored.set(settings);
+            result.map_err(|error| with_position(lua, error))
+        })
+    }
+}
+
+/// The arguments of a call, for functions that report bad ones in the words of Lua's C API. Positions count from 1.
+struct Arguments<'a> {
     lua: &'a Lua,
-    port: &'a Port,
-    out: Vec<u8>,
-    takes_any_number: bool,
-    takes_sparse: bool,
+    function: &'static str,
+    values: MultiValue,
 }
 
-fn unfit(value: &Value, why: &str) -> Error {
-    Error::runtime(format!("Cannot serialise {}: {why}", value.type_name()))
-}
-
-impl Writer<'_> {
-    fn value(&mut self, value: &Value, levels: usize) -> Result<()> {
-        self.port.record_work(1).and_then(|()| ensure_room(self.out.len()))?;
-        match value {
-            Value::Nil | Value::LightUserData(_) => self.out.extend(b"null"),
-            Value::Boolean(truth) => self.out.extend(truth.to_string().bytes()),
-            Value::Number(number) if !number.is_finite() && !self.takes_any_number => {
-                return Err(unfit(value, "must not be NaN or Inf"));
-            }
-            Value::Integer(_) | Value::Number(_) => {
-                self.out.extend_from_slice(&self.lua.convert::<LuaString>(value)?.as_bytes())
-            }
-            Value::String(string) => self.string(string)?,
-            Value::Table(table) => self.table(
-                table,
-                levels.checked_sub(1).ok_or_else(|| Error::runtime("Cannot serialise, excessive nesting"))?,
-            )?,
-            _ => return Err(unfit(value, "type not supported")),
-        }
-        Ok(())
+impl Arguments<'_> {
+    /// Returns the argument at `position`, unless it is missing or nil.
+    fn get(&self, position: usize) -> Option<&Value> {
+        self.values.get(position - 1).filter(|value| !value.is_nil())
     }
 
-    fn string(&mut self, string: &LuaString) -> Result<()> {
-        self.out.push(b'"');
-        for piece in string.as_bytes().chunks(64) {
-            self.port.record_work(1).and_then(|()| ensure_room(self.out.len()))?;
-            for byte in piece {
-                match ESCAPES.iter().find(|(_, meant)| meant == byte) {
-                    Some((letter, _)) => self.out.extend([b'\\', *letter]),
-                    None if byte.is_ascii_control() => self.out.extend(format!("\\u{byte:04x}").bytes()),
-                    None => self.out.push(*byte),
-                }
-            }
-        }
-        self.out.push(b'"');
-        Ok(())
+    /// Returns the argument of a function that takes exactly one.
+    fn only(&self) -> Result<&Value> {
+        self.values
+            .front()
+            .filter(|_| self.values.len() == 1)
+            .ok_or_else(|| self.error(1, "expected 1 argument"))
     }
 
-    fn table(&mut self, table: &Table, levels: usize) -> Result<()> {
-        if let (count, Some(len @ 1..)) = indexes(self.port, table)? {
-            if len <= (2 * count).max(10) {
-                for index in 1..=len {
-                    self.out.push(if index == 1 { b'[' } else { b',' });
-                    self.value(&table.raw_get(index)?, levels)?;
-                }
-                self.out.push(b']');
-                return Ok(());
-            }
-            ensure(self.takes_sparse, "Cannot serialise table: excessively sparse array")?;
+    fn ensure_at_most(&self, count: usize) -> Result<()> {
+        if self.values.len() > count {
+            Err(self.error(count + 1, "found too many arguments"))
+        } else {
+            Ok(())
         }
-        self.out.push(b'{');
-        for (index, pair) in table.pairs::<Value, Value>().enumerate() {
-            let (key, value) = pair?;
-            self.out.extend((index > 0).then_some(b','));
-            self.string(
-                &self.lua.convert(&key).map_err(|_| unfit(&key, "table key must be a number or string"))?,
-            )?;
-            self.out.push(b':');
-            self.value(&value, levels)?;
-        }
-        self.out.push(b'}');
-        Ok(())
+    }
+
+    fn error(&self, position: usize, reason: &str) -> Error {
+        Error::runtime(format!("bad argument #{position} to '{}' ({reason})", self.function))
+    }
+
+    fn type_error(&self, position: usize, expected: &str) -> Error {
+        self.error(
+            position,
+            &format!("{expected} expected, got {}", self.get(position).map_or("nil", type_name)),
+        )
     }
 }
 
-struct Reader<'a> {
-    lua: &'a Lua,
-    port: &'a Port,
-    rest: &'a [u8],
-    size_bytes: usize,
+/// Returns what Lua's `type` returns for a value.
+fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Integer(_) => "number",
+        Value::LightUserData(_) => "userdata",
+        _ => value.type_name(),
+    }
 }
 
-impl Reader<'_> {
-    fn expected(&self, what: &str) -> Error {
-        let found = if self.rest.is_empty() { "T_END" } else { "invalid token" };
-        Error::runtime(format!(
-            "Expected {what} but found {found} at character {}",
-            self.size_bytes - self.rest.len() + 1
-        ))
-    }
-
-    fn takes(&mut self, token: &str) -> bool {
-        self.rest = self.rest.trim_ascii_start();
-        self.rest.strip_prefix(token.as_bytes()).map(|rest| self.rest = rest).is_some()
-    }
-
-    fn need(&mut self, token: &str, what: &str) -> Result<()> {
-        if self.takes(token) { Ok(()) } else { Err(self.expected(what)) }
-    }
-
-    fn value(&mut self, levels: usize) -> Result<Value> {
-        self.port.record_work(1)?;
-        match ["\"", "{", "[", "true", "false", "null"].into_iter().find(|token| self.takes(token)) {
-            Some("\"") => self.string(),
-            Some("{" | "[") if levels == 0 => Err(Error::runtime("Found too many nested data structures")),
-            Some("{") => self.table("}", levels - 1),
-            Some("[") => self.table("]", levels - 1),
-            Some("null") => Ok(Value::NULL),
-            Some(truth) => Ok(Value::Boolean(truth == "true")),
-            None => {
-                let len = self
-                    .rest
-                    .iter()
-                    .take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte))
-                    .count();
-                let number =
-                    String::from_utf8_lossy(&self.rest[..len]).parse().map_err(|_| self.expected("value"))?;
-                self.rest = &self.rest[len..];
-                Ok(Value::Number(number))
-            }
-        }
-    }
-
-    fn table(&mut self, end: &str, levels: usize) -> Result<Value> {
-        let (table, mut count) = (self.lua.create_table()?, 0);
-        while !self.takes(end) {
-            if count > 0 {
-                self.need(",", if end == "]" { "comma or array end" } else { "comma or object end" })?;
-            }
-            count += 1;
-            let mut key = Value::Integer(count);
-            if end == "}" {
-                key = self.need("\"", "object key string").and_then(|()| self.string())?;
-                self.need(":", "colon")?;
-            }
-            table.raw_set(key, self.value(levels)?)?;
-        }
-        Ok(Value::Table(table))
-    }
-
-    /// What follows an opening quote.
-    fn string(&mut self) -> Result<Value> {
-        let bytes = self.unescaped().ok_or_else(|| self.expected("the end of a string"))?;
-        self.port
-            .record_work(bytes.len() / 64)
-            .and_then(|()| self.lua.create_string(bytes))
-            .map(Value::String)
-    }
-
-    fn unescaped(&mut self) -> Option<Vec<u8>> {
-        let mut bytes = Vec::new();
-        loop {
-            bytes.extend_from_slice(self.rest.split_off(..memchr::memchr2(b'"', b'\\', self.rest)?)?);
-            if self.rest.starts_with(b"\\u") {
-                let unit = || {
-                    u16::from_str_radix(
-                        std::str::from_utf8(self.rest.split_off(..6)?.strip_prefix(b"\\u")?).ok()?,
-                        16,
-                    )
-                    .ok()
-                };
-                bytes.extend(
-                    char::decode_utf16(std::iter::from_fn(unit))
-                        .next()?
-                        .ok()?
-                        .encode_utf8(&mut [0; 4])
-                        .bytes(),
-                );
-            } else if self.rest.split_off_first() == Some(&b'"') {
-                return Some(bytes);
-            } else {
-                let letter = self.rest.split_off_first()?;
-                bytes.push(ESCAPES.iter().find(|(known, _)| known == letter)?.1);
-            }
-        }
+/// Prefixes an error with the position of the call in the script, as Lua does for errors in C functions.
+fn with_position(lua: &Lua, error: Error) -> Error {
+    let position = lua.inspect_stack(1, |caller| {
+        Some(format!("{}:{}", caller.source().short_src?, caller.current_line()?))
+    });
+    match (error, position.flatten()) {
+        (Error::RuntimeError(message), Some(position)) => Error::runtime(format!("{position}: {message}")),
+        (error, _) => error,
     }
 }

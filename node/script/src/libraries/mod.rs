@@ -8,14 +8,15 @@ mod pattern;
 mod redis;
 mod structs;
 
+pub(crate) use json::JsonSettings;
+pub use json::SharedJsonSettings;
+
 use crate::convert::message_of;
 use crate::port::{Port, Step};
 use crate::{MEMORY_BYTES, REDIS_VERSION};
 use mlua::{Error, FromLuaMulti, IntoLua, IntoLuaMulti, Lua, LuaString, Result, Table, Value};
+use predis_resp::Reply;
 use std::rc::Rc;
-
-/// How deep tables nest that are read or written.
-const MAX_DEPTH: usize = 1_000;
 
 /// How many values a function may return: Lua's stack takes no more.
 const MAX_RESULTS: usize = 7_000;
@@ -79,6 +80,7 @@ pub(crate) fn all(lua: &Lua, port: &Rc<Port>) -> Result<Table> {
     native.nest("redis", redis::fill)?;
     native.nest("bit", bit::fill)?;
     native.nest("cjson", json::fill)?;
+    native.table.set("json_array_metatable", json::create_array_metatable(lua)?)?;
     native.nest("cmsgpack", msgpack::fill)?;
     native.nest("struct", structs::fill)?;
     native.add("search", pattern::search)?;
@@ -87,6 +89,10 @@ pub(crate) fn all(lua: &Lua, port: &Rc<Port>) -> Result<Table> {
     native.add("randomseed", |_, port, seed: f64| {
         port.random.set(seed.to_bits());
         Ok(())
+    })?;
+    native.add("clock", |_, port, ()| match port.ask(Step::Clock)? {
+        Reply::Double(seconds) => Ok(seconds),
+        _ => Err(Error::runtime("there is no clock")),
     })?;
     native.add("pause", |_, port, ()| port.ask(Step::Pause).map(drop))?;
     native.add("ensure_alive", |_, port, ()| ensure(port.killed.get().is_none(), "killed"))?;

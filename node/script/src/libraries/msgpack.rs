@@ -1,13 +1,18 @@
 //! `cmsgpack`: MessagePack without extensions.
 
-use super::{MAX_DEPTH, MAX_RESULTS, Module, ensure, ensure_room, indexes};
+use super::{MAX_RESULTS, Module, ensure, ensure_room, indexes};
 use crate::port::Port;
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Value};
 
 /// Tables that nest deeper are written as nil, so that one which holds itself has an end.
 const WRITTEN_DEPTH: usize = 16;
 
+/// Input that nests deeper is rejected.
+const MAX_DEPTH: usize = 1_000;
+
 pub(super) fn fill(module: &Module<'_>) -> Result<()> {
+    module.table.set("_NAME", "cmsgpack")?;
+    module.table.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     module.add("pack", |lua, port, values: MultiValue| {
         ensure(!values.is_empty(), "MessagePack pack needs input.")?;
         let mut out = Vec::new();
