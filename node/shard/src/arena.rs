@@ -7,10 +7,15 @@
 //! Nothing is allocated for a record. The room of dead ones comes back when their block is emptied: what still lives there
 //! is copied to the end, one block at a time. A record that is nearly as large as a block has one of its own. Knows what a
 //! record looks like, and not which key is where.
+//!
+//! A place has 32 bits: a block's number, and 12 bits within the block. In the first 8 GiB, those 12 bits are the record's
+//! offset. Further blocks are *wide*: they are 64 times as large, and the 12 bits index a table of offsets. Only records in
+//! wide blocks pay for that table, with four bytes and one more memory access.
 
 use predis_policy::Rank;
 
 use crate::machine::{CacheLines, prefetch_address};
+use crate::min_tree::MinTree;
 use crate::record::{self, Parts, Record, UNIT_BYTES};
 
 /// The size of a block.
@@ -28,11 +33,24 @@ const OFFSET_BITS: u32 = (BLOCK_BYTES / UNIT_BYTES).trailing_zeros();
 /// How many blocks there can be.
 const MAX_BLOCKS: usize = 1 << (u32::BITS - OFFSET_BITS);
 
+/// How many blocks are addressed by offset. All later blocks are wide.
+const NARROW_BLOCKS: usize = MAX_BLOCKS / 2;
+
+/// The size of a wide block, and the most records that it holds.
+const WIDE_BYTES: usize = 1 << 20;
+const WIDE_RECORDS: usize = 1 << OFFSET_BITS;
+
 /// Dead records may take this part of what all take, besides a quarter of a block.
 const DEAD_SHARE: u64 = 10;
 
 /// How many blocks are looked at for the one with most dead records.
 const COMPARED: usize = 32;
+
+/// A search for expired records starts no further block once it has read this many records for each one that it may return.
+const READS_PER_EXPIRED: usize = 32;
+
+/// A search for expired records may always read this many.
+const MIN_EXPIRY_READS: usize = 512;
 
 /// Nothing expires here.
 const NEVER: u64 = u64::MAX;
@@ -42,16 +60,17 @@ const NEVER: u64 = u64::MAX;
 pub(crate) struct Place(u32);
 
 impl Place {
-    fn new(block: usize, offset_bytes: usize) -> Place {
-        Place((block as u32) << OFFSET_BITS | (offset_bytes / UNIT_BYTES) as u32)
+    /// `slot` is the offset in units in a narrow block, and the record's index in a wide block.
+    fn new(block: usize, slot: usize) -> Place {
+        Place((block as u32) << OFFSET_BITS | slot as u32)
     }
 
     fn block(self) -> usize {
         (self.0 >> OFFSET_BITS) as usize
     }
 
-    fn offset_bytes(self) -> usize {
-        (self.0 & ((1 << OFFSET_BITS) - 1)) as usize * UNIT_BYTES
+    fn slot(self) -> usize {
+        (self.0 & ((1 << OFFSET_BITS) - 1)) as usize
     }
 
     /// As a number, and back.
@@ -74,26 +93,42 @@ fn grow(block: &mut Vec<u8>, size_bytes: usize) {
     }
 }
 
-/// What is counted of a block.
-#[derive(Clone, Copy)]
-struct Count {
-    dead_bytes: usize,
-    /// No record here expires before, in milliseconds since the Unix epoch.
-    expiry_ms: u64,
+/// A block whose records are addressed by their index.
+#[derive(Default)]
+struct WideBlock {
+    bytes: Vec<u8>,
+    /// The offset of each record, in bytes.
+    offsets: Vec<u32>,
 }
 
-const NOTHING: Count = Count { dead_bytes: 0, expiry_ms: NEVER };
+/// Returns the places and records of a block, including dead ones.
+fn records(number: usize, bytes: &[u8], is_wide: bool) -> impl Iterator<Item = (Place, Record<'_>)> {
+    let mut offset = 0;
+    (0..).map_while(move |index| {
+        let record = (offset < bytes.len()).then(|| Record::new(&bytes[offset..]))?;
+        let slot = if is_wide { index } else { offset / UNIT_BYTES };
+        offset += record.size_bytes();
+        Some((Place::new(number, slot), record))
+    })
+}
 
 /// The records of one keyspace.
-#[derive(Default)]
 pub(crate) struct Arena {
+    /// The narrow blocks.
     blocks: Vec<Vec<u8>>,
-    /// One for each block; apart, so that a search reads as little as possible.
-    counts: Vec<Count>,
+    /// The wide blocks, whose numbers follow those of the narrow ones. There are none until `blocks` has `max_narrow`.
+    wide: Vec<WideBlock>,
+    max_narrow: usize,
+    /// The size of each block's dead records; apart, so that a search reads as little as possible.
+    dead_by_block: Vec<usize>,
+    /// For each block, a lower bound on its records' expiry times, in milliseconds since the Unix epoch.
+    expiry_by_block: MinTree,
     /// The block that is being filled.
     open: usize,
-    /// Numbers of blocks without memory.
+    /// Numbers of narrow blocks without memory.
     vacant: Vec<u32>,
+    /// Numbers of wide blocks without memory.
+    vacant_wide: Vec<u32>,
     used_bytes: u64,
     dead_bytes: u64,
     /// The size of the record that was added last.
@@ -102,11 +137,65 @@ pub(crate) struct Arena {
     hand: usize,
 }
 
+impl Default for Arena {
+    fn default() -> Arena {
+        Arena::with_narrow_blocks(NARROW_BLOCKS)
+    }
+}
+
 impl Arena {
+    /// Creates an arena whose blocks are wide from number `max_narrow` on.
+    pub(crate) fn with_narrow_blocks(max_narrow: usize) -> Arena {
+        Arena {
+            blocks: Vec::new(),
+            wide: Vec::new(),
+            max_narrow,
+            dead_by_block: Vec::new(),
+            expiry_by_block: MinTree::default(),
+            open: 0,
+            vacant: Vec::new(),
+            vacant_wide: Vec::new(),
+            used_bytes: 0,
+            dead_bytes: 0,
+            last_bytes: 0,
+            hand: 0,
+        }
+    }
+
     /// The bytes of a record, and of those behind it.
     #[inline]
     pub(crate) fn bytes(&self, at: Place) -> &[u8] {
-        &self.blocks[at.block()][at.offset_bytes()..]
+        // The bounds check that indexing needs anyway also tells narrow blocks from wide ones.
+        match self.blocks.get(at.block()) {
+            Some(block) => &block[at.slot() * UNIT_BYTES..],
+            None => self.wide_bytes(at),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn wide_bytes(&self, at: Place) -> &[u8] {
+        let block = &self.wide[at.block() - self.max_narrow];
+        &block.bytes[block.offsets[at.slot()] as usize..]
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn wide_bytes_mut(&mut self, at: Place) -> &mut [u8] {
+        let block = &mut self.wide[at.block() - self.max_narrow];
+        &mut block.bytes[block.offsets[at.slot()] as usize..]
+    }
+
+    fn is_wide(&self, number: usize) -> bool {
+        number >= self.max_narrow
+    }
+
+    fn block(&self, number: usize) -> &Vec<u8> {
+        self.blocks.get(number).unwrap_or_else(|| &self.wide[number - self.max_narrow].bytes)
+    }
+
+    fn block_mut(&mut self, number: usize) -> &mut Vec<u8> {
+        self.blocks.get_mut(number).unwrap_or_else(|| &mut self.wide[number - self.max_narrow].bytes)
     }
 
     #[inline]
@@ -136,21 +225,32 @@ impl Arena {
 
     #[inline]
     pub(crate) fn bytes_mut(&mut self, at: Place) -> &mut [u8] {
-        &mut self.blocks[at.block()][at.offset_bytes()..]
+        if at.block() < self.blocks.len() {
+            &mut self.blocks[at.block()][at.slot() * UNIT_BYTES..]
+        } else {
+            self.wide_bytes_mut(at)
+        }
     }
 
     /// What it has allocated, in bytes.
     pub(crate) fn allocated_bytes(&self) -> usize {
-        let blocks: usize = self.blocks.iter().map(Vec::capacity).sum();
-        blocks + self.blocks.capacity() * size_of::<Vec<u8>>() + self.counts.capacity() * size_of::<Count>()
+        let narrow: usize = self.blocks.iter().map(Vec::capacity).sum();
+        let wide_bytes =
+            |block: &WideBlock| block.bytes.capacity() + block.offsets.capacity() * size_of::<u32>();
+        let lists = self.blocks.capacity() * size_of::<Vec<u8>>()
+            + self.wide.capacity() * size_of::<WideBlock>()
+            + self.dead_by_block.capacity() * size_of::<usize>()
+            + self.expiry_by_block.allocated_bytes();
+        narrow + self.wide.iter().map(wide_bytes).sum::<usize>() + lists
     }
 
     /// How many blocks have a number.
     pub(crate) fn blocks(&self) -> usize {
-        self.blocks.len()
+        self.dead_by_block.len()
     }
 
-    /// Copies a block into new memory, if it `leaves` its address. Places stay as they are.
+    /// Copies a narrow block into new memory, if it `leaves` its address. Places stay as they are. Wide blocks have pages of
+    /// their own, so moving them would free nothing.
     pub(crate) fn reallocate(&mut self, number: usize, leaves: &dyn Fn(usize) -> bool) {
         if let Some(block) = self.blocks.get_mut(number).filter(|block| leaves(block.as_ptr().addr())) {
             let mut new = Vec::with_capacity(block.capacity());
@@ -160,34 +260,66 @@ impl Arena {
     }
 
     /// Whether there is room for more. What is left beyond suffices for what moves records around.
+    #[inline]
     pub(crate) fn has_room(&self) -> bool {
-        self.blocks.len() - self.vacant.len() < MAX_BLOCKS / 16 * 15
+        const USABLE_BLOCKS: usize = MAX_BLOCKS / 16 * 15;
+        self.dead_by_block.len() < USABLE_BLOCKS
+            || self.dead_by_block.len() - self.vacant.len() - self.vacant_wide.len() < USABLE_BLOCKS
     }
 
     /// A block that has room for a record.
+    #[inline]
     fn block_for(&mut self, size_bytes: usize) -> usize {
         let open = self.blocks.get(self.open).map_or(BLOCK_BYTES, Vec::len);
         if size_bytes <= SHARED_BYTES && open + size_bytes <= BLOCK_BYTES {
             return self.open;
         }
-        let number = match self.vacant.pop() {
-            Some(number) => number as usize,
-            None => {
-                assert!(self.blocks.len() < MAX_BLOCKS, "who writes asks before whether there is room");
-                if self.blocks.is_empty() {
-                    // Most keyspaces of a small tenant have one.
-                    self.blocks.reserve_exact(1);
-                    self.counts.reserve_exact(1);
-                }
-                self.blocks.push(Vec::new());
-                self.counts.push(NOTHING);
-                self.blocks.len() - 1
-            }
+        self.other_block_for(size_bytes)
+    }
+
+    /// Implements [`Arena::block_for`] for a record that does not go into an open narrow block.
+    #[inline(never)]
+    fn other_block_for(&mut self, size_bytes: usize) -> usize {
+        // A wide block is left as soon as a narrow one is vacant, so that a keyspace that has shrunk stops using wide blocks.
+        let open_wide = self.open.checked_sub(self.max_narrow).and_then(|index| self.wide.get(index));
+        let fits = |block: &WideBlock| {
+            block.offsets.len() < WIDE_RECORDS && block.bytes.len() + size_bytes <= WIDE_BYTES
         };
-        if size_bytes <= SHARED_BYTES {
+        if self.vacant.is_empty() && open_wide.is_some_and(fits) {
+            return self.open;
+        }
+        let number = match self.vacant.pop().or_else(|| self.vacant_wide.pop()) {
+            Some(number) => number as usize,
+            None => self.add_block(),
+        };
+        let shared_bytes = if self.is_wide(number) { WIDE_BYTES / 4 } else { SHARED_BYTES };
+        if size_bytes <= shared_bytes {
             let full = std::mem::replace(&mut self.open, number);
+            if self.is_wide(full) {
+                // Small records use up the table long before the bytes.
+                self.block_mut(full).shrink_to_fit();
+            }
             self.free_if_dead(full);
         }
+        number
+    }
+
+    /// Adds an empty block and returns its number.
+    fn add_block(&mut self) -> usize {
+        let number = self.dead_by_block.len();
+        assert!(number < MAX_BLOCKS, "who writes asks before whether there is room");
+        if number == 0 {
+            // Most keyspaces of a small tenant have one.
+            self.blocks.reserve_exact(1);
+            self.dead_by_block.reserve_exact(1);
+        }
+        if self.is_wide(number) {
+            self.wide.push(WideBlock::default());
+        } else {
+            self.blocks.push(Vec::new());
+        }
+        self.dead_by_block.push(0);
+        self.expiry_by_block.push(NEVER);
         number
     }
 
@@ -195,20 +327,39 @@ impl Arena {
     pub(crate) fn add(&mut self, parts: &Parts<'_>) -> Place {
         let size_bytes = parts.size_bytes();
         let number = self.block_for(size_bytes);
-        let block = &mut self.blocks[number];
-        let begin = block.len();
-        let at = Place::new(number, begin);
-        if block.capacity() - begin < size_bytes {
-            grow(block, size_bytes);
-        }
-        block.resize(begin + size_bytes, 0);
-        parts.write(&mut block[begin..]);
+        let at = match self.blocks.get_mut(number) {
+            Some(block) => {
+                let begin = block.len();
+                if block.capacity() - begin < size_bytes {
+                    grow(block, size_bytes);
+                }
+                block.resize(begin + size_bytes, 0);
+                parts.write(&mut block[begin..]);
+                Place::new(number, begin / UNIT_BYTES)
+            }
+            None => self.add_wide(number, parts),
+        };
         self.used_bytes += size_bytes as u64;
         self.last_bytes = size_bytes;
         if parts.expire_at_ms.is_some() {
             self.note_expiry(at, parts.expire_at_ms);
         }
         at
+    }
+
+    /// Appends a record to a wide block.
+    #[cold]
+    #[inline(never)]
+    fn add_wide(&mut self, number: usize, parts: &Parts<'_>) -> Place {
+        let WideBlock { bytes, offsets } = &mut self.wide[number - self.max_narrow];
+        let begin = bytes.len();
+        if begin == 0 {
+            bytes.reserve_exact(if number == self.open { WIDE_BYTES } else { parts.size_bytes() });
+        }
+        bytes.resize(begin + parts.size_bytes(), 0);
+        parts.write(&mut bytes[begin..]);
+        offsets.push(begin as u32);
+        Place::new(number, offsets.len() - 1)
     }
 
     /// Writes a record once more, with something changed; the old one stays.
@@ -229,15 +380,14 @@ impl Arena {
 
     /// The record expires then.
     pub(crate) fn note_expiry(&mut self, at: Place, expire_at_ms: Option<u64>) {
-        let count = &mut self.counts[at.block()];
-        count.expiry_ms = count.expiry_ms.min(expire_at_ms.unwrap_or(NEVER));
+        self.expiry_by_block.lower(at.block(), expire_at_ms.unwrap_or(NEVER));
     }
 
     /// The record is nobody's any more.
     pub(crate) fn kill(&mut self, at: Place) {
         let size_bytes = self.record(at).size_bytes();
         record::kill(self.bytes_mut(at));
-        self.counts[at.block()].dead_bytes += size_bytes;
+        self.dead_by_block[at.block()] += size_bytes;
         self.dead_bytes += size_bytes as u64;
         if at.block() != self.open {
             self.free_if_dead(at.block());
@@ -245,8 +395,8 @@ impl Arena {
     }
 
     fn free_if_dead(&mut self, number: usize) {
-        let Some(size_bytes) = self.blocks.get(number).map(Vec::len) else { return };
-        if number != self.open && size_bytes > 0 && self.counts[number].dead_bytes == size_bytes {
+        let size_bytes = self.block(number).len();
+        if number != self.open && size_bytes > 0 && self.dead_by_block[number] == size_bytes {
             self.vacate(number, size_bytes);
         }
     }
@@ -254,10 +404,16 @@ impl Arena {
     /// Gives back the memory of a block that had so many bytes, none of them anybody's any more.
     fn vacate(&mut self, number: usize, size_bytes: usize) {
         self.used_bytes -= size_bytes as u64;
-        self.dead_bytes -= self.counts[number].dead_bytes as u64;
-        self.blocks[number] = Vec::new();
-        self.counts[number] = NOTHING;
-        self.vacant.push(number as u32);
+        self.dead_bytes -= self.dead_by_block[number] as u64;
+        self.dead_by_block[number] = 0;
+        self.expiry_by_block.set(number, NEVER);
+        if self.is_wide(number) {
+            self.wide[number - self.max_narrow] = WideBlock::default();
+            self.vacant_wide.push(number as u32);
+        } else {
+            self.blocks[number] = Vec::new();
+            self.vacant.push(number as u32);
+        }
     }
 
     /// Whether dead records take more than they may.
@@ -268,56 +424,59 @@ impl Arena {
 
     /// Copies what lives in one block to the end, so that the block is free; `moved` is told of each.
     pub(crate) fn empty_one(&mut self, mut moved: impl FnMut(&Arena, Place, Place)) {
-        let count = self.blocks.len();
+        let count = self.dead_by_block.len();
         let ahead = (0..count.min(COMPARED)).map(|step| (self.hand + step) % count);
-        let most = ahead.filter(|number| *number != self.open).max_by_key(|n| self.counts[*n].dead_bytes);
+        let most = ahead.filter(|number| *number != self.open).max_by_key(|n| self.dead_by_block[*n]);
         self.hand = (self.hand + COMPARED) % count.max(1);
-        let Some(number) = most.filter(|number| self.counts[*number].dead_bytes > 0) else { return };
-        let bytes = std::mem::take(&mut self.blocks[number]);
-        let mut offset = 0;
-        while offset < bytes.len() {
-            let record = Record::new(&bytes[offset..]);
+        let Some(number) = most.filter(|number| self.dead_by_block[*number] > 0) else { return };
+        let bytes = std::mem::take(self.block_mut(number));
+        for (from, record) in records(number, &bytes, self.is_wide(number)) {
             if !record.is_dead() {
                 let to = self.add(&record.parts());
-                moved(self, Place::new(number, offset), to);
+                moved(self, from, to);
             }
-            offset += record.size_bytes();
         }
         self.vacate(number, bytes.len());
     }
 
     /// When the first record expires, at the earliest.
     pub(crate) fn first_expiry_ms(&self) -> Option<u64> {
-        self.counts.iter().map(|count| count.expiry_ms).min().filter(|at| *at != NEVER)
+        self.expiry_by_block.min().filter(|at| *at != NEVER)
     }
 
-    /// Records that are `due`, of blocks where something expires before `now_ms`, the earliest first: some blocks' worth
-    /// of them, `limit` at most.
+    /// Returns up to `limit` records that are `due`, from the blocks in which something expires before `now_ms`, the earliest
+    /// block first. The work is in proportion to `limit`, so due records may remain even if fewer are returned;
+    /// [`Arena::first_expiry_ms`] tells.
     pub(crate) fn due(&mut self, now_ms: u64, limit: usize, due: impl Fn(u64) -> bool) -> Vec<Place> {
         let mut found = Vec::new();
-        for (number, count) in self.counts.iter_mut().enumerate() {
-            if found.len() >= limit {
-                break;
-            }
-            if count.expiry_ms >= now_ms {
-                continue;
-            }
-            let block = &self.blocks[number];
-            let (mut offset, mut here, mut later_ms) = (0, Vec::new(), NEVER);
-            while offset < block.len() {
-                let record = Record::new(&block[offset..]);
+        let mut reads_left = limit.saturating_mul(READS_PER_EXPIRED).max(MIN_EXPIRY_READS);
+        while found.len() < limit
+            && reads_left > 0
+            && self.first_expiry_ms().is_some_and(|first_ms| first_ms < now_ms)
+            && let Some(number) = self.expiry_by_block.index_of_min()
+        {
+            let (mut here, mut later_ms) = (Vec::new(), NEVER);
+            for (place, record) in records(number, self.block(number), self.is_wide(number)) {
+                reads_left = reads_left.saturating_sub(1);
                 match record.expire_at_ms().filter(|_| !record.is_dead()) {
-                    Some(at) if due(at) => here.push((at, offset)),
+                    Some(at) if due(at) => here.push((at, place.bits())),
                     Some(at) => later_ms = later_ms.min(at),
                     None => {}
                 }
-                offset += record.size_bytes();
             }
             here.sort_unstable();
             let taken = here.len().min(limit - found.len());
-            found.extend(here[..taken].iter().map(|(_, offset)| Place::new(number, *offset)));
-            count.expiry_ms = here.get(taken).map_or(later_ms, |(at, _)| (*at).min(later_ms));
+            found.extend(here[..taken].iter().map(|(_, place)| Place::from_bits(*place)));
+            let next_ms = here.get(taken).map_or(later_ms, |(at, _)| (*at).min(later_ms));
+            self.expiry_by_block.set(number, next_ms);
+            // The found records are still in the block, so reading it again would return them twice.
+            if next_ms < now_ms {
+                break;
+            }
         }
         found
     }
 }
+
+#[cfg(test)]
+mod tests;

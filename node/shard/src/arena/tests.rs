@@ -1,0 +1,98 @@
+//! Addressing across narrow and wide blocks. A low `max_narrow` stands in for the first 8 GiB.
+
+use std::collections::BTreeMap;
+
+use predis_types::{Rng, SplitMix64};
+
+use super::*;
+use crate::record::Form;
+
+fn add(arena: &mut Arena, key: u32, payload_bytes: usize, expire_at_ms: Option<u64>) -> Place {
+    arena.add(&Parts {
+        rank: Rank::default(),
+        key: &key.to_le_bytes(),
+        payload: &vec![key as u8; payload_bytes],
+        is_apart: false,
+        form: Form::STRING,
+        expire_at_ms,
+    })
+}
+
+fn key_at(arena: &Arena, at: Place) -> u32 {
+    u32::from_le_bytes(arena.record(at).key().try_into().unwrap())
+}
+
+#[test]
+fn records_of_any_size_survive_compaction_in_both_kinds_of_block() {
+    let mut arena = Arena::with_narrow_blocks(3);
+    let mut rng = SplitMix64::new(1);
+    let mut model: BTreeMap<u32, (Place, usize)> = BTreeMap::new();
+    let mut moved_from_wide = 0;
+    for key in 0..30_000 {
+        let payload_bytes = match rng.below(2000) {
+            0 => WIDE_BYTES / 2,
+            1 => WIDE_BYTES + 1,
+            2..20 => 2 * SHARED_BYTES,
+            _ => rng.below(200) as usize,
+        };
+        model.insert(key, (add(&mut arena, key, payload_bytes, None), payload_bytes));
+        if let Some((at, _)) = model.remove(&(rng.below(u64::from(key) + 1) as u32)) {
+            arena.kill(at);
+        }
+        if arena.is_wasteful() {
+            arena.empty_one(|arena, from, to| {
+                let (at, _) = model.get_mut(&key_at(arena, to)).unwrap();
+                assert_eq!(std::mem::replace(at, to), from);
+                moved_from_wide += usize::from(from.block() >= 3);
+            });
+        }
+    }
+    assert!(moved_from_wide > 1000, "{moved_from_wide}");
+    for (key, (at, payload_bytes)) in &model {
+        assert_eq!(key_at(&arena, *at), *key);
+        assert_eq!(arena.record(*at).payload(), vec![*key as u8; *payload_bytes]);
+    }
+    let live_bytes: usize = model.values().map(|(at, _)| arena.record(*at).size_bytes()).sum();
+    assert_eq!(arena.used_bytes - arena.dead_bytes, live_bytes as u64);
+}
+
+#[test]
+fn expired_records_are_found_in_wide_blocks() {
+    let mut arena = Arena::with_narrow_blocks(1);
+    for key in 0..10_000 {
+        add(&mut arena, key, 10, Some(if key % 1000 == 999 { 5 } else { 50 }));
+    }
+    let due = arena.due(10, usize::MAX, |at| at < 10);
+    let keys: Vec<u32> = due.into_iter().map(|at| key_at(&arena, at)).collect();
+    assert_eq!(keys, (0..10).map(|thousand| thousand * 1000 + 999).collect::<Vec<_>>());
+    assert_eq!(arena.first_expiry_ms(), Some(50));
+}
+
+#[test]
+fn an_arena_that_has_shrunk_frees_its_wide_blocks() {
+    let mut arena = Arena::with_narrow_blocks(2);
+    let places: Vec<Place> = (0..20_000).map(|key| add(&mut arena, key, 100, None)).collect();
+    assert!(arena.allocated_bytes() > 2 * WIDE_BYTES);
+    places.into_iter().for_each(|at| arena.kill(at));
+    assert!(add(&mut arena, 0, 100, None).block() < 2);
+    assert!(arena.allocated_bytes() < BLOCK_BYTES && !arena.is_wasteful());
+}
+
+#[test]
+fn blocks_beyond_the_real_boundary_hold_far_more_than_15_gib() {
+    // Blocks without memory take the numbers that a full keyspace would have used.
+    let mut arena = Arena::default();
+    while arena.blocks() < MAX_BLOCKS / 16 * 15 - 3 {
+        arena.add_block();
+    }
+    arena.open = NARROW_BLOCKS - 1;
+    let mut places = Vec::new();
+    while arena.has_room() {
+        places.push(add(&mut arena, places.len() as u32, 100, None));
+    }
+    assert!(places.iter().enumerate().all(|(key, at)| key_at(&arena, *at) == key as u32));
+    assert_eq!(places[0].block(), NARROW_BLOCKS - 1);
+    let full_block = places[places.len() - 2].block();
+    assert_eq!(places.iter().filter(|at| at.block() == full_block).count(), WIDE_RECORDS);
+    assert!(arena.block(full_block).len() * arena.wide.len() > 200 << 30);
+}
