@@ -9,3 +9,13 @@ pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
         _ => work(),
     }
 }
+
+/// Frees memory on a thread for blocking work, if the runtime has several threads. The simulator's has one.
+pub(crate) fn free_in_background(memory: Box<dyn Send>) {
+    match Handle::try_current() {
+        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {
+            runtime.spawn_blocking(move || drop(memory));
+        }
+        _ => drop(memory),
+    }
+}

@@ -8,6 +8,8 @@ mod tiered;
 
 pub(crate) use tiered::Tiered;
 
+use std::mem::take;
+
 use bytes::Bytes;
 use predis_policy::{Entries, Rank, Shown};
 
@@ -16,6 +18,7 @@ use crate::cost::{self, Cost, INLINE_BYTES};
 use crate::entry::{Apart, Entry};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::{Index, IndexPage, Keys};
+use crate::reclaim::{self, Reclaimer};
 use crate::record::{self, Form, Parts, Record};
 use crate::slab::Slab;
 use crate::tier::Resident;
@@ -36,6 +39,8 @@ pub(crate) struct Data {
     pub(crate) apart: Slab<Apart>,
     /// The state of the device tier, on a node that has a device.
     pub(crate) tiered: Option<Box<Tiered>>,
+    /// Frees large collections. Without it, they are freed at once.
+    pub(crate) reclaimer: Option<Reclaimer>,
 }
 
 /// A value that is about to be stored in a record.
@@ -85,6 +90,7 @@ impl Data {
             arena: Arena::default(),
             apart: Slab::default(),
             tiered: None,
+            reclaimer: None,
         }
     }
 
@@ -207,7 +213,7 @@ impl Data {
             return Content::Inline(scratch);
         }
         let old = match at.and_then(|at| self.apart_mut(at)) {
-            Some(Apart::String { bytes, .. }) => std::mem::take(bytes),
+            Some(Apart::String { bytes, .. }) => take(bytes),
             _ => Bytes::copy_from_slice(at.map_or(&b""[..], |at| self.entry(at).value())),
         };
         let written = overwrite(old, offset, patch);
@@ -254,9 +260,18 @@ impl Data {
             tiered.brought.remove(&resident.address);
             tiered.tier.remove(resident);
         } else if record.is_apart() {
-            self.apart.remove(apart_number(record.payload()));
+            self.free_out_of_line(apart_number(record.payload()));
         }
         self.arena.kill(at);
+    }
+
+    #[inline(never)]
+    fn free_out_of_line(&mut self, slot: u32) {
+        if let Some(Apart::Table(table)) = self.apart.remove(slot)
+            && let Some(reclaim) = reclaim::for_size(self.reclaimer, table.cost())
+        {
+            reclaim(table);
+        }
     }
 
     /// Returns a page of places in hash order; see [`Index::page`].
@@ -281,16 +296,28 @@ impl Data {
     }
 }
 
-/// The entries that a flush removed. Dropping this value frees them, which is slow if there are many, so the caller may
-/// drop it after releasing the partition's lock.
+/// The entries that a flush removed. Dropping this value frees them, which is slow if there are many and the shard has no
+/// [`Reclaimer`], so the caller may drop it after releasing the partition's lock.
 #[must_use = "dropping it frees the entries; do so where that may take time"]
 pub struct Discarded {
     data: Data,
+    /// The total cost of the entries.
+    cost: u64,
+}
+
+impl Drop for Discarded {
+    fn drop(&mut self) {
+        // The device tier stays behind, because its operations must keep their order.
+        if let Some(reclaim) = reclaim::for_size(self.data.reclaimer, self.cost) {
+            let Data { index, arena, apart, .. } = &mut self.data;
+            reclaim(Box::new((take(index), take(arena), take(apart))));
+        }
+    }
 }
 
 impl Discarded {
-    pub(crate) fn new(data: Data) -> Discarded {
-        Discarded { data }
+    pub(crate) fn new(data: Data, cost: u64) -> Discarded {
+        Discarded { data, cost }
     }
 
     /// Returns the number of removed keys.

@@ -14,8 +14,19 @@ pub(crate) enum CommandError {
     Arity(#[from] WrongArity),
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
-    #[error("ERR a collection may have {MAX_FIELDS} elements and take 512 MiB at most")]
+    #[error(
+        "ERR a collection may have {MAX_FIELDS} elements and take 512 MiB at most until all nodes are upgraded"
+    )]
     CollectionTooLarge,
+    #[error(
+        "ERR this command may process at most {elements} elements and {mib} MiB of a collection at once: nothing was \
+         changed, use smaller ranges or counts, or a SCAN command"
+    )]
+    TooManyElements { elements: usize, mib: u64 },
+    #[error(
+        "TRYAGAIN more fields of the hash have expired than one command may remove: they are being removed"
+    )]
+    ExpiryBacklog,
     #[error("ERR the reply would have more than 512 MiB")]
     ReplyTooLong,
     #[error("CLUSTERDOWN The device of this node has failed")]

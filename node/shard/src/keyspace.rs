@@ -30,6 +30,7 @@ use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
 use crate::machine::CacheLines;
 use crate::prefetch_directory::PrefetchDirectory;
+use crate::reclaim::Reclaimer;
 use crate::record;
 use crate::stats::{Counters, Stats};
 use crate::tier::DeviceFailed;
@@ -60,9 +61,11 @@ impl Keyspace {
         declared_sizes: bool,
         kind: PolicyKind,
         tiered: Option<Box<Tiered>>,
+        reclaimer: Option<Reclaimer>,
     ) -> Self {
         let mut data = Data::new(hasher, (cost, declared_sizes));
         data.tiered = tiered;
+        data.reclaimer = reclaimer;
         Keyspace {
             data,
             evictor: Evictor::new(kind),
@@ -217,10 +220,12 @@ impl Keyspace {
             watched.flushed(|hash| self.data.has_hash(hash));
         }
         self.evictor.clear(cx.pool);
+        let cost = self.used;
         (self.used, self.expiring, self.due_fields, self.databases) = Default::default();
         let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declared_sizes));
         empty.tiered = self.tiered().map(Tiered::anew);
-        Discarded::new(std::mem::replace(&mut self.data, empty))
+        empty.reclaimer = self.data.reclaimer;
+        Discarded::new(std::mem::replace(&mut self.data, empty), cost)
     }
 
     /// Moves the keyspace from `old_pool` to `cx.pool`. If the policy differs, every entry is registered with the new

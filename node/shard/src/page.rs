@@ -42,6 +42,14 @@ pub struct Unread {
     key: Bytes,
     kind: Kind,
     left: Left,
+    exceeds_one_value: bool,
+}
+
+impl Unread {
+    /// Returns true if the collection was too large to be restored as one value when its first piece was read.
+    pub fn exceeds_one_value(&self) -> bool {
+        self.exceeds_one_value
+    }
 }
 
 impl Shard {
@@ -75,6 +83,7 @@ impl Shard {
                     key: Bytes::copy_from_slice(entry.key()),
                     kind,
                     left,
+                    exceeds_one_value: !self.tuning.limits().legacy(kind).holds(fields),
                 }));
                 Value::Collection(kind, piece.into())
             }
@@ -91,10 +100,10 @@ impl Shard {
     /// Takes the next piece of the last of these collections, unless that is gone. The pieces and the effects since the first of
     /// them make the collection.
     pub fn read_on(&self, tenant: TenantId, unread: &mut Vec<Unread>, piece_bytes: u64) -> Option<Effect> {
-        let Unread { key, kind, left } = unread.pop()?;
+        let Unread { key, kind, left, exceeds_one_value } = unread.pop()?;
         let (_, entry) = self.tenants.get(tenant)?.seek(self.hasher.hash(&key), &key)?;
         let (piece, left) = entry.fields(kind).ok()?.piece(left, piece_bytes, self.hasher);
-        unread.extend(left.map(|left| Unread { key: key.clone(), kind, left }));
+        unread.extend(left.map(|left| Unread { key: key.clone(), kind, left, exceeds_one_value }));
         Some(Effect::Edit { key, kind, fields: piece.into() })
     }
 }

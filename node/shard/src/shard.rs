@@ -21,6 +21,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
 use crate::machine::CacheLines;
 use crate::prefetch_directory::PrefetchDirectory;
+use crate::reclaim::Reclaimer;
 use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
 use crate::stats::{Counters, Stats};
@@ -59,7 +60,8 @@ pub struct Shard {
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
     pub(crate) prefetch_directory: Arc<PrefetchDirectory>,
-    tuning: Arc<Tuning>,
+    pub(crate) tuning: Arc<Tuning>,
+    reclaimer: Option<Reclaimer>,
 }
 
 impl Shard {
@@ -77,6 +79,7 @@ impl Shard {
             tier: None,
             prefetch_directory: Arc::default(),
             tuning: Arc::default(),
+            reclaimer: None,
         }
     }
 
@@ -106,6 +109,13 @@ impl Shard {
     #[must_use]
     pub fn with_tuning(mut self, tuning: Arc<Tuning>) -> Self {
         self.tuning = tuning;
+        self
+    }
+
+    /// Sets the function that frees large collections and flushed keyspaces. The shard must be empty.
+    #[must_use]
+    pub fn with_reclaimer(mut self, reclaimer: Reclaimer) -> Self {
+        self.reclaimer = Some(reclaimer);
         self
     }
 
@@ -171,7 +181,14 @@ impl Shard {
     #[cold]
     fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
         let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
-        Box::new(Keyspace::new(self.hasher, self.cost, self.declared_sizes, cx.pool.kind(), tiered))
+        Box::new(Keyspace::new(
+            self.hasher,
+            self.cost,
+            self.declared_sizes,
+            cx.pool.kind(),
+            tiered,
+            self.reclaimer,
+        ))
     }
 
     /// Runs `work` on the tenant's keyspace at `now_ms`, without advancing the partition's time. If `frozen` is true,

@@ -1,6 +1,11 @@
-//! Those of Redis's settings for its structures that show in what commands answer. All shards of a node share them.
+//! The settings that affect what commands reply: Redis's parameters for its data structures, and the limits on collections.
+//! All shards of a node share them.
 
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+
+use predis_types::Database;
+
+use crate::collection::{Limit, Limits};
 
 /// The values in force; none is negative.
 #[derive(Debug)]
@@ -9,10 +14,47 @@ pub struct Tuning {
     pub hll_sparse_max_bytes: AtomicI64,
     /// Trimming with `~` removes a multiple of so many entries of a stream.
     pub stream_node_max_entries: AtomicI64,
+    /// How many databases clients may use, at most [`Database::COUNT`].
+    pub databases: AtomicI64,
+    /// Whether every member of the cluster can back up and restore collections that do not fit into one change.
+    allows_large_collections: AtomicBool,
+    base_limit: Limit,
 }
 
 impl Default for Tuning {
     fn default() -> Tuning {
-        Tuning { hll_sparse_max_bytes: 3000.into(), stream_node_max_entries: 100.into() }
+        Tuning::with_base_limit(Limit::BASE)
+    }
+}
+
+impl Tuning {
+    /// The first version of the cluster metadata in which a collection may be larger than one change.
+    pub const LARGE_COLLECTIONS_VERSION: u32 = 7;
+
+    /// Creates the default settings, with all limits on collections derived from `base_limit`. Tests use a small one.
+    pub fn with_base_limit(base_limit: Limit) -> Tuning {
+        Tuning {
+            hll_sparse_max_bytes: 3000.into(),
+            stream_node_max_entries: 100.into(),
+            databases: (Database::COUNT as i64).into(),
+            allows_large_collections: false.into(),
+            base_limit,
+        }
+    }
+
+    /// Returns the database with this number, if clients may use it.
+    pub fn database(&self, number: i64) -> Option<Database> {
+        Database::new(number).filter(|_| number < self.databases.load(Relaxed))
+    }
+
+    /// Records the metadata version of the oldest cluster member.
+    pub fn set_metadata_version(&self, version: u32) {
+        self.allows_large_collections.store(version >= Tuning::LARGE_COLLECTIONS_VERSION, Relaxed);
+    }
+
+    /// Returns the limits on collections that are in force.
+    #[inline]
+    pub(crate) fn limits(&self) -> Limits {
+        Limits { base: self.base_limit, allows_large: self.allows_large_collections.load(Relaxed) }
     }
 }

@@ -5,7 +5,7 @@
 use bytes::{Bytes, BytesMut};
 use predis_types::packed::Unpack;
 
-use crate::collection::limits;
+use crate::collection::{Limit, Limits};
 use crate::types::Kind;
 
 /// Past this length a growing string gets this much spare room instead of as much again.
@@ -54,7 +54,8 @@ impl Value {
         let Value::Collection(kind, packed) = self else { return true };
         let mut fields = Unpack(packed);
         let count = fields.try_fold(0, |count, (_, value)| value.map(|_| count + 1));
-        count.is_some_and(|count| (1..=limits(*kind).0).contains(&count)) && fields.0.is_empty()
+        let limit = Limits { base: Limit::BASE, allows_large: false }.legacy(*kind);
+        count.is_some_and(|count| (1..=limit.fields).contains(&count)) && fields.0.is_empty()
     }
 }
 

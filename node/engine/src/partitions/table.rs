@@ -148,6 +148,7 @@ impl Partitions {
     pub(crate) fn empty_shard(&self, id: PartitionId) -> Shard {
         let shard = Shard::new(id, self.hasher)
             .with_tuning(self.tuning.clone())
+            .with_reclaimer(crate::threads::free_in_background)
             .with_tier(self.device.clone().map(|device| device as _));
         match self.prefetch_directory(id) {
             Some(directory) => shard.with_prefetch_directory(directory.clone()),

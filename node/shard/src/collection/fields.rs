@@ -7,10 +7,12 @@ use predis_types::packed::pack;
 use predis_types::{Rng, SplitMix64};
 
 use super::leaf::{Leaf, Pairs};
+use super::limits::Limit;
 use super::order::Pair;
 use super::table::{Table, pair};
 use crate::arena::Place;
 use crate::data::Data;
+use crate::error::CommandError;
 use crate::hashing::HashPosition;
 
 /// The fields of one key.
@@ -49,7 +51,7 @@ impl<'a> Fields<'a> {
         self.len() == 0
     }
 
-    fn hashed(self) -> Option<&'a Data> {
+    pub(super) fn hashed(self) -> Option<&'a Data> {
         if let Fields::Table(table) = self { table.hashed.as_deref() } else { None }
     }
 
@@ -111,6 +113,21 @@ impl<'a> Fields<'a> {
         taken
     }
 
+    /// Like [`Fields::take`], but fails if the fields exceed `limit`.
+    #[inline]
+    pub(crate) fn take_within(
+        self,
+        ranks: Range<usize>,
+        count: usize,
+        backwards: bool,
+        limit: Limit,
+    ) -> Result<Vec<Pair<'a>>, CommandError> {
+        let count = count.min(ranks.len());
+        let from = if backwards { ranks.end - count } else { ranks.start };
+        limit.ensure_range(self, from..from + count)?;
+        Ok(self.take(ranks, count, backwards))
+    }
+
     /// All of them, in the same order until one changes.
     pub(crate) fn iter(self) -> impl Iterator<Item = Pair<'a>> {
         let hashed =
@@ -150,7 +167,18 @@ impl<'a> Fields<'a> {
                 .take(count)
                 .collect();
         }
-        let (mut all, mut rng): (Vec<_>, _) = (self.iter().collect(), SplitMix64::new(seed));
+        let mut rng = SplitMix64::new(seed);
+        if let Fields::Table(table) = self {
+            // Selection sampling (Knuth's Algorithm S) needs no memory for the fields that are not drawn.
+            let mut drawn = Vec::with_capacity(count.min(table.len()));
+            for (seen, field) in self.iter().enumerate() {
+                if rng.below((table.len() - seen) as u64) < (count - drawn.len()) as u64 {
+                    drawn.push(field);
+                }
+            }
+            return drawn;
+        }
+        let mut all: Vec<_> = self.iter().collect();
         while all.len() > count {
             all.swap_remove(rng.below(all.len() as u64) as usize);
         }

@@ -5,9 +5,11 @@
 //! ```
 //! Storage, budgets, replication and backups know no more of a type than its number. Does not know what fields mean.
 
+mod append;
 mod draft;
 mod fields;
 mod leaf;
+mod limits;
 mod order;
 mod pieces;
 mod store;
@@ -20,31 +22,20 @@ use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::entry::Apart;
 use crate::hashing::KeyHasher;
-use crate::types::Kind;
 use draft::Draft;
 
+pub use append::PieceError;
 pub(crate) use fields::Fields;
 pub(crate) use leaf::Leaf;
+pub use limits::Limit;
+pub(crate) use limits::Limits;
 pub(crate) use order::{Order, Pair};
 pub(crate) use pieces::Left;
-pub(crate) use store::ensure_fits;
 pub(crate) use table::Table;
 
-/// The most fields of a collection, and what they may cost. COPY and a restore set it in one step.
+/// The most fields of a hash or set that one change may set, and what they may cost. [`Limits`] derives the other limits.
 pub(crate) const MAX_FIELDS: usize = 1 << 21;
-pub(crate) const MAX_BYTES: usize = 512 << 20;
-
-/// The most fields, and their highest cost, that a collection of this kind may have.
-///
-/// A stream stores its consumer groups as fields too, two for each pending entry. They get headroom beyond the limit that
-/// XADD enforces, so that a group can still read a stream that is full.
-pub(crate) fn limits(kind: Kind) -> (usize, u64) {
-    if kind == Kind::STREAM {
-        (4 * MAX_FIELDS, 3 * MAX_BYTES as u64 / 2)
-    } else {
-        (MAX_FIELDS, MAX_BYTES as u64)
-    }
-}
+const MAX_BYTES: usize = 512 << 20;
 
 /// Going over so many bytes takes about as long as going over one field.
 const BYTES_PER_FIELD: usize = 512;

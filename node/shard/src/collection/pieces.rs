@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use predis_types::packed::pack;
 
-use super::{Fields, Order};
+use super::limits::count_within;
+use super::{Fields, Order, Pair};
 use crate::hashing::{HashPosition, KeyHasher};
 
 /// The fields that are still to be read.
@@ -31,9 +32,18 @@ impl Fields<'_> {
             Fields::Leaf(_) => usize::MAX,
             Fields::Table(table) => (bytes.saturating_mul(self.len() as u64) / table.cost()).max(1) as usize,
         };
+        // The count assumes fields of average size. Where they are much larger, the piece is cut short.
+        let fitting = |pairs: &[Pair<'_>]| match self {
+            Fields::Leaf(_) => pairs.len(),
+            Fields::Table(_) => count_within(pairs.iter().copied(), bytes.saturating_mul(2)),
+        };
         let (pairs, left) = match left {
             Left::From(from) => {
-                let (mut pairs, next) = self.page(from, count);
+                let (mut pairs, mut next) = self.page(from, count);
+                let shorter = fitting(&pairs);
+                if shorter < pairs.len() {
+                    (pairs, next) = self.page(from, shorter);
+                }
                 if let Fields::Leaf(_) = self {
                     pairs.retain(|(name, _)| HashPosition::of_hash(hasher.hash(name)) >= from);
                 }
@@ -42,7 +52,8 @@ impl Fields<'_> {
             Left::Named(names) => {
                 let [first, end] =
                     [&names.start, &names.end].map(|bound| self.rank(|(name, _)| name < &bound[..]));
-                let pairs = self.take(first..end, count, true);
+                let mut pairs = self.take(first..end, count, true);
+                pairs.truncate(fitting(&pairs));
                 let lowest =
                     pairs.last().filter(|_| pairs.len() < end - first).map(|(name, _)| name.to_vec());
                 (pairs, lowest.map(|lowest| Left::Named(names.start..lowest)))

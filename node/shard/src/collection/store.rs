@@ -1,21 +1,60 @@
 //! What a command may do to a collection. A key that is not there is an empty one, and an empty one is not there.
 
+use std::ops::Range;
+
 use predis_types::packed::{Field, Unpack, pack};
 
-use super::{Fields, MAX_BYTES, limits};
+use super::limits::count_within;
+use super::{Fields, Limits, Order};
 use crate::arena::Place;
 use crate::cost;
 use crate::effect::{Effect, Journal};
 use crate::error::CommandError;
 use crate::request::Key;
 use crate::store::Store;
-use crate::types::Kind;
+use crate::types::{Kind, field_expiry};
 use crate::value::Value;
 
+/// A range removal sets the collection anew if that writes this many times fewer fields than it would remove.
+const REWRITE_GAIN: usize = 4;
+
+/// Removing less than this fraction of the limit on a change is fast enough, however few fields remain.
+const REWRITE_FRACTION: usize = 64;
+
 impl Store<'_> {
+    /// Returns the limits on collections that are in force.
+    #[inline]
+    pub(crate) fn limits(&self) -> Limits {
+        self.tuning.limits()
+    }
+
     /// The fields of what was found.
     fn fields(&self, at: Option<Place>, kind: Kind) -> Result<Fields<'_>, CommandError> {
-        at.map_or(Ok(Fields::NONE), |at| self.entry(at).fields(kind))
+        let fields = at.map_or(Ok(Fields::NONE), |at| self.entry(at).fields(kind))?;
+        if kind == Kind::EXPIRING_HASH && self.has_expiry_backlog(fields) {
+            return Err(CommandError::ExpiryBacklog);
+        }
+        Ok(fields)
+    }
+
+    /// Returns true if more fields of an expiring hash have expired than one change may remove. Commands must not see those
+    /// fields, so they fail until background expiry has caught up.
+    pub(crate) fn has_expiry_backlog(&self, fields: Fields<'_>) -> bool {
+        let kind = Kind::EXPIRING_HASH;
+        let limit = self.limits().change(kind);
+        if limit.holds(fields) {
+            return false;
+        }
+        let now_ms = self.wall_ms();
+        let expired =
+            fields.rank(|(_, value)| field_expiry::split(kind, value).0.is_some_and(|at_ms| at_ms < now_ms));
+        limit.ensure_range(fields, 0..expired).is_err()
+    }
+
+    /// Returns the fields of a hash with expiring fields, including expired ones, or `None` for any other key.
+    pub(crate) fn expiring_fields(&mut self, key: Key<'_>) -> Option<Fields<'_>> {
+        let at = self.lookup(key)?;
+        self.entry(at).fields(Kind::EXPIRING_HASH).ok()
     }
 
     /// The fields of a key, as by [`Store::read`].
@@ -30,7 +69,11 @@ impl Store<'_> {
         key: Key<'_>,
         kind: Kind,
     ) -> Result<(Fields<'_>, &mut dyn Journal), CommandError> {
-        let found = self.read(key).map(|at| self.keyspace.entry(at));
+        let at = self.read(key);
+        if kind == Kind::EXPIRING_HASH {
+            self.fields(at, kind)?;
+        }
+        let found = at.map(|at| self.keyspace.entry(at));
         Ok((found.map_or(Ok(Fields::NONE), |entry| entry.fields(kind))?, self.effects))
     }
 
@@ -41,7 +84,9 @@ impl Store<'_> {
         kind: Kind,
         count: usize,
     ) -> Result<Fields<'_>, CommandError> {
+        let limit = self.limits().reply();
         let (fields, journal) = self.lend_fields(key, kind)?;
+        limit.ensure_share(fields, count)?;
         journal.record_work(fields.work() * count.min(fields.len()) / fields.len().max(1));
         Ok(fields)
     }
@@ -59,10 +104,11 @@ impl Store<'_> {
         kind: Kind,
         edits: impl IntoIterator<Item = Field<'f>>,
     ) -> Result<i64, CommandError> {
+        let limits = self.limits();
         let before = self.lookup_fields(key, kind)?;
         let fields =
             pack(edits.into_iter().filter(|(name, value)| value.is_some() || before.get(name).is_some()));
-        ensure_fits(before, kind, &fields)?;
+        limits.ensure_fits(before, kind, &fields)?;
         Ok(self.commit_edit(key, kind, &fields))
     }
 
@@ -73,7 +119,7 @@ impl Store<'_> {
         kind: Kind,
         fields: &[u8],
     ) -> Result<i64, CommandError> {
-        ensure_fits(self.lookup_fields(key, kind)?, kind, fields)?;
+        self.limits().ensure_fits(self.lookup_fields(key, kind)?, kind, fields)?;
         Ok(self.commit_edit(key, kind, fields))
     }
 
@@ -89,6 +135,66 @@ impl Store<'_> {
             self.delete(key);
         }
         grown
+    }
+
+    /// Commits an edit that removes `count` existing fields, unless that is too large for one change. Returns the count.
+    pub(crate) fn commit_removal(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        edit: &[u8],
+        count: usize,
+    ) -> Result<i64, CommandError> {
+        let limit = self.limits().change(kind);
+        if count > limit.fields || edit.len() as u64 > limit.bytes {
+            return Err(limit.exceeded());
+        }
+        Ok(-self.commit_edit(key, kind, edit))
+    }
+
+    /// Removes the fields in two ascending, disjoint ranges of ranks from a list, sorted set or stream. Returns their number.
+    ///
+    /// If few fields remain, the key is set to those instead, so that the work does not depend on how many are removed.
+    pub(crate) fn remove_ranks(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        [first, second]: [Range<usize>; 2],
+    ) -> Result<i64, CommandError> {
+        let limit = self.limits().change(kind);
+        let count = first.len() + second.len();
+        if count == 0 {
+            return Ok(0);
+        }
+        let Some(at) = self.lookup(key) else { return Ok(0) };
+        let entry = self.entry(at);
+        let fields = entry.fields(kind)?;
+        let removed = || fields.range(first.clone()).chain(fields.range(second.clone()));
+        let kept_ranks = [0..first.start, first.end..second.start, second.end..fields.len()];
+        let kept = || kept_ranks.iter().flat_map(|ranks| fields.range(ranks.clone()));
+        let kept_count = fields.len() - count;
+
+        let is_cheaper = count > limit.fields / REWRITE_FRACTION && kept_count <= count / REWRITE_GAIN;
+        let rewrites = (is_cheaper || count > limit.fields)
+            && kept_count <= limit.fields
+            && count_within(kept(), limit.bytes) == kept_count;
+        if !rewrites {
+            limit.ensure_count(count)?;
+            let edit = pack(removed().map(|(name, _)| (name, None)));
+            return self.commit_removal(key, kind, &edit, count);
+        }
+        // One removed field is set too and then removed by an edit, so that notifications are those of any other removal.
+        let placeholder = removed().next().unwrap_or_default();
+        let edit = pack([(placeholder.0, None)]);
+        let placeholder_value = if kind.order() == Order::Name { &[] } else { placeholder.1 };
+        let remaining = kept().chain([(placeholder.0, placeholder_value)]);
+        let remaining = pack(remaining.map(|(name, value)| (name, Some(value))));
+        let expire_at_ms = entry.expire_at_ms();
+        self.effects.record_work(kept_count);
+        let value = Value::Collection(kind, &remaining[..]);
+        self.commit(key.hash, Effect::Set { key: key.bytes, value, expire_at_ms }, None);
+        self.commit_edit(key, kind, &edit);
+        Ok(count as i64)
     }
 
     /// [`Store::set_fields`] for a new collection, whose size is known only once it is computed. One that alone exceeds the
@@ -116,7 +222,7 @@ impl Store<'_> {
         fields: &[u8],
         expire_at_ms: Option<u64>,
     ) -> Result<(), CommandError> {
-        ensure_fits(Fields::NONE, kind, fields)?;
+        self.limits().ensure_settable(kind, fields)?;
         if !fields.is_empty() {
             self.effects.record_work(Unpack(fields).count() + super::work(fields.len()));
             self.commit(
@@ -129,28 +235,4 @@ impl Store<'_> {
         }
         Ok(())
     }
-}
-
-/// Refuses edits after which a collection would be too large.
-pub(crate) fn ensure_fits(before: Fields<'_>, kind: Kind, edits: &[u8]) -> Result<(), CommandError> {
-    let (max_fields, max_cost) = limits(kind);
-    // A field takes two bytes of an edit at least, and then costs less than a hundred.
-    if edits.len() < max_fields.saturating_sub(before.len())
-        && before.cost() + 50 * edits.len() as u64 <= max_cost
-    {
-        return Ok(());
-    }
-    let held = (before.len(), before.cost());
-    let fits = |old_bytes: &dyn Fn(&[u8]) -> Option<usize>| {
-        let (mut count, mut cost) = held;
-        for (name, value) in Unpack(edits).filter_map(|(name, value)| Some((name, value?))) {
-            let old = old_bytes(name).map(|bytes| cost::of_field(kind.order(), name.len(), bytes));
-            count += usize::from(old.is_none());
-            cost += cost::of_field(kind.order(), name.len(), value.len()).saturating_sub(old.unwrap_or(0));
-        }
-        (count, cost) == held || count <= max_fields && cost <= max_cost
-    };
-    // What is replaced is looked up only near the limits.
-    let fits = fits(&|_| None) || fits(&|name| before.get(name).map(<[u8]>::len));
-    if fits && edits.len() <= MAX_BYTES { Ok(()) } else { Err(CommandError::CollectionTooLarge) }
 }

@@ -12,6 +12,13 @@ use crate::request::{Key, Request};
 use crate::store::Store;
 use crate::value::Value;
 
+/// Rejects a collection that is too large for one change. Replicas receive a copied or renamed key as a whole new value.
+fn ensure_copyable(store: &Store<'_>, at: Place) -> Result<(), CommandError> {
+    let entry = store.entry(at);
+    let Some(kind) = entry.form().kind() else { return Ok(()) };
+    store.limits().change(kind).ensure_whole(entry.fields(kind)?)
+}
+
 /// Gives `to` the value and the time of expiry of the entry.
 fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), CommandError> {
     let entry = store.entry(at);
@@ -25,6 +32,7 @@ fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), Comman
 
 /// The same, and deletes the entry's own key.
 fn relocate(store: &mut Store<'_>, at: Place, from: Key<'_>, to: Key<'_>) -> Result<(), CommandError> {
+    ensure_copyable(store, at)?;
     if !store.hand_on(from, to) {
         duplicate(store, at, to)?;
     }
@@ -54,9 +62,9 @@ pub(crate) fn renamenx(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
 }
 
 /// A stored key as it is stored in the database of this number.
-fn in_database(number: &[u8], key: &[u8]) -> Result<Vec<u8>, CommandError> {
+fn in_database(store: &Store<'_>, number: &[u8], key: &[u8]) -> Result<Vec<u8>, CommandError> {
     let number = i32::try_from(integer(number)?).map_err(|_| CommandError::NotAnInt)?;
-    let database = Database::new(number.into()).ok_or(CommandError::DatabaseOutOfRange)?;
+    let database = store.tuning.database(number.into()).ok_or(CommandError::DatabaseOutOfRange)?;
     Ok(database.stored(Database::split(key).1).into_owned())
 }
 
@@ -79,7 +87,7 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     while let Ok(option) = next(&mut options) {
         match &*word(option) {
             b"REPLACE" => replaces = true,
-            b"DB" => to = in_database(next(&mut options)?, &to)?,
+            b"DB" => to = in_database(store, next(&mut options)?, &to)?,
             _ => return Err(CommandError::Syntax),
         }
     }
@@ -89,12 +97,13 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     if Cost::Memory.of_entry(&store.entry(at)).saturating_mul(2) > admission::max_entry_cost(store.cx.pool) {
         return Err(CommandError::OutOfMemory);
     }
+    ensure_copyable(store, at)?;
     duplicate(store, at, to).map(|()| Reply::Integer(1))
 }
 
 /// `MOVE key database`
 pub(crate) fn move_key(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let to = in_database(request.args[2], request.args[1])?;
+    let to = in_database(store, request.args[2], request.args[1])?;
     let (from, to) = (request.key(), store.key(&to));
     let Some(at) = source(store, from, to, false)? else { return Ok(Reply::Integer(0)) };
     relocate(store, at, from, to).map(|()| Reply::Integer(1))

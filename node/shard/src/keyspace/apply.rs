@@ -248,6 +248,7 @@ impl Keyspace {
         let cost = self.data.cost_of(at);
         self.used += cost;
         self.expiring.change(None, expire_at_ms);
+        self.databases.change_expiry(|| key, None, expire_at_ms);
         let rank = self.evictor.insert(cx.pool, Key { hash, cost, expire_at_ms }, cx.tick);
         self.data.set_rank(at, rank);
     }
@@ -317,6 +318,7 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
     ) {
         self.expiring.change(before, expire_at_ms);
+        self.databases.change_expiry(|| self.data.entry(at).key(), before, expire_at_ms);
         if before != expire_at_ms && cx.pool.kind().heeds_expiry() {
             let key = Key { hash, cost: self.data.cost_of(at), expire_at_ms };
             let rank = self.evictor.expires(cx.pool, key, self.data.arena.rank(at), cx.tick);
@@ -346,6 +348,7 @@ impl Keyspace {
         self.used -= self.data.cost_of(at);
         let entry = self.data.entry(at);
         self.expiring.change(entry.expire_at_ms(), None);
+        self.databases.change_expiry(|| entry.key(), entry.expire_at_ms(), None);
         self.databases.count(entry.key(), -1);
         self.data.remove(hash, at);
     }

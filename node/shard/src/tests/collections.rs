@@ -109,7 +109,7 @@ fn one_field_of_the_largest_hash_travels_alone_and_no_other_fits() {
     rig.script(&[
         ("HSET h 7 seven", ":0"),
         ("HDEL h none", ":0"),
-        ("HSET h more v", "-ERR a collection may have 2097152 elements and take 512 MiB at most"),
+        ("HSET h more v", "-ERR a collection may have 2097152 elements and take 512 MiB at most until all nodes are upgraded"),
         ("HRANDFIELD h -9223372036854775807", "-ERR value is out of range"),
     ]);
     assert!(matches!(&rig.take_effects()[..], [Effect::Edit { fields, .. }] if fields == "\x017\x06seven"));
@@ -126,7 +126,8 @@ fn a_full_stream_can_be_read_acknowledged_and_trimmed() {
         rig.shard.execute(&cx!(rig), xadd, &["XADD", "q", &id.to_string(), "f", "v"], &mut rig.effects);
         rig.effects.clear();
     }
-    let full = "-ERR a collection may have 2097152 elements and take 512 MiB at most";
+    let full =
+        "-ERR a collection may have 2097152 elements and take 512 MiB at most until all nodes are upgraded";
     rig.script(&[
         ("XADD q * f v", full),
         ("XADD q MAXLEN 3000000 * f v", full),

@@ -1,16 +1,20 @@
 //! DUMP and RESTORE: values of every type as [`predis_rdb`] has them.
 
+use std::borrow::Cow;
+
 use predis_policy::History;
 use predis_rdb::{HashField, Object};
 use predis_resp::Reply;
 use predis_types::packed::pack;
 
 use super::{Kind, field_expiry, list, sorted_set, stream};
+use crate::collection::Fields;
 use crate::commands::object::TICKS_PER_SECOND;
 use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
-use crate::request::{Key, Request};
+use crate::request::Request;
 use crate::store::Store;
+use crate::value::Value;
 
 /// `DUMP key`
 pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
@@ -22,6 +26,7 @@ pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         return Ok(Reply::bulk(predis_rdb::dump(&Object::String(entry.value().to_vec()))));
     };
     let fields = entry.fields(kind)?;
+    store.limits().change(kind).ensure_whole(fields)?;
     store.effects.record_work(fields.work());
     let object = match kind {
         Kind::LIST => Object::List(fields.iter().map(|(_, element)| element.to_vec()).collect()),
@@ -44,34 +49,62 @@ pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     Ok(Reply::bulk(predis_rdb::dump(&object)))
 }
 
-/// Whether a key that is there is replaced, whether the time is one since the Unix epoch, and the key's history.
-fn options(mut args: &[&[u8]]) -> Result<(bool, bool, Option<History>), CommandError> {
-    let (mut replaces, mut is_absolute, mut history) = (false, false, None);
+/// The options of RESTORE.
+#[derive(Default)]
+struct Options {
+    replaces: bool,
+    /// Whether the time is one since the Unix epoch.
+    is_absolute: bool,
+    history: Option<History>,
+    /// If the payload is a piece of a collection, the number of elements in the pieces before it.
+    piece_offset: Option<i64>,
+    /// Whether any piece of this hash may have fields that expire.
+    has_field_expiry: bool,
+}
+
+fn options(mut args: &[&[u8]]) -> Result<Options, CommandError> {
+    let mut options = Options::default();
+    let Options { replaces, is_absolute, history, piece_offset, has_field_expiry } = &mut options;
     while let Ok(option) = next(&mut args) {
         match &*word(option) {
-            b"REPLACE" => replaces = true,
-            b"ABSTTL" => is_absolute = true,
+            b"REPLACE" => *replaces = true,
+            b"ABSTTL" => *is_absolute = true,
+            b"PIECE" => {
+                let offset = integer(next(&mut args)?)?;
+                ensure(offset >= 0, "ERR Invalid PIECE value, must be >= 0")?;
+                *piece_offset = Some(offset);
+            }
+            b"FIELDTTL" if piece_offset.is_some() => *has_field_expiry = true,
             b"IDLETIME" if history.is_none() => {
                 let seconds = integer(next(&mut args)?)?;
                 ensure(seconds >= 0, "ERR Invalid IDLETIME value, must be >= 0")?;
-                history = Some(History::Idle((seconds as u64).saturating_mul(TICKS_PER_SECOND)));
+                *history = Some(History::Idle((seconds as u64).saturating_mul(TICKS_PER_SECOND)));
             }
             b"FREQ" if history.is_none() => {
                 let uses = integer(next(&mut args)?)?;
                 ensure((0..=255).contains(&uses), "ERR Invalid FREQ value, must be >= 0 and <= 255")?;
-                history = Some(History::Uses(uses as u64));
+                *history = Some(History::Uses(uses as u64));
             }
             _ => return Err(CommandError::Syntax),
         }
     }
-    Ok((replaces, is_absolute, history))
+    Ok(options)
 }
 
-/// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`
+/// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] [PIECE offset [FIELDTTL]]`
+///
+/// PIECE is not an option of Redis. Imports use it for collections that are too large for one payload.
 pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (key, (replaces, is_absolute, history)) = (request.key(), options(&request.args[4..])?);
+    let key = request.key();
+    let Options { replaces, is_absolute, history, piece_offset, has_field_expiry } =
+        options(&request.args[4..])?;
+    ensure(
+        piece_offset.is_none() || store.limits().allows_large,
+        "ERR the PIECE option cannot be used until all nodes are upgraded",
+    )?;
+    let offset = piece_offset.unwrap_or(0);
     let is_there = store.lookup(key).is_some();
-    ensure(replaces || !is_there, "BUSYKEY Target key name already exists.")?;
+    ensure(replaces || !is_there || offset > 0, "BUSYKEY Target key name already exists.")?;
     let ttl = integer(request.args[2])?;
     ensure(ttl >= 0, "ERR Invalid TTL value, must be >= 0")?;
     let object = predis_rdb::undump(request.args[3]).map_err(|error| match error {
@@ -86,30 +119,40 @@ pub(crate) fn restore(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         }
         return Ok(Reply::ok());
     }
-    set(store, key, &object, expire_at_ms)?;
+    let earlier = if offset > 0 { store.lookup_fields(key, Kind::STREAM).ok() } else { None };
+    match packed(&object, offset, has_field_expiry, earlier.unwrap_or(Fields::NONE))? {
+        Value::String(_) if offset > 0 => {
+            return Err(CommandError::Other("ERR a string cannot be restored in pieces"));
+        }
+        Value::String(string) => store.set(key, &string[..], expire_at_ms),
+        Value::Collection(kind, fields) if offset > 0 => {
+            store.append_piece(key, kind, &fields, offset.unsigned_abs(), expire_at_ms)?;
+        }
+        Value::Collection(kind, fields) => store.set_result(key, kind, &fields, expire_at_ms)?,
+    }
     if let Some((history, at)) = history.zip(store.lookup(key)) {
         store.keyspace.restore_history(&store.cx, (key.hash, at), history);
     }
     Ok(Reply::ok())
 }
 
-fn set(
-    store: &mut Store<'_>,
-    key: Key<'_>,
-    object: &Object,
-    expire_at_ms: Option<u64>,
-) -> Result<(), CommandError> {
+/// Converts an object, or the piece of one that begins at element `offset`. For a stream, `earlier` holds the earlier pieces.
+fn packed<'a>(
+    object: &'a Object,
+    offset: i64,
+    has_field_expiry: bool,
+    earlier: Fields<'_>,
+) -> Result<Value<Cow<'a, [u8]>>, CommandError> {
     let (kind, fields) = match object {
-        Object::String(string) => {
-            store.set(key, &string[..], expire_at_ms);
-            return Ok(());
-        }
-        Object::List(elements) => (Kind::LIST, list::pack(elements.iter().map(Vec::as_slice))),
+        Object::String(string) => return Ok(Value::String(Cow::Borrowed(string))),
+        Object::List(elements) => (Kind::LIST, list::pack(elements.iter().map(Vec::as_slice), offset)),
         Object::Set(members) => (Kind::SET, pack(members.iter().map(|member| (&member[..], Some(&[][..]))))),
         Object::SortedSet(members) => {
             (Kind::SORTED_SET, sorted_set::pack(members.iter().map(|(member, score)| (&member[..], *score))))
         }
-        Object::Hash(fields) if fields.iter().all(|field| field.expire_at_ms.is_none()) => {
+        Object::Hash(fields)
+            if !has_field_expiry && fields.iter().all(|field| field.expire_at_ms.is_none()) =>
+        {
             (Kind::HASH, pack(fields.iter().map(|field| (&field.name[..], Some(&field.value[..])))))
         }
         Object::Hash(fields) => (
@@ -118,7 +161,7 @@ fn set(
                 fields.iter().map(|field| (&field.name[..], field.expire_at_ms, &field.value[..])),
             ),
         ),
-        Object::Stream(stream) => (Kind::STREAM, stream::import(stream)?),
+        Object::Stream(stream) => (Kind::STREAM, stream::import(stream, earlier)?),
     };
-    store.set_result(key, kind, &fields, expire_at_ms)
+    Ok(Value::Collection(kind, Cow::Owned(fields)))
 }

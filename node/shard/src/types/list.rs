@@ -9,7 +9,7 @@ use predis_types::packed;
 use super::ordinal::{self, Short};
 use super::replies::{self, bulk, is_second, ranks, removal};
 use super::{Kind, Type};
-use crate::collection::{Fields, Order, Pair, ensure_fits};
+use crate::collection::{Fields, Limit, Order, Pair};
 use crate::commands::{at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
@@ -52,9 +52,29 @@ fn position((mut name, _): Pair<'_>) -> (i64, u128) {
 fn between(left: Pair<'_>, right: Pair<'_>) -> Option<Short> {
     let ((whole, low), (next, high)) = (position(left), position(right));
     let fraction = low.midpoint(if next == whole { high } else { u128::MAX });
+    (fraction != low).then(|| name_of(whole, fraction))
+}
+
+fn name_of(whole: i64, fraction: u128) -> Short {
     let mut name = ordinal::signed(whole);
     name.extend_from_slice(ordinal::trimmed(&fraction.to_be_bytes()));
-    (fraction != low).then_some(name)
+    name
+}
+
+/// Returns the edit that inserts an element before `rank` when its neighbours are too close. It spreads the elements whose
+/// positions have the same integer evenly over the fractions.
+fn respaced(list: Fields<'_>, rank: usize, new: &[u8], limit: Limit) -> Result<Vec<u8>, CommandError> {
+    let (whole, _) = position(list.at(rank - 1).unwrap_or_default());
+    let start = list.rank(|field| position(field).0 < whole);
+    let end = list.rank(|field| position(field).0 <= whole);
+    limit.ensure_range(list, start..end)?;
+    let step = 1 << ((end - start + 1) as u128).leading_zeros();
+    let elements = |ranks| list.range(ranks).map(|(_, element)| element);
+    let mut edit = removal(list.range(start..end));
+    for (index, element) in (0_u128..).zip(elements(start..rank).chain([new]).chain(elements(rank..end))) {
+        packed::put((&name_of(whole, index * step), Some(element)), &mut edit);
+    }
+    Ok(edit)
 }
 
 /// Elements as fields, at the positions behind one, or before it.
@@ -67,9 +87,9 @@ fn numbered<'a>(elements: impl IntoIterator<Item = &'a [u8]>, mut at: i64, step:
     fields
 }
 
-/// The fields of a new list.
-pub(super) fn pack<'a>(elements: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
-    numbered(elements, -1, 1)
+/// The fields of a new list, from the element with index `first` on.
+pub(super) fn pack<'a>(elements: impl IntoIterator<Item = &'a [u8]>, first: i64) -> Vec<u8> {
+    numbered(elements, first - 1, 1)
 }
 
 fn end_of(list: Fields<'_>, at_tail: bool) -> Option<Pair<'_>> {
@@ -83,19 +103,21 @@ fn push(
     elements: &[&[u8]],
     at_tail: bool,
 ) -> Result<Reply, CommandError> {
+    let limits = store.limits();
     let list = store.lookup_fields(key, LIST)?;
     let len = list.len();
     let step = if at_tail { 1 } else { -1 };
     let end = end_of(list, at_tail).map_or(0, |(mut name, _)| ordinal::take_signed(&mut name));
     let fields = numbered(elements.iter().copied(), end, step);
-    ensure_fits(list, LIST, &fields)?;
+    limits.ensure_fits(list, LIST, &fields)?;
     store.commit_edit(key, LIST, &fields);
     Ok(length(len + elements.len()).into())
 }
 
 fn pop(store: &mut Store<'_>, key: Key<'_>, count: usize, at_tail: bool) -> Result<Vec<Reply>, CommandError> {
+    let limit = store.limits().change(LIST);
     let list = store.lookup_fields(key, LIST)?;
-    let taken = list.take(0..list.len(), count, at_tail);
+    let taken = list.take_within(0..list.len(), count, at_tail, limit)?;
     let (said, edit) = (taken.iter().map(|(_, element)| bulk(element)).collect(), removal(taken));
     store.commit_edit(key, LIST, &edit);
     Ok(said)
@@ -179,8 +201,10 @@ pub(crate) fn lrange<'s>(
     request: &Request<'_>,
 ) -> Result<ReplyRef<'s>, CommandError> {
     let ends = (integer(request.args[2])?, integer(request.args[3])?);
+    let limit = store.limits().reply();
     let (list, journal) = store.lend_fields(request.key(), LIST)?;
     let ranks = ranks(ends, list.len());
+    limit.ensure_range(list, ranks.clone())?;
     journal.record_work(ranks.len());
     Ok(replies::array(ranks.len(), list.range(ranks).map(|(_, element)| element)))
 }
@@ -188,11 +212,9 @@ pub(crate) fn lrange<'s>(
 /// `LTRIM key start stop`
 pub(crate) fn ltrim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let ends = (integer(request.args[2])?, integer(request.args[3])?);
-    let list = store.lookup_fields(request.key(), LIST)?;
-    let kept = ranks(ends, list.len());
-    let edit = removal(list.range(0..kept.start).chain(list.range(kept.end..usize::MAX)));
-    store.commit_edit(request.key(), LIST, &edit);
-    Ok(Reply::ok())
+    let len = store.lookup_fields(request.key(), LIST)?.len();
+    let kept = ranks(ends, len);
+    store.remove_ranks(request.key(), LIST, [0..kept.start, kept.end..len]).map(|_| Reply::ok())
 }
 
 /// 0 stands for all.
@@ -203,12 +225,14 @@ fn most(count: usize) -> usize {
 /// `LREM key count element`
 pub(crate) fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (count, mut seen) = (integer(request.args[2])?, 0);
+    // One match beyond the limit is enough to reject the command.
+    let wanted = most(count.unsigned_abs() as usize).min(store.limits().change(LIST).fields + 1);
     let all = walk(store.lookup_fields(request.key(), LIST)?, count < 0).inspect(|_| seen += 1);
-    let edit = removal(
-        all.filter(|(_, element)| *element == request.args[3]).take(most(count.unsigned_abs() as usize)),
-    );
+    let mut found = 0;
+    let edit =
+        removal(all.filter(|(_, element)| *element == request.args[3]).take(wanted).inspect(|_| found += 1));
     store.effects.record_work(seen);
-    Ok(Reply::Integer(-store.commit_edit(request.key(), LIST, &edit)))
+    store.commit_removal(request.key(), LIST, &edit, found).map(Reply::Integer)
 }
 
 /// `LINSERT key BEFORE|AFTER pivot element`
@@ -227,10 +251,9 @@ pub(crate) fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     if let Some(name) = between(left, right) {
         store.edit(key, LIST, [(&name[..], Some(new))])?;
     } else {
-        // Once in 128 insertions at one place, all get new positions.
-        let elements = |ranks| list.range(ranks).map(|(_, element)| element);
-        let fields = pack(elements(0..rank).chain([new]).chain(elements(rank..len)));
-        store.set_fields(key, LIST, &fields, entry.expire_at_ms())?;
+        // This happens about once in 100 insertions at one place.
+        let edit = respaced(list, rank, new, store.limits().change(LIST))?;
+        store.edit_packed(key, LIST, &edit)?;
     }
     Ok(length(len + 1).into())
 }
@@ -255,13 +278,15 @@ pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
              negative to start from the end of the list",
         )?;
     }
+    let limit = store.limits().reply();
     let list = store.read_fields(request.key(), LIST)?;
     let (len, mut seen) = (list.len(), 0);
     let all = walk(list, rank < 0).take(most(max_len)).inspect(|_| seen += 1).enumerate();
     let found =
         all.filter(|(_, (_, element))| *element == request.args[2]).skip(rank.unsigned_abs() as usize - 1);
     let index = |(at, _)| length(if rank < 0 { len - 1 - at } else { at }).into();
-    let mut said: Vec<Reply> = found.take(count.map_or(1, most)).map(index).collect();
+    let mut said: Vec<Reply> = found.take(count.map_or(1, most).min(limit.fields + 1)).map(index).collect();
     store.effects.record_work(seen);
+    limit.ensure_count(said.len())?;
     Ok(if count.is_some() { Reply::Array(said) } else { said.pop().unwrap_or(Reply::Null) })
 }

@@ -5,7 +5,7 @@ use predis_types::packed::{Field, pack};
 
 use super::replies::{self, bulk};
 use super::{Kind, Type};
-use crate::collection::{self, Fields, MAX_FIELDS, Order, ensure_fits};
+use crate::collection::{self, Fields, MAX_FIELDS, Order};
 use crate::commands::{at_least, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
@@ -62,9 +62,10 @@ fn has(set: Fields<'_>, member: &[u8]) -> Reply {
 
 /// `SADD key member [member ...]`. Adding what is there is no change.
 pub(crate) fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let limits = store.limits();
     let set = store.lookup_fields(request.key(), SET)?;
     let new = pack(request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field));
-    ensure_fits(set, SET, &new)?;
+    limits.ensure_fits(set, SET, &new)?;
     Ok(Reply::Integer(store.commit_edit(request.key(), SET, &new)))
 }
 
@@ -77,7 +78,10 @@ fn optional<'a>(request: &Request<'a>) -> Result<Option<&'a [u8]>, CommandError>
 pub(crate) fn spop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let count = optional(request)?.map(replies::pop_count);
     let (count, seed) = (count.transpose()?, store.cx.rng);
-    let drawn = store.lookup_fields(request.key(), SET)?.sample(count.unwrap_or(1), seed);
+    let limit = store.limits().change(SET);
+    let set = store.lookup_fields(request.key(), SET)?;
+    limit.ensure_share(set, count.unwrap_or(1))?;
+    let drawn = set.sample(count.unwrap_or(1), seed);
     let drawn: Vec<Vec<u8>> = drawn.into_iter().map(|(member, _)| member.to_vec()).collect();
     store.edit(request.key(), SET, drawn.iter().map(|member| (&member[..], None)))?;
     let mut said = drawn.into_iter().map(Reply::bulk);

@@ -90,6 +90,9 @@ fn elements(store: &mut Store<'_>, request: &Request<'_>) -> Result<(Vec<Bytes>,
     };
     let kind = entry.form().kind().ok_or(CommandError::WrongType)?;
     let (fields, copy) = (entry.fields(kind)?, Bytes::copy_from_slice);
+    if matches!(kind, Kind::LIST | Kind::SORTED_SET | Kind::SET) {
+        store.limits().base.ensure_whole(fields)?;
+    }
     match kind {
         Kind::LIST => Ok((fields.iter().map(|(_, element)| copy(element)).collect(), true)),
         Kind::SORTED_SET => Ok((fields.range(0..usize::MAX).map(|(member, _)| copy(member)).collect(), true)),
@@ -141,6 +144,6 @@ pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     let Some(destination) = destination else {
         return Ok(Reply::Array(found.into_iter().map(|one| one.map_or(Reply::Null, Reply::Bulk)).collect()));
     };
-    let fields = list::pack(found.iter().map(|one| one.as_deref().unwrap_or_default()));
+    let fields = list::pack(found.iter().map(|one| one.as_deref().unwrap_or_default()), 0);
     store.set_result(store.key(destination), Kind::LIST, &fields, None).map(|()| length(found.len()).into())
 }

@@ -97,6 +97,7 @@ fn read<'a>(request: &Request<'a>, set: Fields<'_>) -> Result<Search<'a>, Comman
 
 pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let source = request.args[1 + usize::from(request.command.id == CommandId::Geosearchstore)];
+    let limit = store.limits().reply();
     let set = store.read_fields(store.key(source), Kind::SORTED_SET)?;
     let search = read(request, set)?;
     let lacks = |what| {
@@ -118,7 +119,8 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         shape.has(centre, point).then(|| (member, score(value), centre.distance(point) / unit))
     });
     let mut found: Vec<(&[u8], f64, f64)> =
-        within.take(if search.any { count } else { usize::MAX }).collect();
+        within.take(if search.any { count } else { usize::MAX }.min(limit.fields + 1)).collect();
+    limit.ensure_count(found.len())?;
     if let Some(backwards) = search.farthest_first.or(search.count.filter(|_| !search.any).map(|_| false)) {
         found.sort_by(
             |one, other| if backwards { other.2.total_cmp(&one.2) } else { one.2.total_cmp(&other.2) },

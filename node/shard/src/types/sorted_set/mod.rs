@@ -10,7 +10,7 @@ use predis_types::packed;
 
 use super::replies::{self, bulk, removal};
 use super::{Kind, Type, ordinal};
-use crate::collection::{Fields, Order, Pair, ensure_fits};
+use crate::collection::{Fields, Order, Pair};
 use crate::commands::{double, ensure, length, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
@@ -147,6 +147,7 @@ impl Adding {
         key: Key<'_>,
         members: &[Scored<'_>],
     ) -> Result<Reply, CommandError> {
+        let limits = store.limits();
         let set = store.lookup_fields(key, ZSET)?;
         // A member may be named twice.
         let mut given: BTreeMap<&[u8], f64> = BTreeMap::new();
@@ -165,7 +166,7 @@ impl Adding {
                 given.extend((members.len() > 1).then_some((member, new)));
             }
         }
-        ensure_fits(set, ZSET, &fields)?;
+        limits.ensure_fits(set, ZSET, &fields)?;
         let added = store.commit_edit(key, ZSET, &fields);
         Ok(if self.increments {
             last
@@ -215,8 +216,9 @@ pub(crate) fn zrank(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 }
 
 fn pop(store: &mut Store<'_>, key: Key<'_>, count: usize, highest: bool) -> Result<Vec<Reply>, CommandError> {
+    let limit = store.limits().change(ZSET);
     let set = store.lookup_fields(key, ZSET)?;
-    let taken = set.take(0..set.len(), count, highest);
+    let taken = set.take_within(0..set.len(), count, highest, limit)?;
     let (said, edit) = (taken.iter().map(|field| say(scored(*field), true)).collect(), removal(taken));
     store.commit_edit(key, ZSET, &edit);
     Ok(said)

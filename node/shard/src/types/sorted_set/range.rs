@@ -5,13 +5,13 @@ use std::ops::Range;
 use predis_resp::{CommandId, Reply};
 
 use super::{ZSET, pack, say, score, scored};
-use crate::collection::{Fields, Pair};
+use crate::collection::{Fields, Limit, Pair};
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::responder::ReplyRef;
 use crate::store::Store;
-use crate::types::replies::{array, ranks, removal};
+use crate::types::replies::{array, ranks};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
@@ -82,10 +82,21 @@ impl Span<'_> {
     }
 
     /// Its members, of which so many are passed over and so many taken.
-    fn take<'s>(&self, set: Fields<'s>, (offset, count): (usize, usize), backwards: bool) -> Vec<Pair<'s>> {
+    fn take<'s>(
+        &self,
+        set: Fields<'s>,
+        (offset, count): (usize, usize),
+        backwards: bool,
+        limit: Limit,
+    ) -> Result<Vec<Pair<'s>>, CommandError> {
         let Range { start, end } = self.ranks(set);
         let passed = offset.min(end - start);
-        set.take(if backwards { start..end - passed } else { start + passed..end }, count, backwards)
+        set.take_within(
+            if backwards { start..end - passed } else { start + passed..end },
+            count,
+            backwards,
+            limit,
+        )
     }
 }
 
@@ -125,14 +136,16 @@ pub(crate) fn zrange<'s>(
         span => span,
     };
     // A negative offset passes over all, and a negative count takes all.
-    let limit = (if by == By::Rank { 0 } else { offset as usize }, count as usize);
+    let limits = store.limits();
+    let window = (if by == By::Rank { 0 } else { offset as usize }, count as usize);
     if stores {
-        let taken = span.take(store.read_fields(store.key(args[0]), ZSET)?, limit, backwards);
+        let taken =
+            span.take(store.read_fields(store.key(args[0]), ZSET)?, window, backwards, limits.change(ZSET))?;
         let (len, fields) = (length(taken.len()), pack(taken.into_iter().map(scored)));
         return store.set_result(request.key(), ZSET, &fields, None).map(|()| Reply::Integer(len).into());
     }
     let (set, journal) = store.lend_fields(request.key(), ZSET)?;
-    let taken = span.take(set, limit, backwards).into_iter();
+    let taken = span.take(set, window, backwards, limits.reply())?.into_iter();
     journal.record_work(taken.len());
     Ok(if with_scores {
         Reply::Array(taken.map(|field| say(scored(field), true)).collect()).into()
@@ -150,7 +163,6 @@ pub(crate) fn count(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 /// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE`, `ZREMRANGEBYLEX key min max`
 pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let span = By::of(request.command.id).span(request.args[2], request.args[3])?;
-    let set = store.lookup_fields(request.key(), ZSET)?;
-    let edit = removal(set.range(span.ranks(set)));
-    Ok(Reply::Integer(-store.commit_edit(request.key(), ZSET, &edit)))
+    let ranks = span.ranks(store.lookup_fields(request.key(), ZSET)?);
+    store.remove_ranks(request.key(), ZSET, [0..0, ranks]).map(Reply::Integer)
 }

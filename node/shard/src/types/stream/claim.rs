@@ -135,6 +135,8 @@ pub(crate) fn claim_idle(store: &mut Store<'_>, request: &Request<'_>) -> Result
         }
     }
     ensure(count < 1 << 59, BAD_COUNT)?;
+    // The cursor leads the client to the rest.
+    let count = count.min(store.limits().base.fields);
     let stream = lookup(store, request)?;
     find_group(stream, request, request.args[1], claim.group)?;
     let mut cursor = 0;

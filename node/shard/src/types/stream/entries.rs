@@ -7,12 +7,11 @@ use predis_resp::{CommandId, Reply, WrongArity};
 
 use super::layout::{ALL, Edit, Head, Id, id_of};
 use super::{STREAM, existing, lookup, parse_id, parse_ids, parse_range, read, say_entries, say_id};
-use crate::collection::{MAX_BYTES, MAX_FIELDS, ensure_fits};
+use crate::collection::Limit;
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
-use crate::types::replies::removal;
 
 /// How many entries a node of a stream has in Redis.
 pub(super) const BATCH: usize = 100;
@@ -110,8 +109,7 @@ impl Options {
                 count = count.saturating_sub((gone + count) % batch);
             }
         }
-        let edit = removal(stream.0.range(all).take(count));
-        Ok(-store.commit_edit(request.key(), STREAM, &edit))
+        store.remove_ranks(request.key(), STREAM, [0..0, all.start..all.start + count])
     }
 }
 
@@ -139,6 +137,7 @@ pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         return Err(arity.into());
     }
     ensure(most > 0, "ERR The ID specified in XADD must be greater than 0-0")?;
+    let limits = store.limits();
     let stream = lookup(store, request)?;
     if options.must_exist && stream.0.is_empty() {
         return Ok(Reply::Null);
@@ -155,19 +154,24 @@ pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     let (id, mut edit) = (least.max(head.last + 1), Edit(Vec::with_capacity(128)));
     edit.head(Head { last: id, added: head.added.saturating_add(1), ..head });
     edit.entry(stream.usual_names(), id, args);
-    if is_full(stream, edit.0.len()) && !options.would_trim(stream) {
+    if !limits.allows_large && is_full(stream, edit.0.len(), limits.base) && !options.would_trim(stream) {
         return Err(CommandError::CollectionTooLarge);
     }
-    ensure_fits(stream.0, STREAM, &edit.0)?;
+    limits.ensure_fits(stream.0, STREAM, &edit.0)?;
+    // A trim of this size may be rejected, which must happen before the entry is added.
+    let max_removed = limits.change(STREAM).fields;
+    if stream.0.len() >= max_removed && trimmed(stream, request).is_some_and(|count| count >= max_removed) {
+        options.trim(store, request)?;
+    }
     store.commit_edit(request.key(), STREAM, &edit.0);
     options.trim(store, request).map(|_| say_id(id))
 }
 
-/// Whether one more entry of this size would exceed the limits of a collection.
-fn is_full(stream: Stream<'_>, entry_bytes: usize) -> bool {
+/// Whether one more entry of this size would exceed `limit`.
+fn is_full(stream: Stream<'_>, entry_bytes: usize, limit: Limit) -> bool {
     // Comparing the number of fields first spares most streams the search for their first entry.
-    let has_most_entries = stream.0.len() >= MAX_FIELDS && stream.entries(ALL).len() >= MAX_FIELDS;
-    has_most_entries || stream.0.cost() + entry_bytes as u64 > MAX_BYTES as u64
+    let has_most_entries = stream.0.len() >= limit.fields && stream.entries(ALL).len() >= limit.fields;
+    has_most_entries || stream.0.cost() + entry_bytes as u64 > limit.bytes
 }
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
@@ -200,11 +204,12 @@ pub(crate) fn range(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
         let b"COUNT" = &*word(option) else { return Err(CommandError::Syntax) };
         count = integer(next(&mut options)?)?.max(0) as usize;
     }
+    let limit = store.limits().reply();
     let stream = read(store, request)?;
     if count == 0 && !stream.0.is_empty() {
         return Ok(Reply::Null);
     }
-    let said = say_entries(stream, ids, count, backwards);
+    let said = say_entries(stream, ids, count, backwards, limit)?;
     store.effects.record_work(said.len());
     Ok(Reply::Array(said))
 }

@@ -4,6 +4,7 @@ use predis_resp::{CommandId, Reply};
 
 use super::layout::{ALL, Consumer, Edit, Group, Head, Id, Stream, id_of};
 use super::{STREAM, bad_options, find_group, lookup, parse_id, parse_ids, parse_range};
+use crate::collection::Limit;
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
@@ -106,12 +107,16 @@ pub(crate) fn set(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
 /// `XGROUP DESTROY key group`, `XGROUP DELCONSUMER key group consumer`
 pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (group, consumer) = (request.args[3], request.args.get(4).copied());
+    let limit = store.limits().change(STREAM);
     let (stream, mut edit) = (lookup(store, request)?, Edit::default());
     ensure(!stream.0.is_empty(), NO_KEY)?;
     if let Err(error) = find_group(stream, request, request.args[2], group) {
         return consumer.map_or(Ok(Reply::Integer(0)), |_| Err(error));
     }
-    let said = consumer.map_or(1, |_| stream.pending_count(group, consumer));
+    let pending_count = stream.pending_count(group, consumer);
+    // Each pending entry is two fields.
+    Limit { fields: limit.fields / 2, ..limit }.ensure_count(pending_count)?;
+    let said = consumer.map_or(1, |_| pending_count);
     stream.all_pending(group, consumer, ALL).for_each(|pending| edit.pending(group, Some(pending), None));
     for (name, _) in stream.consumers(group).filter(|(name, _)| consumer.is_none_or(|one| one == *name)) {
         edit.consumer(group, name, None);
@@ -119,7 +124,7 @@ pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     if consumer.is_none() {
         edit.group(group, None);
     }
-    store.commit_edit(request.key(), STREAM, &edit.0);
+    store.commit_removal(request.key(), STREAM, &edit.0, 2 * pending_count)?;
     Ok(length(said).into())
 }
 

@@ -57,6 +57,7 @@ fn full_group(stream: Stream<'_>, (name, group): (&[u8], Group), count: usize) -
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub(crate) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let limit = store.limits().reply();
     let stream = existing(read(store, request)?)?;
     let full = match request.args[3..] {
         [] => None,
@@ -81,15 +82,18 @@ pub(crate) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
         ("entries-added", number(head.added)),
         ("recorded-first-entry-id", say_id(first)),
     ];
-    let end = |backwards| say_entries(stream, ALL, 1, backwards).pop().unwrap_or(Reply::Null);
+    let end = |backwards| {
+        say_entries(stream, ALL, 1, backwards, limit).map(|mut entries| entries.pop().unwrap_or(Reply::Null))
+    };
+    limit.ensure_count(full.unwrap_or(0).min(stream.0.len()))?;
     match full {
         None => facts.extend([
             ("groups", length(stream.groups().count()).into()),
-            ("first-entry", end(false)),
-            ("last-entry", end(true)),
+            ("first-entry", end(false)?),
+            ("last-entry", end(true)?),
         ]),
         Some(count) => facts.extend([
-            ("entries", Reply::Array(say_entries(stream, ALL, count, false))),
+            ("entries", Reply::Array(say_entries(stream, ALL, count, false, limit)?)),
             ("groups", Reply::Array(stream.groups().map(|group| full_group(stream, group, count)).collect())),
         ]),
     }
@@ -159,6 +163,7 @@ pub(crate) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
         }
         _ => return Err(CommandError::Syntax),
     };
+    let limit = store.limits().reply();
     let (now_ms, stream, group) = (store.wall_ms(), read(store, request)?, request.args[2]);
     find_group(stream, request, request.args[1], group)?;
     let Some((count, ids)) = asked else { return Ok(summary(stream, group)) };
@@ -167,5 +172,7 @@ pub(crate) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
             Some(now_ms.saturating_sub(one.delivered_ms)).filter(|idle_ms| *idle_ms >= least_idle_ms)?;
         Some(Reply::Array(vec![say_id(one.id), bulk(one.consumer), number(idle_ms), number(one.deliveries)]))
     });
-    Ok(Reply::Array(said.take(count).collect()))
+    let said: Vec<Reply> = said.take(count.min(limit.fields + 1)).collect();
+    limit.ensure_count(said.len())?;
+    Ok(Reply::Array(said))
 }

@@ -15,7 +15,7 @@ use predis_resp::{CommandId, Group, IntegerText, Reply};
 
 use super::replies::bulk;
 use super::{Kind, Type};
-use crate::collection::Order;
+use crate::collection::{Limit, Order};
 use crate::commands::length;
 use crate::error::CommandError;
 use crate::request::Request;
@@ -97,9 +97,15 @@ fn say_entry(stream: Stream<'_>, id: Id, entry: Option<&[u8]>) -> Reply {
     Reply::Array(vec![say_id(id), contents.map_or(Reply::Null, Reply::Array)])
 }
 
-fn say_entries(stream: Stream<'_>, ids: RangeInclusive<Id>, count: usize, backwards: bool) -> Vec<Reply> {
-    let taken = stream.0.take(stream.entries(ids), count, backwards);
-    taken.into_iter().map(|field| say_entry(stream, layout::id_of(field), Some(field.1))).collect()
+fn say_entries(
+    stream: Stream<'_>,
+    ids: RangeInclusive<Id>,
+    count: usize,
+    backwards: bool,
+    limit: Limit,
+) -> Result<Vec<Reply>, CommandError> {
+    let taken = stream.0.take_within(stream.entries(ids), count, backwards, limit)?;
+    Ok(taken.into_iter().map(|field| say_entry(stream, layout::id_of(field), Some(field.1))).collect())
 }
 
 /// A name as an error has it.

@@ -5,6 +5,7 @@ use predis_rdb as rdb;
 use super::layout::{ALL, Consumer, Edit, Group, Head, Pending, Stream, id_of};
 use crate::collection::Fields;
 use crate::error::CommandError;
+use crate::types::ordinal::Short;
 
 pub(in crate::types) fn export(fields: Fields<'_>) -> rdb::Stream {
     let stream = Stream(fields);
@@ -33,10 +34,18 @@ pub(in crate::types) fn export(fields: Fields<'_>) -> rdb::Stream {
     }
 }
 
-/// Its packed fields.
-pub(in crate::types) fn import(stream: &rdb::Stream) -> Result<Vec<u8>, CommandError> {
-    let (mut edit, mut usual) = (Edit::default(), None);
-    edit.head(Head { last: stream.last_id, max_deleted: stream.max_deleted_id, added: stream.entries_added });
+/// Its packed fields. If it is a piece of a larger stream, `earlier` holds the pieces before it.
+pub(in crate::types) fn import(stream: &rdb::Stream, earlier: Fields<'_>) -> Result<Vec<u8>, CommandError> {
+    let mut edit = Edit::default();
+    let mut usual = Stream(earlier).usual_names().map(Short::from_slice);
+    // A piece that arrives a second time must not take the stream's last id back.
+    if stream.last_id >= Stream(earlier).head().last {
+        edit.head(Head {
+            last: stream.last_id,
+            max_deleted: stream.max_deleted_id,
+            added: stream.entries_added,
+        });
+    }
     for (id, contents) in &stream.entries {
         let contents: Vec<&[u8]> = contents.iter().map(Vec::as_slice).collect();
         usual = edit.entry(usual.as_deref(), *id, &contents).or(usual);

@@ -9,6 +9,7 @@ use predis_types::TenantId;
 use super::groups::{Counts, see};
 use super::layout::{ALL, Edit, Id, Pending, Stream, id_of};
 use super::{STREAM, find_group, id_text, parse_id, say_entries, say_entry};
+use crate::collection::Limit;
 use crate::commands::{ensure, integer, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
@@ -116,18 +117,35 @@ pub(super) fn readable(stream: Stream<'_>, request: &Request<'_>, position: usiz
     Some(available.min(count))
 }
 
+/// Returns how many of the entries after `last` one request reads. What exceeds `limit` is left for the next request.
+fn batch_len(stream: Stream<'_>, last: Id, count: usize, limit: Limit) -> usize {
+    if limit.holds(stream.0) {
+        return count;
+    }
+    let ranks = stream.entries(behind(last));
+    limit.fitting(stream.0, ranks.start..ranks.start + count.min(ranks.len()))
+}
+
 /// Gives a consumer new entries, or again those behind an id that are pending for it.
 fn deliver(
     stream: Stream<'_>,
     options: &Options<'_>,
     start: Option<Id>,
     now_ms: u64,
+    limit: Limit,
     edit: &mut Edit,
 ) -> Option<Vec<Reply>> {
     let ((name, consumer), mut said) = (options.reader?, Vec::new());
     if let Some(start) = start {
-        for old in stream.all_pending(name, Some(consumer), behind(start)).take(options.count) {
+        let mut size_bytes = 0;
+        for old in
+            stream.all_pending(name, Some(consumer), behind(start)).take(options.count.min(limit.fields))
+        {
+            if size_bytes > limit.bytes {
+                break;
+            }
             let entry = stream.entry(old.id);
+            size_bytes += entry.map_or(0, <[u8]>::len) as u64;
             edit.pending(
                 name,
                 None,
@@ -143,7 +161,8 @@ fn deliver(
         return Some(said);
     }
     let (mut group, counts) = (stream.group(name)?, Counts::of(stream));
-    for field in stream.0.range(stream.entries(behind(group.last))).take(options.count) {
+    let count = batch_len(stream, group.last, options.count, limit);
+    for field in stream.0.range(stream.entries(behind(group.last))).take(count) {
         let id = id_of(field);
         group = counts.advance(group, id);
         if !options.is_acknowledged {
@@ -173,21 +192,23 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         let group = options.reader.map(|(group, _)| find_group(stream, request, key, group)).transpose()?;
         starts.push(start(stream, id, group.is_some())?);
     }
+    let limit = store.limits().base;
     let (mut said, mut count) = (Vec::new(), 0);
     for (key, start) in options.keys.iter().zip(starts) {
         let (key, mut edit) = (store.key(key), Edit::default());
         let stream = Stream(store.lookup_fields(key, STREAM)?);
         let entries = match start.filter(|_| options.reader.is_none()) {
             Some(start) => {
-                Some(say_entries(stream, behind(start), options.count, false)).filter(|said| !said.is_empty())
+                let count = batch_len(stream, start, options.count, limit);
+                Some(say_entries(stream, behind(start), count, false, limit)?).filter(|said| !said.is_empty())
             }
-            None => deliver(stream, &options, start, now_ms, &mut edit),
+            None => deliver(stream, &options, start, now_ms, limit, &mut edit),
         };
         store.edit_packed(key, STREAM, &edit.0)?;
         count += entries.as_ref().map_or(0, Vec::len);
         said.extend(entries.map(|entries| (key_name(key.bytes), Reply::Array(entries))));
         // One stream may be named many times; what is left is read by the next request.
-        if count > crate::collection::MAX_FIELDS {
+        if count > limit.fields {
             break;
         }
     }
