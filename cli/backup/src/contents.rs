@@ -89,7 +89,7 @@ pub(crate) fn set_of(effect: wire::Effect) -> Option<wire::Set> {
 /// What a file holds, one after the other.
 #[derive(Debug)]
 pub(crate) enum Item {
-    /// Keys, all of them set.
+    /// Keys, all of them set, or one further piece of a collection on the last such page.
     Page(wire::Change),
     /// What was done to keys.
     Change(wire::Change),
@@ -152,7 +152,7 @@ impl<R: Read> Contents<R> {
             Kind::Page => {
                 let page = page_of(payload).ok_or_else(|| damaged("is not a valid page of keys"))?;
                 self.seen.pages += 1;
-                self.seen.keys += page.effects.len() as u64;
+                self.seen.keys += key_count(&page);
                 Ok(Some(Item::Page(page)))
             }
             Kind::Change => {
@@ -174,9 +174,14 @@ impl<R: Read> Contents<R> {
     }
 }
 
-/// A change that does nothing but set keys.
+/// A change that does nothing but set keys, or whose only effect adds a piece to a collection.
 pub(crate) fn page_of(bytes: Bytes) -> Option<wire::Change> {
     let page = changes_of(bytes)?;
-    let sets = |effect: &wire::Effect| matches!(effect.kind, Some(Effect::Set(_)));
-    page.effects.iter().all(sets).then_some(page)
+    let is_piece = matches!(page.effects[..], [wire::Effect { kind: Some(Effect::Edit(_)) }]);
+    (is_piece || key_count(&page) == page.effects.len() as u64).then_some(page)
+}
+
+/// Returns the number of keys that a page sets.
+pub(crate) fn key_count(page: &wire::Change) -> u64 {
+    page.effects.iter().filter(|effect| matches!(effect.kind, Some(Effect::Set(_)))).count() as u64
 }

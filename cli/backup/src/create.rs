@@ -6,8 +6,8 @@
 //! What is given up is taken away again. Does not know where pages come from.
 
 use crate::{
-    FORMAT, FileEntry, INDEX, Index, Tenant,
-    contents::{Header, Trailer, changes_of, page_of},
+    FORMAT, FORMAT_WITHOUT_PIECES, FileEntry, INDEX, Index, Tenant,
+    contents::{Header, Trailer, changes_of, key_count, page_of},
     file_name,
     frame::{Kind, head, prefix},
 };
@@ -18,10 +18,13 @@ use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
     fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, BufWriter, ErrorKind, Write},
+    io::{self, BufWriter, ErrorKind, Read, Seek, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
+
+/// The size of the buffers through which changes pass into and out of their temporary file.
+const COPY_BYTES: usize = 256 << 10;
 
 /// Why a backup is not made.
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +148,11 @@ impl Create {
         }
         files.sort_by_key(|(file, _)| file.partition);
         let mut index = Index {
-            format: FORMAT,
+            format: if files.iter().any(|(file, _)| file.pieces > 0) {
+                FORMAT
+            } else {
+                FORMAT_WITHOUT_PIECES
+            },
             product_version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: self.cluster,
             begun_at_ms: self.begun_at_ms,
@@ -206,9 +213,13 @@ pub struct PartitionFile {
     path: PathBuf,
     header: Header,
     out: BufWriter<File>,
+    /// The frames of the changes. They may arrive between pages, but the file has them after the last page.
+    deferred: Option<BufWriter<File>>,
     digest: Sha256,
     size_bytes: u64,
     trailer: Trailer,
+    /// The number of pages that continue a collection.
+    pieces: u64,
     tenants: BTreeSet<u32>,
 }
 
@@ -220,9 +231,11 @@ impl PartitionFile {
             path,
             header,
             out: BufWriter::new(file),
+            deferred: None,
             digest: Sha256::new(),
             size_bytes: 0,
             trailer: Trailer::default(),
+            pieces: 0,
             tenants: BTreeSet::new(),
         };
         begun.put(&prefix())?;
@@ -250,20 +263,21 @@ impl PartitionFile {
         self.put(payload)
     }
 
-    /// Adds a page: an encoded change that sets keys. No pages come behind changes.
+    /// Adds a page: an encoded change that sets keys, or that continues a large collection.
     ///
     /// # Errors
     /// When it is none, or the disk refuses.
     pub fn page(&mut self, page: &Bytes) -> Result<(), CreateError> {
-        let read = page_of(page.clone()).filter(|_| self.trailer.changes == 0);
+        let read = page_of(page.clone());
         let read = read.ok_or_else(|| self.unknown("page"))?;
         self.trailer.pages += 1;
-        self.trailer.keys += read.effects.len() as u64;
+        self.trailer.keys += key_count(&read);
+        self.pieces += read.effects.len() as u64 - key_count(&read);
         self.tenants.insert(read.tenant);
         self.frame(Kind::Page, page)
     }
 
-    /// Adds a change.
+    /// Adds a change. It is stored after all pages, including those that are added later.
     ///
     /// # Errors
     /// When it is none, or the disk refuses.
@@ -271,7 +285,40 @@ impl PartitionFile {
         let read = changes_of(change.clone()).ok_or_else(|| self.unknown("change"))?;
         self.trailer.changes += 1;
         self.tenants.insert(read.tenant);
-        self.frame(Kind::Change, change)
+        let head = head(Kind::Change, change).ok_or_else(|| self.unknown("frame"))?;
+        self.defer(&head, change).map_err(|error| self.failed(error))
+    }
+
+    /// Appends a frame to the temporary file. That file has no name, so it disappears however the program ends.
+    fn defer(&mut self, head: &[u8], payload: &[u8]) -> io::Result<()> {
+        let deferred = match &mut self.deferred {
+            Some(deferred) => deferred,
+            None => {
+                let path = self.path.with_extension("changes");
+                let file =
+                    OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+                fs::remove_file(&path)?;
+                self.deferred.insert(BufWriter::with_capacity(COPY_BYTES, file))
+            }
+        };
+        deferred.write_all(head)?;
+        deferred.write_all(payload)
+    }
+
+    /// Copies the frames from the temporary file to the end of the partition's file.
+    fn append_deferred(&mut self) -> Result<(), CreateError> {
+        let Some(deferred) = self.deferred.take() else { return Ok(()) };
+        let mut file = deferred.into_inner().map_err(|error| self.failed(error.into_error()))?;
+        file.rewind().map_err(|error| self.failed(error))?;
+        let mut buffer = vec![0; COPY_BYTES];
+        loop {
+            match file.read(&mut buffer) {
+                Ok(0) => return Ok(()),
+                Ok(count) => self.put(&buffer[..count])?,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(self.failed(error)),
+            }
+        }
     }
 
     /// How many bytes it has by now.
@@ -284,6 +331,7 @@ impl PartitionFile {
     /// # Errors
     /// When the disk refuses.
     pub fn finish(mut self, epoch: u64, sequence: u64) -> Result<(FileEntry, BTreeSet<u32>), CreateError> {
+        self.append_deferred()?;
         let trailer = Trailer { epoch, sequence, ..self.trailer };
         self.frame(Kind::Trailer, &trailer.encode())?;
         let synced = self.out.flush().and_then(|()| self.out.get_ref().sync_all());
@@ -298,6 +346,7 @@ impl PartitionFile {
             sequence,
             paged_keys: trailer.keys,
             changes: trailer.changes,
+            pieces: self.pieces,
         };
         Ok((entry, self.tenants))
     }

@@ -4,7 +4,7 @@
 //! changes, in order --> a fate a key --.
 //! pages, one at a time ----------------+--> every key once, as it was at the cut
 //! ```
-//! Takes memory for the changes, which are bounded where a backup is made, not for the pages. A page may show some of
+//! Takes memory for the changed keys and their changes, not for the pages. A page may show some of
 //! the changes already: they are absolute, and an expiry is set only of keys that are there, so doing them again comes to
 //! the same. Does not know files.
 
@@ -14,7 +14,7 @@ use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::packed::{Field, Unpack, pack};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A key as it was at the cut.
+/// A key as it was at the cut, or a piece of one that holds a large collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     /// Whose.
@@ -27,6 +27,8 @@ pub struct Key {
     pub value: Bytes,
     /// When it expires, in milliseconds since the Unix epoch; may have passed.
     pub expire_at_ms: Option<u64>,
+    /// The number of fields in the earlier pieces of this key. If it is not 0, `value` is to be added to them.
+    pub fields_before: u64,
 }
 
 /// What a key holds before what was done to it.
@@ -79,7 +81,14 @@ impl Fate {
                 Step::Write { offset, bytes } => write(held, offset, &bytes),
                 Step::Edit { kind, fields } => Some(edit(held.unwrap_or_default(), kind, &fields)),
             })?;
-        Some(Key { tenant, key, kind, value, expire_at_ms: self.expiry.unwrap_or(expire_at_ms) })
+        Some(Key {
+            tenant,
+            key,
+            kind,
+            value,
+            expire_at_ms: self.expiry.unwrap_or(expire_at_ms),
+            fields_before: 0,
+        })
     }
 }
 
@@ -151,6 +160,16 @@ impl Fates {
     fn of(&mut self, tenant: u32, key: Bytes) -> &mut Fate {
         let base = if self.flushed.contains(&tenant) { Base::Absent } else { Base::Page };
         self.keys.entry((tenant, key)).or_insert_with(|| base.into())
+    }
+
+    /// Returns the names of the fields that were set or removed in a key that has not been settled yet.
+    pub(crate) fn edited_names(&self, tenant: u32, key: &Bytes) -> BTreeSet<Vec<u8>> {
+        let steps = self.keys.get(&(tenant, key.clone())).into_iter().flat_map(|fate| &fate.steps);
+        let edits = steps.filter_map(|step| match step {
+            Step::Edit { fields, .. } => Some(Unpack(fields)),
+            Step::Write { .. } => None,
+        });
+        edits.flatten().map(|(name, _)| name.to_vec()).collect()
     }
 
     /// A key of a page as it was at the cut; `None`: it is not there, or comes with [`Fates::rest`].

@@ -79,6 +79,13 @@ pub struct FileEntry {
     pub paged_keys: u64,
     /// How many changes follow the pages.
     pub changes: u64,
+    /// How many of its pages continue a large collection. Left out if there are none, so that older checksums hold.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub pieces: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// The one field that an index of any format has.
@@ -135,6 +142,11 @@ impl Index {
             return Err("lists tenants that are not sorted by ID".to_owned());
         }
         Ok(())
+    }
+
+    /// Returns true if a collection in the backup is stored in pieces.
+    pub fn has_pieces(&self) -> bool {
+        self.files.iter().any(|file| file.pieces > 0)
     }
 
     /// How large its files are together.

@@ -14,6 +14,7 @@ mod fate;
 mod frame;
 mod index;
 mod open;
+mod pieces;
 
 #[cfg(test)]
 mod tests;
@@ -24,8 +25,11 @@ pub use fate::Key;
 pub use index::{FileEntry, Index, Tenant};
 pub use open::{Backup, Checked, Keys, OpenError};
 
-/// The version of the format that this program writes, and the newest that it reads.
-pub const FORMAT: u32 = 3;
+/// The newest version of the format that this program reads. It writes this version if a backup has collections in pieces.
+pub const FORMAT: u32 = 4;
+
+/// The version of a backup in which every key is one value. Older releases can restore it.
+const FORMAT_WITHOUT_PIECES: u32 = 3;
 
 /// The name of the index: a directory that has none is no backup.
 pub const INDEX: &str = "index.json";

@@ -5,11 +5,12 @@
 
 use crate::{
     Damage, FileEntry, INDEX, Index, Key,
-    contents::{Contents, Header, Item, changes_of, set_of},
+    contents::{Contents, Header, Item, changes_of, key_count, set_of},
     fate::Fates,
     frame::{Frame, Frames, Kind},
+    pieces::Pieces,
 };
-use predis_proto::admin::Placement;
+use predis_proto::{admin::Placement, replica::effect::Kind as Effect};
 use predis_types::{PartitionId, hex, key_slot};
 use sha2::{Digest, Sha256};
 use std::{
@@ -161,7 +162,7 @@ impl Backup {
         Ok(())
     }
 
-    /// The keys of a file that was checked, each once, as they were at the cut.
+    /// The keys of a file that was checked, each once, as they were at the cut. A large collection comes in several pieces.
     ///
     /// # Errors
     /// When the file is not what it was when it was checked.
@@ -175,6 +176,7 @@ impl Backup {
                 path,
                 source: Source::Pages(Box::new(contents), fates),
                 page: (0, Vec::new().into_iter()),
+                pieces: Pieces::default(),
             }),
             Err(damage) => Err(OpenError::File { path, damage }),
         }
@@ -210,6 +212,7 @@ pub struct Keys {
     path: PathBuf,
     source: Source,
     page: (u32, std::vec::IntoIter<predis_proto::replica::Effect>),
+    pieces: Pieces,
 }
 
 impl Keys {
@@ -243,14 +246,24 @@ impl Keys {
             };
             let (tenant, effects) = &mut self.page;
             if let Some(effect) = effects.next() {
-                match set_of(effect).and_then(|set| fates.settle(*tenant, set)) {
+                let key = match effect.kind {
+                    Some(Effect::Set(set)) => self.pieces.first(fates, *tenant, set),
+                    Some(Effect::Edit(edit)) => self.pieces.next(*tenant, edit),
+                    _ => None,
+                };
+                match key {
                     Some(key) => return Ok(Some(key)),
                     None => continue,
                 }
             }
             let item = contents.next();
             match item.map_err(|damage| OpenError::File { path: self.path.clone(), damage })? {
-                Some(Item::Page(page)) => self.page = (page.tenant, page.effects.into_iter()),
+                Some(Item::Page(page)) => {
+                    if key_count(&page) > 0 {
+                        self.pieces.begin_page();
+                    }
+                    self.page = (page.tenant, page.effects.into_iter());
+                }
                 // Changes are known already; behind the last page all that is left is what became of other keys.
                 _ => self.source = Source::Rest(Box::new(std::mem::take(fates).rest())),
             }

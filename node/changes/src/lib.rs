@@ -15,4 +15,4 @@ mod pages;
 pub use change::{Change, ChangeError, Draft, Written, later, of_page, read};
 pub use changes::Changes;
 pub use chunk::Laid;
-pub use pages::{joined, page};
+pub use pages::{PageAssembler, joined, page};

@@ -54,6 +54,31 @@ pub fn page(
     Ok((tenant, effects, next))
 }
 
+/// Turns the results of [`page`] into the pages of a backup.
+///
+/// The pieces of a collection are joined into one value if that can be restored at once, which every release can read.
+/// Otherwise the pieces stay pages of their own, so that no page grows with the collection.
+#[derive(Default)]
+pub struct PageAssembler {
+    /// The effects of a page whose collections are still being joined.
+    pending: Vec<Effect>,
+    /// Whether the remaining pieces of the current page are passed on as they are read.
+    is_streaming: bool,
+}
+
+impl PageAssembler {
+    /// Takes the effects of one call of [`page`] and what that call left `unread`. Returns the next page of the backup, which
+    /// is empty while collections are being joined.
+    pub fn add(&mut self, effects: Effects, unread: &[Unread]) -> Effects {
+        if self.is_streaming || self.pending.is_empty() && unread.iter().any(Unread::exceeds_one_value) {
+            self.is_streaming = !unread.is_empty();
+            return effects;
+        }
+        self.pending.extend(effects);
+        if unread.is_empty() { joined(&std::mem::take(&mut self.pending)) } else { Effects::new() }
+    }
+}
+
 /// The effects of a page and of those that edit its collections, as one that sets each key whole.
 pub fn joined(pages: &[Effect]) -> Effects {
     let (sets, edits) = pages.split_at(pages.partition_point(|effect| matches!(effect, Effect::Set { .. })));

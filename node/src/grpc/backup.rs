@@ -17,7 +17,7 @@ use predis_proto::admin::{
     WriteBackupReply, WriteBackupRequest, WriteLibraryReply, WriteLibraryRequest, backup_server,
 };
 use predis_script::Library;
-use predis_shard::{PageEntry, Value};
+use predis_shard::{PageEntry, PieceError, Value};
 use predis_types::{PartitionId, TenantId, key_slot, limits::MAX_BULK_BYTES};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -157,14 +157,18 @@ impl backup_server::Backup for Backup {
 
     async fn read(&self, request: Request<ReadBackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let permit = Permit::of(&request)?;
-        let ReadBackupRequest { partition, token } = request.into_inner();
+        let ReadBackupRequest { partition, token, interleave_changes } = request.into_inner();
         self.check(false, token)?;
         let place = self.readers.clone().try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "this node is already streaming {READERS} partitions, which is the limit"
             ))
         })?;
-        let reading = self.serving()?.engine.backup.read_partition(partition_id(partition)?);
+        let serving = self.serving()?;
+        let id = partition_id(partition)?;
+        let backup = &serving.engine.backup;
+        let reading =
+            if interleave_changes { backup.stream_partition(id) } else { backup.read_partition(id) };
         let reading = reading.map_err(|error| self.unread(partition, error))?;
         let reader = Reader { backup: self.clone(), permit, partition, reading, _place: place };
         Ok(Response::new(Box::pin(stream::unfold(Some(reader), |reader| async {
@@ -180,7 +184,7 @@ impl backup_server::Backup for Backup {
         &self,
         request: Request<WriteBackupRequest>,
     ) -> Result<Response<WriteBackupReply>, Status> {
-        let WriteBackupRequest { partition, token, tenant, keys } = request.into_inner();
+        let WriteBackupRequest { partition, token, tenant, keys, fields_before } = request.into_inner();
         self.check(true, token)?;
         if keys.len() > MAX_KEYS {
             let got = keys.len();
@@ -201,17 +205,26 @@ impl backup_server::Backup for Backup {
         }
         let level = serving.meta.published().state.level();
         let entries = keys.into_iter().map(|key| entry(key, level)).collect::<Result<_, _>>()?;
+        let command = write_command(entries, fields_before)?;
         match serving
             .engine
             .executor
             .execute_on_keyspace(
                 predis_engine::Caller::new(TenantId(tenant), predis_resp::Protocol::Resp2),
                 id,
-                KeyspaceCommand::Put(entries),
+                command,
             )
             .await
         {
             Ok(KeyspaceReply::Count(set)) => Ok(Response::new(WriteBackupReply { set })),
+            Ok(KeyspaceReply::Appended(Ok(()))) => Ok(Response::new(WriteBackupReply { set: 1 })),
+            Ok(KeyspaceReply::Appended(Err(PieceError::NoKey))) => {
+                Ok(Response::new(WriteBackupReply { set: 0 }))
+            }
+            Ok(KeyspaceReply::Appended(Err(error))) => Err(Status::failed_precondition(format!(
+                "partition {partition}: cannot restore a large collection of tenant {}: {error}",
+                gate.name
+            ))),
             other => Err(self.unwritten(partition, &gate.name, other.err())),
         }
     }
@@ -286,6 +299,19 @@ impl Backup {
 fn partition_id(partition: u32) -> Result<PartitionId, Status> {
     let id = u16::try_from(partition).map(PartitionId);
     id.map_err(|_| Status::invalid_argument(format!("partition: there is no partition {partition}")))
+}
+
+/// Returns the command that sets whole keys, or that adds one piece to a collection if `fields_before` is not 0.
+fn write_command(entries: Vec<PageEntry>, fields_before: u64) -> Result<KeyspaceCommand, Status> {
+    if fields_before == 0 {
+        return Ok(KeyspaceCommand::Put(entries));
+    }
+    match <[PageEntry; 1]>::try_from(entries) {
+        Ok([piece @ PageEntry { value: Value::Collection(..), .. }]) => {
+            Ok(KeyspaceCommand::Append { piece, fields_before })
+        }
+        _ => Err(Status::invalid_argument("keys: must be exactly one collection if fields_before is not 0")),
+    }
 }
 
 fn entry(BackupKey { key, value, expire_at_ms, kind }: BackupKey, level: u32) -> Result<PageEntry, Status> {

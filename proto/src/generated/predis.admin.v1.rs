@@ -696,8 +696,12 @@ pub struct ReadBackupRequest {
     /// The token that Begin returned for a backup.
     #[prost(uint64, tag = "2")]
     pub token: u64,
+    /// Lets the node send changes between the pages, so that it need not buffer all of them. The caller must still apply all
+    /// pages before the first change. Without this flag, a read fails if the partition changes by 128 MiB meanwhile.
+    #[prost(bool, tag = "3")]
+    pub interleave_changes: bool,
 }
-/// One message of a partition's backup. Pages come first, then changes, and the cut comes last.
+/// One message of a partition's backup. Pages come first, then changes (but see interleave_changes), and the cut comes last.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupPart {
     /// An encoded predis.replica.v1.Change that sets keys. Empty if this part has no page.
@@ -731,6 +735,11 @@ pub struct WriteBackupRequest {
     /// Up to 1024 keys, all of which must belong to the partition.
     #[prost(message, repeated, tag = "4")]
     pub keys: ::prost::alloc::vec::Vec<BackupKey>,
+    /// If not 0, `keys` holds one further piece of a collection, and this is the number of fields in its earlier pieces.
+    /// The fields are added to the key, and the piece is skipped if the key no longer exists. The call fails with
+    /// FAILED_PRECONDITION if the key has fewer fields. Members whose metadata version is below 7 ignore this field.
+    #[prost(uint64, tag = "5")]
+    pub fields_before: u64,
 }
 /// A key to restore.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

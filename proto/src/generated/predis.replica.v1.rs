@@ -443,7 +443,8 @@ pub enum Topic {
     Patterns = 5,
     /// Loads a script. The argument is its source code.
     LoadScript = 6,
-    /// Looks up a script. The argument is its name, and the reply is its source code.
+    /// Looks up a script. The argument is its name, and the reply is its source code, with a count of 1 if it was loaded
+    /// with SCRIPT LOAD.
     FindScript = 7,
     /// Empties the script cache.
     FlushScripts = 8,
@@ -461,6 +462,19 @@ pub enum Topic {
     Save = 13,
     /// Asks whether a snapshot is in progress and whether the last one failed.
     Saving = 14,
+    /// Reports changes to the sender's numbers of subscribers. The arguments are the sender's node id and incarnation, the
+    /// version before the changes, the version after them, and the packed counts. The reply is 1 if the receiver has that
+    /// version afterwards, and 0 if it has missed earlier changes.
+    SubscriptionChanges = 15,
+    /// Works like TOPIC_SUBSCRIPTION_CHANGES, but replaces all of the sender's numbers of subscribers.
+    AllSubscriptions = 16,
+    /// Lists the names of the scripts that were loaded with SCRIPT LOAD.
+    ListScripts = 17,
+    /// Counts the replicas that have acknowledged writes, for WAIT at a proxy. Each argument packs a partition, an epoch and
+    /// an optional sequence number. The reply has three counts for each: a status, the sequence number, and the replicas.
+    Acknowledged = 18,
+    /// Applies a CONFIG SET in standalone mode. The arguments are names and values. The reply is 1 if they were applied.
+    Configure = 19,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -484,6 +498,11 @@ impl Topic {
             Self::Invalidate => "TOPIC_INVALIDATE",
             Self::Save => "TOPIC_SAVE",
             Self::Saving => "TOPIC_SAVING",
+            Self::SubscriptionChanges => "TOPIC_SUBSCRIPTION_CHANGES",
+            Self::AllSubscriptions => "TOPIC_ALL_SUBSCRIPTIONS",
+            Self::ListScripts => "TOPIC_LIST_SCRIPTS",
+            Self::Acknowledged => "TOPIC_ACKNOWLEDGED",
+            Self::Configure => "TOPIC_CONFIGURE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -504,6 +523,11 @@ impl Topic {
             "TOPIC_INVALIDATE" => Some(Self::Invalidate),
             "TOPIC_SAVE" => Some(Self::Save),
             "TOPIC_SAVING" => Some(Self::Saving),
+            "TOPIC_SUBSCRIPTION_CHANGES" => Some(Self::SubscriptionChanges),
+            "TOPIC_ALL_SUBSCRIPTIONS" => Some(Self::AllSubscriptions),
+            "TOPIC_LIST_SCRIPTS" => Some(Self::ListScripts),
+            "TOPIC_ACKNOWLEDGED" => Some(Self::Acknowledged),
+            "TOPIC_CONFIGURE" => Some(Self::Configure),
             _ => None,
         }
     }

@@ -14,7 +14,7 @@ use std::{
 
 const CLUSTER: ClusterId = ClusterId(0xabcd);
 
-fn tenant(id: u32, name: &str, placement: &str) -> Tenant {
+pub(super) fn tenant(id: u32, name: &str, placement: &str) -> Tenant {
     Tenant {
         id,
         name: name.to_owned(),
@@ -35,8 +35,9 @@ fn write(create: &Create, partition: u16) -> (FileEntry, BTreeSet<u32>) {
     let mut file = create.partition(partition).unwrap();
     let key = KEYS[usize::from(partition)];
     file.page(&change(0, vec![set(key, "old", None)])).unwrap();
-    file.page(&change(3, vec![set("anywhere", "x", Some(9))])).unwrap();
+    // A change may arrive between two pages.
     file.change(&change(0, vec![set(key, "new", None), set("more", "", None)])).unwrap();
+    file.page(&change(3, vec![set("anywhere", "x", Some(9))])).unwrap();
     file.change(&change(0, vec![Kind::Delete(Delete { key: "more".into(), reason: 0 })])).unwrap();
     file.finish(u64::from(partition) + 1, 7).unwrap()
 }
@@ -50,7 +51,7 @@ fn make(directory: &Path) -> Index {
 }
 
 /// What checking a whole backup says.
-fn check(directory: &Path) -> Result<Vec<Key>, String> {
+pub(super) fn check(directory: &Path) -> Result<Vec<Key>, String> {
     let backup = Backup::open(directory).map_err(|error| error.to_string())?;
     let mut keys = Vec::new();
     for file in &backup.index().files {
@@ -83,7 +84,7 @@ fn what_was_written_is_read_for_its_owner_alone() {
     assert_eq!(opened.index().tenants[1], tenant(3, "together", "colocated"));
     let key = |tenant, key: &str, value: &str, expire_at_ms| {
         let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
-        Key { kind: 0, tenant, key: bytes(key), value: bytes(value), expire_at_ms }
+        Key { kind: 0, tenant, key: bytes(key), value: bytes(value), expire_at_ms, fields_before: 0 }
     };
     let together = key(3, "anywhere", "x", Some(9));
     let wanted = [together.clone(), key(0, "bar", "new", None), together, key(0, "foo", "new", None)];
@@ -212,8 +213,8 @@ fn what_is_foreign_newer_or_missing_is_said_by_name() {
     for (from, to, words) in [
         (
             "\"format\": 3",
-            "\"format\": 4",
-            "index.json has format version 4, but this release reads only up to 3",
+            "\"format\": 5",
+            "index.json has format version 5, but this release reads only up to 4",
         ),
         ("\"default\"", "\"defaults\"", "index.json is damaged: it fails its checksum"),
         ("\"files\"", "\"filed\"", "index.json is damaged: unknown field"),

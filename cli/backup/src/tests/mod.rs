@@ -3,6 +3,7 @@
 mod contents;
 mod directory;
 mod fates;
+mod pieces;
 
 use ::bytes::Bytes;
 use predis_proto::replica::{Change, Effect, Set, effect::Kind};

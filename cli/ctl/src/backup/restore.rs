@@ -23,7 +23,7 @@ use predis_proto::admin::{
     backup_client::BackupClient, tenants_client::TenantsClient,
 };
 use predis_router::colocated_partition;
-use predis_shard::Kind;
+use predis_shard::{Kind, Tuning};
 use predis_types::{PartitionCount, TenantId, key_slot};
 use serde_json::json;
 use std::{
@@ -37,6 +37,9 @@ use tokio::time::Instant;
 /// The approximate maximum number of keys and bytes in one call.
 const CALL_KEYS: usize = 128;
 const CALL_BYTES: usize = 64 << 10;
+
+/// The approximate size of the pieces in which a large collection is restored. A node adds each under the partition's lock.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// The maximum number of bytes of one file that are buffered in incomplete batches. Its keys may map to many partitions.
 const WAITING_BYTES: usize = 4 << 20;
@@ -72,6 +75,11 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer,
             "the backup is from cluster {from}, but this is cluster {cluster}: pass --other-cluster to restore it anyway"
         )));
     }
+    if backup.index().has_pieces() && !supports_pieces(&members.status()) {
+        return Err(Failure::failed(anyhow!(
+            "the backup has a collection that is too large for older nodes: upgrade all nodes first"
+        )));
+    }
     // Check before the slow verification, and again once the lease excludes other restores.
     look(&members, backup.index(), args.overwrite).await?;
     // Verification can take minutes, and this task must keep replying to the node's keepalive pings.
@@ -104,6 +112,11 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer,
         restored.map_err(|failure| unfinished(failure, restoring.sent.get(), &restoring.created.borrow()))?;
     let now = restoring.members.counts().await.map_err(|failure| failure.to_string());
     Ok(restoring.answer(args, cluster.to_string(), &homes, &now))
+}
+
+/// Returns true if every node can add pieces to a collection. An older one would replace the key with each piece.
+fn supports_pieces(status: &StatusReply) -> bool {
+    status.metadata_version >= Tuning::LARGE_COLLECTIONS_VERSION
 }
 
 /// Returns the current status. Fails if a tenant of the backup already has keys, unless `overwrite` is set.
@@ -216,8 +229,13 @@ impl Restoring<'_> {
         let keys = self.backup.keys(checked).map_err(unusable)?;
         let mut waiting: BTreeMap<(u32, u32), Waiting> = BTreeMap::new();
         let (mut waiting_bytes, level) = (0, self.members.status().metadata_version);
-        for key in keys {
-            let Key { tenant, key, kind, value, expire_at_ms } = key.map_err(unusable)?;
+        let piece_bytes = if supports_pieces(&self.members.status()) { PIECE_BYTES } else { usize::MAX };
+        let pieces = keys.flat_map(|key| match key {
+            Ok(key) => key.split(piece_bytes).into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        });
+        for key in pieces {
+            let Key { tenant, key, kind, value, expire_at_ms, fields_before } = key.map_err(unusable)?;
             // An older node would store a value of an unknown type as a string.
             let known = Kind::numbered(kind.into()).map_or(Ok(()), |kind| kind.ensure_known(level));
             known.map_err(|rule| Failure::failed(anyhow!(rule)))?;
@@ -229,6 +247,17 @@ impl Restoring<'_> {
             };
             let place = (u32::from(partition.0), home.id);
             let with = waiting.entry(place).or_default();
+            if fields_before > 0 {
+                // The first piece may still be waiting in the batch.
+                let earlier = std::mem::take(with);
+                waiting_bytes -= earlier.bytes;
+                self.send(place, earlier).await?;
+                let (partition, tenant) = place;
+                let keys = vec![BackupKey { key, value, expire_at_ms, kind }];
+                self.write(&WriteBackupRequest { partition, token: self.token, tenant, keys, fields_before })
+                    .await?;
+                continue;
+            }
             let bytes = key.len() + value.len();
             with.bytes += bytes;
             waiting_bytes += bytes;
@@ -251,18 +280,27 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    /// Sends a batch to the partition's primary, and retries after transient errors.
+    /// Writes a batch of keys, and counts them.
     async fn send(&self, (partition, tenant): (u32, u32), waiting: Waiting) -> Result<(), Failure> {
         let count = waiting.keys.len() as u64;
         if count == 0 {
             return Ok(());
         }
-        let request = WriteBackupRequest { partition, token: self.token, tenant, keys: waiting.keys };
+        let request =
+            WriteBackupRequest { partition, token: self.token, tenant, keys: waiting.keys, fields_before: 0 };
         self.sent.set(self.sent.get() + count);
+        let set = self.write(&request).await?;
+        *self.set.borrow_mut().entry(tenant).or_default() += set;
+        self.bar.set_message(format!("{} keys", self.sent.get()));
+        Ok(())
+    }
+
+    /// Sends a request to the partition's primary, and retries after transient errors. Returns the number of written keys.
+    async fn write(&self, request: &WriteBackupRequest) -> Result<u64, Failure> {
         let until = Instant::now() + RETRY_TIMEOUT;
-        let set = loop {
-            let words = match self.attempt(&request).await {
-                Ok(set) => break set,
+        loop {
+            let words = match self.attempt(request).await {
+                Ok(set) => return Ok(set),
                 Err(CallFailure::Final(failure)) => return Err(failure),
                 Err(CallFailure::Retryable(words)) => words,
             };
@@ -274,10 +312,7 @@ impl Restoring<'_> {
             tokio::time::sleep(PAUSE).await;
             // If no node responds, the next attempt reports that.
             let _ = self.members.look().await;
-        };
-        *self.set.borrow_mut().entry(tenant).or_default() += set;
-        self.bar.set_message(format!("{} keys", self.sent.get()));
-        Ok(())
+        }
     }
 
     async fn attempt(&self, request: &WriteBackupRequest) -> Result<u64, CallFailure> {

@@ -14,7 +14,9 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     for checked in check(&backup)? {
         for key in backup.keys(checked).map_err(unusable)? {
-            *counts.entry(key.map_err(unusable)?.tenant).or_default() += 1;
+            let key = key.map_err(unusable)?;
+            // The further pieces of a large collection are not keys.
+            *counts.entry(key.tenant).or_default() += u64::from(key.fields_before == 0);
         }
     }
     let index = backup.index();

@@ -6,8 +6,8 @@ use super::{operation::Operation, request::Rejection};
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 use predis_shard::{
-    Context, Discarded, Effect, HashPosition, Journal, LONG_WORK, PageEntry, ScanOptions, ScanPage, Shard,
-    Stats,
+    Context, Discarded, Effect, HashPosition, Journal, LONG_WORK, PageEntry, PieceError, ScanOptions,
+    ScanPage, Shard, Stats,
 };
 use predis_types::{Database, ScanCursor, Slot};
 
@@ -23,6 +23,14 @@ pub enum KeyspaceCommand {
     /// Restores keys from a backup, overwriting existing keys and skipping expired entries. Returns the number of keys that
     /// were set as [`KeyspaceReply::Count`]. No key is set if any entry is larger than the tenant's memory budget.
     Put(Vec<PageEntry>),
+    /// Restores a further piece of a collection whose first piece was set by [`KeyspaceCommand::Put`]. Returns
+    /// [`KeyspaceReply::Appended`].
+    Append {
+        /// The key, and the fields to add.
+        piece: PageEntry,
+        /// The number of fields in the earlier pieces.
+        fields_before: u64,
+    },
     /// Runs one iteration of SCAN. Returns [`KeyspaceReply::Page`].
     Scan {
         /// The position in hash order at which to continue.
@@ -65,6 +73,8 @@ pub enum KeyspaceReply {
     Key(Option<Bytes>),
     /// The tenant's statistics in the partition.
     Stats(Stats),
+    /// Whether a piece was added to its collection.
+    Appended(Result<(), PieceError>),
     /// The command succeeded and has no result.
     Done,
 }
@@ -82,7 +92,8 @@ impl KeyspaceReply {
                 Reply::bulk(page.next.map_or(0, |next| cursor(next.bits())).to_string()),
                 array(page.keys),
             ]),
-            KeyspaceReply::Done | KeyspaceReply::Stats(_) => Reply::ok(),
+            KeyspaceReply::Appended(Err(error)) => Reply::error(format!("ERR {error}")),
+            KeyspaceReply::Done | KeyspaceReply::Stats(_) | KeyspaceReply::Appended(Ok(())) => Reply::ok(),
         }
     }
 }
@@ -117,7 +128,13 @@ impl KeyspaceCommand {
 
     /// Returns true if the command is a write. Removing expired keys during a read does not count.
     pub(super) fn writes(&self) -> bool {
-        matches!(self, KeyspaceCommand::Flush | KeyspaceCommand::FlushDatabase | KeyspaceCommand::Put(_))
+        matches!(
+            self,
+            KeyspaceCommand::Flush
+                | KeyspaceCommand::FlushDatabase
+                | KeyspaceCommand::Put(_)
+                | KeyspaceCommand::Append { .. }
+        )
     }
 
     /// Returns true if the command visits every key and the tenant has many keys in the partition.
@@ -138,6 +155,7 @@ impl KeyspaceCommand {
             KeyspaceCommand::Put(keys) => {
                 keys.iter().map(|entry| entry.key.len() + entry.value.size_bytes()).sum()
             }
+            KeyspaceCommand::Append { piece, .. } => piece.key.len() + piece.value.size_bytes(),
             _ => 0,
         }
     }
@@ -165,6 +183,14 @@ impl KeyspaceCommand {
             KeyspaceCommand::Flush => return Ok((KeyspaceReply::Done, Some(shard.flush(cx, effects)))),
             KeyspaceCommand::Len => KeyspaceReply::Count(shard.len_of(cx.tenant, database) as u64),
             KeyspaceCommand::Put(keys) => restore_keys(shard, cx, keys, effects)?,
+            KeyspaceCommand::Append { piece, fields_before } => {
+                if !shard.admits_all(cx, std::slice::from_ref(piece)) {
+                    return Err(Rejection::OutOfMemory);
+                }
+                let piece =
+                    PageEntry { expire_at_ms: steady_expiry(cx, piece.expire_at_ms), ..piece.clone() };
+                KeyspaceReply::Appended(shard.append_piece(cx, &piece, *fields_before, effects))
+            }
             KeyspaceCommand::Scan { from, options } => {
                 KeyspaceReply::Page(shard.scan(cx, database, *from, options, effects))
             }
@@ -188,6 +214,11 @@ impl KeyspaceCommand {
     }
 }
 
+/// Converts an expiry time from the wall clock, which backups use, to the steady time, which shards use.
+fn steady_expiry(cx: &Context<'_>, wall_ms: Option<u64>) -> Option<u64> {
+    wall_ms.map(|at| at.saturating_add_signed(-cx.wall_ahead_ms))
+}
+
 /// Sets keys from a backup. The writes are recorded as effects, so they are replicated like those of any other command.
 fn restore_keys(
     shard: &mut Shard,
@@ -201,8 +232,7 @@ fn restore_keys(
     let now_ms = cx.now_ms.max(shard.time_ms());
     let mut count = 0;
     for PageEntry { key, value, expire_at_ms } in keys {
-        // A backup stores expiry times by the wall clock, but shards use the steady time.
-        let expire_at_ms = expire_at_ms.map(|at| at.saturating_add_signed(-cx.wall_ahead_ms));
+        let expire_at_ms = steady_expiry(cx, *expire_at_ms);
         if expire_at_ms.is_some_and(|at| now_ms > at) {
             continue;
         }

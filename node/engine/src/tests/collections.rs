@@ -92,3 +92,44 @@ impl Rig {
         sorted(&self.engine.partitions.all()[0].lock().replica.as_ref().unwrap().shard)
     }
 }
+
+/// Backs up a hash of `len` fields, where one value may have 1000. Returns the number of fields on each page.
+fn fields_by_page(len: u32) -> Vec<usize> {
+    use predis_shard::{Context, Effect, KeyHasher, Limit, Shard, Tuning, Value};
+    let tuning = Tuning::with_base_limit(Limit { fields: 1000, bytes: 1 << 20 });
+    let mut shard =
+        Shard::new(PartitionId(0), KeyHasher::new([1, 2])).with_tuning(std::sync::Arc::new(tuning));
+    let pool = predis_policy::Pool::new(predis_policy::PolicyKind::Lru, 1, u64::MAX);
+    let cx = Context { tenant: TENANT, now_ms: 0, wall_ahead_ms: 0, tick: 0, rng: 0, pool: &pool };
+    let names: Vec<[u8; 4]> = (0..len).map(u32::to_le_bytes).collect();
+    let fields = pack(names.iter().map(|name| (&name[..], Some(&b"v"[..]))));
+    let value = Value::new(1, &fields[..]).unwrap();
+    shard.apply(&cx, &Effect::Set { key: &b"hash"[..], value, expire_at_ms: None }, None);
+
+    let mut assembler = predis_changes::PageAssembler::default();
+    let mut unread = Vec::new();
+    let mut cursor = Some(predis_replica::Cursor::default());
+    let mut counts = Vec::new();
+    while let Some(from) = cursor {
+        let (_, effects, next) = predis_changes::page(&shard, from, &mut unread, 4096).unwrap();
+        for effect in assembler.add(effects, &unread) {
+            match effect {
+                Effect::Set { value, .. } if counts.is_empty() => {
+                    counts.push(Unpack(value.parts().1).count())
+                }
+                Effect::Edit { fields, .. } if !counts.is_empty() => counts.push(Unpack(&fields).count()),
+                other => panic!("unexpected {other:?}"),
+            }
+        }
+        cursor = next;
+    }
+    counts
+}
+
+#[test]
+fn a_backup_joins_a_collection_only_if_it_can_be_restored_as_one_value() {
+    assert_eq!(fields_by_page(1000), [1000]);
+    let counts = fields_by_page(1001);
+    assert!(counts.iter().all(|count| *count < 200), "{counts:?}");
+    assert_eq!(counts.iter().sum::<usize>(), 1001);
+}
