@@ -35,6 +35,12 @@ impl Deadline {
             let number = args.get(index).and_then(|arg| parse_integer(arg)).unwrap_or(0);
             u64::try_from(number).unwrap_or(0).saturating_mul(unit_ms).saturating_add(from_ms)
         };
+        let given_by = |option: &dyn Fn(&str) -> Option<usize>| {
+            let units = [("ex", 1000, now_ms), ("px", 1, now_ms), ("exat", 1000, 0), ("pxat", 1, 0)];
+            let given =
+                units.into_iter().find_map(|(word, unit, from)| Some(at(option(word)? + 1, unit, from)));
+            given.unwrap_or(NEVER)
+        };
         let key_ms = match name {
             "del" => return Deadline::NONE,
             "hpexpireat" => return Deadline { field_ms: self.field_ms.min(at(2, 1, 0)), ..self },
@@ -43,12 +49,10 @@ impl Deadline {
             "pexpire" | "psetex" => at(2, 1, now_ms),
             "expireat" => at(2, 1000, 0),
             "pexpireat" => at(2, 1, 0),
-            "set" if option(args, "keepttl").is_none() => {
-                let units = [("ex", 1000, now_ms), ("px", 1, now_ms), ("exat", 1000, 0), ("pxat", 1, 0)];
-                let given = units
-                    .into_iter()
-                    .find_map(|(word, unit, from)| Some(at(option(args, word)? + 1, unit, from)));
-                given.unwrap_or(NEVER)
+            "set" if option(args, "keepttl").is_none() => given_by(&|word| option(args, word)),
+            "hsetex" => {
+                let field_ms = self.field_ms.min(given_by(&|word| hsetex_option(args, word)));
+                return Deadline { field_ms, ..self };
             }
             _ => self.key_ms,
         };
@@ -59,6 +63,15 @@ impl Deadline {
 /// Returns the position of `word` among the options of SET or COPY.
 pub(crate) fn option(args: &[Bytes], word: &str) -> Option<usize> {
     (3..args.len()).find(|index| args[*index].eq_ignore_ascii_case(word.as_bytes()))
+}
+
+/// Returns the position of `word` among the options of HSETEX, which may come before or after the fields.
+fn hsetex_option(args: &[Bytes], word: &str) -> Option<usize> {
+    let is = |index: &usize, word: &str| args[*index].eq_ignore_ascii_case(word.as_bytes());
+    let keyword = (2..args.len()).find(|index| is(index, "fields"))?;
+    let count = usize::try_from(parse_integer(args.get(keyword + 1)?)?).ok()?;
+    let after_fields = count.saturating_mul(2).saturating_add(keyword + 2);
+    (2..keyword).chain(after_fields..args.len()).find(|index| is(index, word))
 }
 
 /// The deadlines of the keys that have one.
@@ -95,6 +108,20 @@ impl Deadlines {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hsetex_lowers_the_deadline_of_fields() {
+        for (line, field_ms) in [
+            ("hsetex k FNX PXAT 5 FIELDS 1 f v", 5),
+            ("hsetex k FIELDS 1 f v PXAT 5", 5),
+            ("hsetex k PXAT 50 FIELDS 1 f v", 9),
+            ("hsetex k KEEPTTL FIELDS 1 pxat 5", 9),
+        ] {
+            let args: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
+            let before = Deadline { key_ms: 7, field_ms: 9 };
+            assert_eq!(before.after("hsetex", &args, 100), Deadline { key_ms: 7, field_ms }, "{line}");
+        }
+    }
 
     #[test]
     fn commands_move_a_deadline() {

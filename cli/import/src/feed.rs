@@ -4,6 +4,7 @@
 
 use crate::{
     Event, Sink,
+    framing::MARK_BYTES,
     source::{Link, READ_BYTES, SILENCE_LIMIT, encoded},
 };
 use anyhow::{Context, Result, bail, ensure};
@@ -32,8 +33,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The maximum length of a line that precedes the snapshot.
 const LINE_BYTES: usize = 1024;
-/// The length of the mark that ends a snapshot of unknown size.
-const MARK_BYTES: usize = 40;
 
 type Piece = Result<(Vec<u8>, OwnedSemaphorePermit)>;
 

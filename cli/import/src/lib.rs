@@ -11,6 +11,7 @@
 
 mod deadlines;
 mod feed;
+mod framing;
 mod live;
 mod plan;
 mod replay;

@@ -33,8 +33,8 @@ pub async fn import_live(source: &Source, sink: &Sink, stopping: &Cell<bool>) ->
     link.moment().await?;
     sink.reach().await?;
     let (file, mut feed) = Feed::begin(link, sink).await?;
-    snapshot::verify(&file, sink).await.context("the source's snapshot")?;
-    let copied = snapshot::copy(&file, sink).await?;
+    let verified = snapshot::verify(&file, sink).await.context("the source's snapshot")?;
+    let copied = snapshot::copy(&file, verified, sink).await?;
     drop(file);
     let mut replay = Replay::new(sink, source.connect().await?, copied.selected);
     let keys = sink.report.borrow().keys;

@@ -83,13 +83,22 @@ fn within(database: Database, name: &str, args: &[Bytes]) -> Option<Plan> {
         ("del" | "unlink", keys) => keys.chunks(1).map(|key| single("del", key)).collect(),
         // The source replicates these only if they took effect.
         ("mset" | "msetnx" | "setnx", pairs) => pairs.chunks(2).map(|pair| single("set", pair)).collect(),
+        // The same holds for MSETEX, so its condition is dropped.
+        ("msetex", _) => {
+            let spec = lookup(args).ok()?;
+            let is_condition =
+                |option: &&Bytes| option.eq_ignore_ascii_case(b"NX") || option.eq_ignore_ascii_case(b"XX");
+            let options = spec.options_after_pairs(args).iter().filter(|option| !is_condition(option));
+            let set = |at: usize| args[at..at + 2].iter().chain(options.clone()).cloned().collect::<Vec<_>>();
+            spec.keys_of(args).map(|at| single("set", &set(at))).collect()
+        }
         ("move", [key, to, ..]) => vec![copy(database, key), copy(database_of(to)?, key)],
         ("copy", [_, key, ..]) => match option(args, "db") {
             Some(at) => vec![copy(database_of(args.get(at + 1)?)?, key)],
             None => vec![copy(database, key)],
         },
         // These can set expiry times on hash fields, which only a copy of the key reveals.
-        ("restore" | "restore-asking" | "hsetex", [key, ..]) => vec![copy(database, key)],
+        ("restore" | "restore-asking", [key, ..]) => vec![copy(database, key)],
         _ => {
             let Ok(spec) = lookup(args) else { return Some(Plan::Unknown(database)) };
             let keys: Vec<Key> = spec.keys_of(args).map(|at| (database, args[at].to_vec())).collect();
@@ -118,6 +127,9 @@ mod tests {
         for (line, wanted) in [
             ("INCR a", "incr"),
             ("MSET a 1 b 2", "set set"),
+            ("MSETEX 2 a 1 b 2 NX PXAT 5", "set set"),
+            ("HSETEX a PXAT 5 FIELDS 1 f v", "hsetex"),
+            ("HGETDEL a FIELDS 1 f", "hgetdel"),
             ("UNLINK a b", "del del"),
             ("RENAME {a}1 {a}2", "rename"),
             ("RENAME a b", "0:a 0:b"),
@@ -131,6 +143,10 @@ mod tests {
             });
             assert_eq!(words.collect::<Vec<_>>().join(" "), wanted);
         }
+        let Plan::Steps(steps) = planned(0, "MSETEX 1 a 1 NX PXAT 5") else { panic!("steps") };
+        assert!(
+            matches!(&steps[..], [Step::Send { args, .. }] if args[..] == ["set", "a", "1", "PXAT", "5"])
+        );
         assert_eq!(planned(0, "JSON.SET a $ 1"), Plan::Unknown(Database::FIRST));
         assert_eq!([planned(16, "INCR a"), planned(0, "MOVE a 16")], [Plan::Outside, Plan::Outside]);
     }

@@ -10,7 +10,7 @@ use crate::{
     now_ms,
     plan::{Plan, Step, plan},
     report::named,
-    sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
+    sink::{FLIGHT_BYTES, FLIGHT_CALLS, PIECE_SIZE, Sink, Value},
     source::Link,
 };
 use anyhow::{Result, bail};
@@ -171,7 +171,9 @@ impl<'a> Replay<'a> {
             self.copies.borrow_mut().doubted.extend(keys.iter().cloned());
             return Ok(false);
         };
-        let refused = reply.is_error() || (name == "set" && matches!(reply, Reply::Null));
+        // The source replicates a conditional write only if its condition held.
+        let refused = reply.is_error()
+            || matches!((name, &reply), ("set", Reply::Null) | ("hsetex", Reply::Integer(0)));
         let overwrites = name == "del" || (name == "set" && option(args, "keepttl").is_none());
         let mut deadlines = self.sink.deadlines.borrow_mut();
         let late = !overwrites && keys.iter().any(|(_, key)| deadlines.get(database, key).is_due(now_ms()));
@@ -209,9 +211,9 @@ impl<'a> Replay<'a> {
         }
         let (mut writes, mut bytes, asked_ms) = (Vec::new(), 0, now_ms());
         for key in keys {
-            let value = self.fetch(key, asked_ms).await?;
-            bytes += value.as_ref().map_or(0, |value| value.payload.len());
-            writes.push(sink.put(key.clone(), value));
+            let pieces = self.fetch(key, asked_ms).await?;
+            bytes += pieces.iter().map(|piece| piece.payload.len()).sum::<usize>();
+            writes.push(sink.put_pieces(key.clone(), pieces));
             if bytes >= FLIGHT_BYTES {
                 try_join_all(take(&mut writes)).await?;
                 bytes = 0;
@@ -222,13 +224,13 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Reads the three replies for a key. Returns `None` if the key is gone or its value is unsupported.
-    async fn fetch(&mut self, key: &Key, asked_ms: u64) -> Result<Option<Value>> {
+    /// Reads the three replies for a key. Returns the pieces of its value, or none if it is gone or unsupported.
+    async fn fetch(&mut self, key: &Key, asked_ms: u64) -> Result<Vec<Value>> {
         let name = || named(key.0.number(), &key.1);
         let replies = (self.link.reply().await?, self.link.reply().await?, self.link.reply().await?);
         let (payload, at) = match replies {
             (Reply::Error(line), _, _) => bail!("the source rejected DUMP of {}: {line}", name()),
-            (Reply::Null, _, _) | (_, _, Reply::Integer(-2)) => return Ok(None),
+            (Reply::Null, _, _) | (_, _, Reply::Integer(-2)) => return Ok(Vec::new()),
             (Reply::Bulk(payload), Reply::Integer(at), _) => (payload, u64::try_from(at).ok()),
             // PEXPIRETIME came with Redis 7.
             (Reply::Bulk(payload), _, Reply::Integer(left)) => {
@@ -236,16 +238,26 @@ impl<'a> Replay<'a> {
             }
             _ => bail!("the source did not return the value and expiry of {}", name()),
         };
-        match predis_rdb::undump_noting(&payload) {
-            Ok((object, left_out)) => {
+        let mut pieces = Vec::new();
+        let mut read = predis_rdb::undump_pieces(&payload, PIECE_SIZE, |object, piece| {
+            pieces.push(Value::new(&object, at, piece))
+        });
+        if pieces.iter().any(Value::is_piece) && self.sink.piece_size().await?.is_none() {
+            read = predis_rdb::undump_noting(&payload).map(|(object, left_out)| {
+                pieces = vec![Value::new(&object, at, None)];
+                left_out
+            });
+        }
+        match read {
+            Ok(left_out) => {
                 if let Some(what) = left_out {
                     self.sink.note(format!("{} was imported without {what}", name()));
                 }
-                Ok(Some(Value::new(&object, at)))
+                Ok(pieces)
             }
             Err(why) => {
                 self.sink.skip(format!("{}: {why}", name()));
-                Ok(None)
+                Ok(Vec::new())
             }
         }
     }

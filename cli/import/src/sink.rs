@@ -9,7 +9,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use predis_client::{CallError, Client, Config, Reply};
-use predis_rdb::Object;
+use predis_rdb::{Object, Piece, PieceSize};
 use predis_types::Database;
 use std::{
     cell::{Cell, Ref, RefCell},
@@ -25,6 +25,9 @@ use tokio::{
 pub(crate) const FLIGHT_CALLS: usize = 512;
 pub(crate) const FLIGHT_BYTES: usize = 8 << 20;
 
+/// The size of the pieces in which a large collection is written. A replica applies each under its partition's lock.
+pub(crate) const PIECE_SIZE: PieceSize = PieceSize { elements: 16 << 10, bytes: 4 << 20 };
+
 /// The timeout of one call, which is also how long a failing call is retried.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
@@ -33,17 +36,47 @@ const REPEAT_AFTER: Duration = Duration::from_millis(200);
 pub(crate) struct Value {
     pub(crate) payload: Bytes,
     pub(crate) deadline: Deadline,
+    /// Where the payload belongs, if it is only a piece of the value.
+    piece: Option<Piece>,
 }
 
 impl Value {
-    pub(crate) fn new(object: &Object, expire_at_ms: Option<u64>) -> Value {
+    pub(crate) fn new(object: &Object, expire_at_ms: Option<u64>, piece: Option<Piece>) -> Value {
         let field_ms = match object {
             Object::Hash(fields) => fields.iter().filter_map(|field| field.expire_at_ms).min(),
             _ => None,
         };
         let deadline =
             Deadline { key_ms: expire_at_ms.unwrap_or(NEVER), field_ms: field_ms.unwrap_or(NEVER) };
-        Value { payload: predis_rdb::dump(object).into(), deadline }
+        Value { payload: predis_rdb::dump(object).into(), deadline, piece }
+    }
+
+    /// Returns true if this is a piece of a collection.
+    pub(crate) fn is_piece(&self) -> bool {
+        self.piece.is_some()
+    }
+
+    /// Returns true if this is a piece of a collection other than the first.
+    pub(crate) fn is_continuation(&self) -> bool {
+        self.piece.is_some_and(|piece| piece.offset > 0)
+    }
+
+    /// Returns the command that writes this value to `key`. It can be repeated.
+    fn into_command(self, key: Bytes) -> Vec<Bytes> {
+        let at_ms = if self.deadline.key_ms == NEVER { 0 } else { self.deadline.key_ms.max(1) };
+        let mut args = vec![
+            "RESTORE".into(),
+            key,
+            at_ms.to_string().into(),
+            self.payload,
+            "REPLACE".into(),
+            "ABSTTL".into(),
+        ];
+        if let Some(Piece { offset, has_field_expiry }) = self.piece {
+            args.extend(["PIECE".into(), offset.to_string().into()]);
+            args.extend(has_field_expiry.then(|| "FIELDTTL".into()));
+        }
+        args
     }
 }
 
@@ -54,12 +87,21 @@ struct Opened {
     before: Cell<u64>,
 }
 
+/// How a sink reaches the cluster.
+enum Target {
+    /// It connects once for each database.
+    Config(Box<Config>),
+    Client(Client),
+}
+
 /// The tenant that an import writes to. It is not `Send`: an import runs on one task.
 pub struct Sink {
     on_event: Box<dyn Fn(Event<'_>)>,
-    config: Config,
+    target: Target,
     databases: [OnceCell<Opened>; Database::COUNT],
     written: Cell<bool>,
+    /// Whether the cluster accepts collections in pieces, once that has been asked.
+    accepts_pieces: OnceCell<bool>,
     pub(crate) deadlines: RefCell<Deadlines>,
     pub(crate) report: RefCell<Report>,
 }
@@ -69,13 +111,25 @@ impl Sink {
     ///
     /// `on_event` receives progress and messages as they occur.
     pub fn new(mut config: Config, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
-        // A large value can keep a node busy for seconds.
-        config.settings.silence_limit = CALL_LIMIT / 2;
+        config.settings.silence_limit = Sink::SILENCE_LIMIT;
+        Sink::of(Target::Config(Box::new(config)), on_event)
+    }
+
+    /// The `silence_limit` of a sink's client. A large value can keep a node busy for seconds.
+    pub const SILENCE_LIMIT: Duration = Duration::from_secs(CALL_LIMIT.as_secs() / 2);
+
+    /// Creates a sink that writes through `client`, whose settings should have [`Sink::SILENCE_LIMIT`].
+    pub fn with_client(client: Client, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
+        Sink::of(Target::Client(client), on_event)
+    }
+
+    fn of(target: Target, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
         Sink {
             on_event: Box::new(on_event),
-            config,
+            target,
             databases: Default::default(),
             written: Cell::new(false),
+            accepts_pieces: OnceCell::new(),
             deadlines: RefCell::default(),
             report: RefCell::default(),
         }
@@ -120,10 +174,13 @@ impl Sink {
     }
 
     async fn connect(&self, database: Database) -> Result<Opened> {
-        let client = Client::connect(self.config.clone())
-            .await
-            .context("cannot connect to the cluster")?
-            .select(database);
+        let client = match &self.target {
+            Target::Config(config) => Client::connect(Config::clone(config))
+                .await
+                .context("cannot connect to the cluster")?
+                .select(database),
+            Target::Client(client) => client.select(database),
+        };
         let before = Cell::new(size(&client).await?);
         Ok(Opened { client, before })
     }
@@ -131,6 +188,19 @@ impl Sink {
     /// Checks that the cluster is reachable and accepts the credentials.
     pub(crate) async fn reach(&self) -> Result<()> {
         self.open(Database::FIRST).await.map(|_| ())
+    }
+
+    /// Returns the size of the pieces in which collections are written, or `None` if the cluster has a node that is too old
+    /// for that.
+    pub(crate) async fn piece_size(&self) -> Result<Option<PieceSize>> {
+        let ask = async || {
+            // RESTORE checks its options before its payload, so this command writes nothing and its error gives the answer.
+            let args = ["RESTORE", "predis-import", "0", "", "REPLACE", "PIECE", "0"].map(Bytes::from);
+            let reply = insist(&self.open(Database::FIRST).await?.client, &args).await;
+            let reply = reply.context("the cluster is not accepting writes")?;
+            anyhow::Ok(matches!(reply, Reply::Error(line) if line.starts_with("ERR DUMP payload")))
+        };
+        Ok(self.accepts_pieces.get_or_try_init(ask).await?.then_some(PIECE_SIZE))
     }
 
     async fn writer(&self, database: Database) -> Result<&Client> {
@@ -165,24 +235,37 @@ impl Sink {
         Ok(!reply.is_error())
     }
 
-    /// Restores a key, or deletes it if `value` is `None`. Returns true if the cluster accepted the write.
+    /// Restores a key or a piece of it, or deletes the key if `value` is `None`. Returns true if the cluster accepted the
+    /// write. If a further piece fails, the key is deleted, so that no truncated collection remains.
     pub(crate) async fn put(&self, (database, key): Key, value: Option<Value>) -> Result<bool> {
         let key = Bytes::from(key);
-        let deadline = value.as_ref().map_or(Deadline::NONE, |value| value.deadline);
+        let is_continuation = value.as_ref().is_some_and(Value::is_continuation);
+        let mut deadline = value.as_ref().map_or(Deadline::NONE, |value| value.deadline);
+        if is_continuation {
+            deadline.field_ms = deadline.field_ms.min(self.deadlines.borrow().get(database, &key).field_ms);
+        }
         self.deadlines.borrow_mut().set(database, &key, deadline);
-        let at = if deadline.key_ms == NEVER { 0 } else { deadline.key_ms.max(1) };
-        let args: Vec<Bytes> = match value {
-            Some(Value { payload, .. }) => vec![
-                "RESTORE".into(),
-                key.clone(),
-                at.to_string().into(),
-                payload,
-                "REPLACE".into(),
-                "ABSTTL".into(),
-            ],
-            None => vec!["DEL".into(), key.clone()],
-        };
-        self.write(database, &args, || named(database.number(), &key)).await
+        let delete = vec![Bytes::from("DEL"), key.clone()];
+        let args = value.map_or_else(|| delete.clone(), |value| value.into_command(key.clone()));
+        let written = self.write(database, &args, || named(database.number(), &key)).await;
+        if is_continuation && !matches!(written, Ok(true)) {
+            // The failure of the piece is what gets reported, whether or not this succeeds.
+            let _ = self.once(database, &delete).await;
+        }
+        written
+    }
+
+    /// Restores a key from its pieces in order, or deletes it if there are none.
+    pub(crate) async fn put_pieces(&self, key: Key, pieces: Vec<Value>) -> Result<()> {
+        if pieces.is_empty() {
+            self.put(key.clone(), None).await?;
+        }
+        for piece in pieces {
+            if !self.put(key.clone(), Some(piece)).await? {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Loads a library of functions.

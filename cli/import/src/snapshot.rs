@@ -1,19 +1,19 @@
 //! Loads an RDB file. It is read twice: once to verify it, and once to write its keys.
 
 use crate::{
-    Event, now_ms,
+    Event, framing, now_ms,
     report::{Count, named},
-    sink::{FLIGHT_BYTES, FLIGHT_CALLS, Sink, Value},
+    sink::{FLIGHT_BYTES, FLIGHT_CALLS, PIECE_SIZE, Sink, Value},
 };
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
-use predis_rdb::{Entry, Error, Reader, Record};
+use predis_rdb::{Entry, Error, PieceSize, Reader, Record};
 use predis_resp::parse_integer;
 use predis_types::Database;
 use std::{
     collections::BTreeMap,
     fs::File,
-    io::{BufReader, Seek},
+    io::{BufReader, Seek, SeekFrom},
 };
 use tokio::task::spawn_blocking;
 
@@ -29,6 +29,8 @@ pub(crate) struct Copied {
     pub(crate) keys: BTreeMap<Database, u64>,
     /// The database that is selected at the start of the replication stream.
     pub(crate) selected: i64,
+    /// Whether the cluster has accepted every piece so far of the last key that was read.
+    is_last_key_accepted: bool,
 }
 
 /// Verifies an RDB file, imports it, and returns the key counts by database. `name` identifies the file in errors.
@@ -36,50 +38,83 @@ pub(crate) struct Copied {
 /// # Errors
 /// Fails if the file is corrupt, in which case nothing is written, or if the cluster stops accepting writes.
 pub async fn import_file(file: &File, name: &str, sink: &Sink) -> Result<Vec<Count>> {
-    verify(file, sink).await.with_context(|| name.to_owned())?;
-    let copied = copy(file, sink).await?;
+    let verified = verify(file, sink).await.with_context(|| name.to_owned())?;
+    let copied = copy(file, verified, sink).await?;
     sink.count(&copied.keys).await
 }
 
-fn open(file: &File) -> Result<Records> {
+/// Opens the file's records. Also returns the offset at which the RDB data begins.
+fn open(file: &File, piece_size: Option<PieceSize>) -> Result<(Records, u64)> {
     ensure!(file.metadata()?.is_file(), "must be a regular file, because it is read twice");
     let mut file = file.try_clone()?;
     file.rewind()?;
-    Ok(Reader::open(BufReader::new(file))?)
+    let mut file = BufReader::new(file);
+    let start = framing::skip_header(&mut file)?;
+    let records = Reader::open(file)?;
+    Ok((if let Some(size) = piece_size { records.in_pieces(size) } else { records }, start))
+}
+
+/// How a file that has been verified is to be read.
+#[derive(Clone, Copy)]
+pub(crate) struct Verified {
+    piece_size: Option<PieceSize>,
 }
 
 /// Parses the whole file and checks its checksum.
-pub(crate) async fn verify(file: &File, sink: &Sink) -> Result<()> {
-    let size = file.metadata()?.len();
-    let mut rest = Some(open(file)?);
-    while let Some(records) = rest {
-        sink.emit(Event::Verifying { position: records.position(), size });
-        rest = spawn_blocking(move || verify_some(records, size)).await??;
+pub(crate) async fn verify(file: &File, sink: &Sink) -> Result<Verified> {
+    let has_pieces = verify_with(file, Some(PIECE_SIZE), sink).await?;
+    let piece_size = if has_pieces { sink.piece_size().await? } else { Some(PIECE_SIZE) };
+    if piece_size.is_none() {
+        let context = "larger values cannot be imported until all nodes are upgraded";
+        verify_with(file, None, sink).await.context(context)?;
     }
     sink.emit(Event::PhaseEnded);
-    Ok(())
+    Ok(Verified { piece_size })
 }
 
-/// Verifies the next part of the file. Returns `None` at the end.
-fn verify_some(mut records: Records, size: u64) -> Result<Option<Records>> {
-    let until = records.position() + VERIFY_BYTES;
-    while records.position() < until {
-        let record = records.next();
-        let at = records.position();
-        match record {
-            Some(Ok(_)) => {}
-            Some(Err(error)) => return Err(anyhow::Error::new(error).context(format!("at byte {at}"))),
-            None => {
-                // An append-only file starts with an RDB preamble, and its newest writes follow that. They would be lost.
-                ensure!(
-                    at == size,
-                    "an RDB file must end with its checksum, at byte {at}, but this file has {size} bytes"
-                );
-                return Ok(None);
+/// The progress of a verification.
+struct Verification {
+    records: Records,
+    /// The offset in the file at which the RDB data begins.
+    start: u64,
+    has_pieces: bool,
+    is_done: bool,
+}
+
+impl Verification {
+    fn position(&self) -> u64 {
+        self.start + self.records.position()
+    }
+
+    /// Verifies the next part of the file.
+    fn advance(mut self) -> Result<Verification> {
+        let until = self.position() + VERIFY_BYTES;
+        while !self.is_done && self.position() < until {
+            let record = self.records.next().transpose();
+            match record.with_context(|| format!("at byte {}", self.position()))? {
+                Some(Record::Entry(entry)) => self.has_pieces |= entry.piece.is_some(),
+                Some(_) => {}
+                None => self.is_done = true,
             }
         }
+        Ok(self)
     }
-    Ok(Some(records))
+}
+
+/// Verifies the file as it reads with this piece size. Returns true if a value has several pieces.
+async fn verify_with(mut file: &File, piece_size: Option<PieceSize>, sink: &Sink) -> Result<bool> {
+    let size = file.metadata()?.len();
+    let (records, start) = open(file, piece_size)?;
+    let mut verification = Verification { records, start, has_pieces: false, is_done: false };
+    while !verification.is_done {
+        sink.emit(Event::Verifying { position: verification.position(), size });
+        verification = spawn_blocking(move || verification.advance()).await??;
+    }
+    let end = file.seek(SeekFrom::Start(verification.position()))?;
+    if let Some(note) = framing::check_trailer(file, end, size.saturating_sub(end))? {
+        sink.note(note);
+    }
+    Ok(verification.has_pieces)
 }
 
 /// Records that are written concurrently.
@@ -87,6 +122,8 @@ fn verify_some(mut records: Records, size: u64) -> Result<Option<Records>> {
 struct Batch {
     /// Database, key and value.
     values: Vec<(u64, Vec<u8>, Value)>,
+    /// A piece of a large collection ends a batch, and is written after the values.
+    piece: Option<(u64, Vec<u8>, Value)>,
     notes: Vec<String>,
     /// Any other record ends a batch.
     other: Option<Record>,
@@ -97,12 +134,23 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
     let (mut batch, mut bytes) = (Batch::default(), 0);
     while !batch.is_last && bytes < FLIGHT_BYTES && batch.values.len() < FLIGHT_CALLS {
         match records.next().transpose()? {
-            Some(Record::Entry(Entry { database, key, expire_at_ms, object: Ok(object), left_out })) => {
-                let value = Value::new(&object, expire_at_ms);
+            Some(Record::Entry(Entry {
+                database,
+                key,
+                expire_at_ms,
+                object: Ok(object),
+                left_out,
+                piece,
+            })) => {
+                let value = Value::new(&object, expire_at_ms, piece);
                 bytes += key.len() + value.payload.len();
                 batch.notes.extend(
                     left_out.map(|what| format!("{} was imported without {what}", named(database, &key))),
                 );
+                if piece.is_some() {
+                    batch.piece = Some((database, key, value));
+                    break;
+                }
                 batch.values.push((database, key, value));
             }
             Some(other) => {
@@ -116,20 +164,24 @@ fn read_batch(mut records: Records) -> Result<(Records, Batch)> {
 }
 
 /// Writes the file's keys and function libraries. Each batch is read while the previous one is written.
-pub(crate) async fn copy(file: &File, sink: &Sink) -> Result<Copied> {
+pub(crate) async fn copy(file: &File, verified: Verified, sink: &Sink) -> Result<Copied> {
     let size = file.metadata()?.len();
     let mut copied = Copied::default();
     let read = |records: Records| spawn_blocking(move || read_batch(records));
-    let mut reading = Some(read(open(file)?));
+    let (records, start) = open(file, verified.piece_size)?;
+    let mut reading = Some(read(records));
     while let Some(next) = reading {
         let (records, batch) = next.await??;
         let keys = sink.report.borrow().keys;
-        sink.emit(Event::Copying { position: records.position(), size, keys });
+        sink.emit(Event::Copying { position: start + records.position(), size, keys });
         reading = if batch.is_last { None } else { Some(read(records)) };
         for note in batch.notes {
             sink.note(note);
         }
         copied.values(batch.values, sink).await?;
+        if let Some((database, key, value)) = batch.piece {
+            copied.piece(database, key, value, sink).await?;
+        }
         match batch.other {
             Some(Record::Library(code)) => sink.load(code.into()).await?,
             Some(other) => copied.other(other, sink),
@@ -141,7 +193,8 @@ pub(crate) async fn copy(file: &File, sink: &Sink) -> Result<Copied> {
 }
 
 impl Copied {
-    async fn values(&mut self, values: Vec<(u64, Vec<u8>, Value)>, sink: &Sink) -> Result<()> {
+    /// Writes keys concurrently. Returns how many the cluster accepted.
+    async fn values(&mut self, values: Vec<(u64, Vec<u8>, Value)>, sink: &Sink) -> Result<u64> {
         let (mut writes, now) = (Vec::new(), now_ms());
         for (number, key, value) in values {
             let Some(database) = i64::try_from(number).ok().and_then(Database::new) else {
@@ -158,8 +211,22 @@ impl Copied {
                 writes.push(sink.put((database, key), Some(value)));
             }
         }
-        let taken = try_join_all(writes).await?;
-        sink.report.borrow_mut().keys += taken.into_iter().map(u64::from).sum::<u64>();
+        let accepted = try_join_all(writes).await?.into_iter().map(u64::from).sum();
+        sink.report.borrow_mut().keys += accepted;
+        Ok(accepted)
+    }
+
+    /// Writes a piece of a collection, unless an earlier piece was not written.
+    async fn piece(&mut self, number: u64, key: Vec<u8>, value: Value, sink: &Sink) -> Result<()> {
+        if !value.is_continuation() {
+            self.is_last_key_accepted = self.values(vec![(number, key, value)], sink).await? == 1;
+        } else if self.is_last_key_accepted
+            && let Some(database) = i64::try_from(number).ok().and_then(Database::new)
+            && !sink.put((database, key), Some(value)).await?
+        {
+            self.is_last_key_accepted = false;
+            sink.report.borrow_mut().keys -= 1;
+        }
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use crate::database_of;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::BytesMut;
-use predis_resp::{Reply, ReplyDecoder, encode_command};
+use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
 use predis_types::{Database, Secret};
 use std::{collections::BTreeMap, path::Path, time::Duration};
 use tokio::{
@@ -19,6 +19,9 @@ pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The size of one read from the socket.
 pub(crate) const READ_BYTES: usize = 64 << 10;
+
+/// The largest DUMP payload that is accepted from the source.
+const MAX_DUMP_BYTES: usize = 16 << 30;
 
 const FORM: &str = "a source server must be given as redis://[USER@]HOST[:PORT]";
 
@@ -61,7 +64,10 @@ impl Source {
         let stream = timeout(CONNECT_LIMIT, TcpStream::connect(self.addr.as_str())).await;
         let stream = stream.with_context(unreachable)?.with_context(unreachable)?;
         stream.set_nodelay(true)?;
-        let mut link = Link { stream, buffer: BytesMut::new(), decoder: ReplyDecoder::default() };
+        // The DUMP payload of a large collection is longer than any string.
+        let decoder =
+            ReplyDecoder::new(ReplyLimits { max_bulk_bytes: MAX_DUMP_BYTES, ..ReplyLimits::default() });
+        let mut link = Link { stream, buffer: BytesMut::new(), decoder };
         if self.user.is_some() || self.password.is_some() {
             let mut words = vec!["AUTH"];
             words.extend(self.user.as_deref());

@@ -6,6 +6,7 @@ use crate::{
     format::{CRC, REDIS_VERSIONS, VALKEY_VERSION, mark},
     input::Input,
     object::Object,
+    pieces::{Piece, PieceSize, Pieces},
     read,
 };
 use crc::{Digest, Table};
@@ -45,6 +46,19 @@ pub struct Entry {
     pub object: Result<Object, Error>,
     /// In words, what it had that an object has no place for.
     pub left_out: Option<&'static str>,
+    /// Where `object` belongs, if it is only a piece of the value; see [`Reader::in_pieces`].
+    pub piece: Option<Piece>,
+}
+
+/// A key whose value may have further pieces.
+struct OpenKey {
+    key: Vec<u8>,
+    expire_at_ms: Option<u64>,
+    pieces: Pieces,
+}
+
+fn in_key(key: &[u8], cause: Error) -> Error {
+    Error::Key { key: shown(key), cause: Box::new(cause) }
 }
 
 /// Counts and sums what is read.
@@ -69,6 +83,8 @@ pub struct Reader<R> {
     input: Input<Summed<R>>,
     database: u64,
     ended: bool,
+    piece_size: Option<PieceSize>,
+    open_key: Option<OpenKey>,
 }
 
 impl<R: Read> Reader<R> {
@@ -88,7 +104,14 @@ impl<R: Read> Reader<R> {
                 return Err(Error::invalid("the file header", shown(&head), rule));
             }
         };
-        Ok(Reader { input, database: 0, ended: false })
+        Ok(Reader { input, database: 0, ended: false, piece_size: None, open_key: None })
+    }
+
+    /// Returns each large collection as consecutive entries of the same key, which lifts the limits on its size.
+    #[must_use]
+    pub fn in_pieces(mut self, size: PieceSize) -> Reader<R> {
+        self.piece_size = Some(size);
+        self
     }
 
     /// How many bytes were read.
@@ -97,6 +120,9 @@ impl<R: Read> Reader<R> {
     }
 
     fn record(&mut self) -> Result<Option<Record>, Error> {
+        if let Some(entry) = self.next_piece()? {
+            return Ok(Some(Record::Entry(entry)));
+        }
         let mut expire_at_ms = None;
         self.input.renew();
         loop {
@@ -129,12 +155,44 @@ impl<R: Read> Reader<R> {
 
     fn entry(&mut self, code: u8, expire_at_ms: Option<u64>) -> Result<Entry, Error> {
         let key = self.input.blob()?;
-        let object = match read::object(&mut self.input, code) {
-            Ok(object) => Ok(object),
-            Err(passed @ (Error::Foreign { .. } | Error::Empty { .. })) => Err(passed),
-            Err(cause) => return Err(Error::Key { key: shown(&key), cause: Box::new(cause) }),
+        let first = match self.piece_size {
+            None => read::object(&mut self.input, code).map(|object| (object, None)),
+            Some(size) => Pieces::begin(&mut self.input, code, size).and_then(|mut pieces| {
+                let first = pieces.next(&mut self.input)?.ok_or(Error::Truncated)?;
+                self.open_key = first.1.map(|_| OpenKey { key: key.clone(), expire_at_ms, pieces });
+                Ok(first)
+            }),
         };
-        Ok(Entry { database: self.database, key, expire_at_ms, object, left_out: self.input.left_out.take() })
+        let (object, piece) = match first {
+            Ok((object, piece)) => (Ok(object), piece),
+            Err(passed @ (Error::Foreign { .. } | Error::Empty { .. })) => (Err(passed), None),
+            Err(cause) => return Err(in_key(&key, cause)),
+        };
+        Ok(Entry {
+            database: self.database,
+            key,
+            expire_at_ms,
+            object,
+            left_out: self.input.left_out.take(),
+            piece,
+        })
+    }
+
+    /// Returns the next piece of the previous entry's value, if there is one.
+    fn next_piece(&mut self) -> Result<Option<Entry>, Error> {
+        let Some(OpenKey { key, expire_at_ms, pieces }) = &mut self.open_key else { return Ok(None) };
+        let Some((object, piece)) = pieces.next(&mut self.input).map_err(|cause| in_key(key, cause))? else {
+            self.open_key = None;
+            return Ok(None);
+        };
+        Ok(Some(Entry {
+            database: self.database,
+            key: key.clone(),
+            expire_at_ms: *expire_at_ms,
+            object: Ok(object),
+            left_out: self.input.left_out.take(),
+            piece,
+        }))
     }
 
     fn check_sum(&mut self) -> Result<(), Error> {

@@ -35,6 +35,16 @@ impl<R: Read> Input<R> {
         (self.bytes_left, self.elements_left) = (MAX_BYTES, MAX_ELEMENTS);
     }
 
+    /// Another part of an object that is read in pieces begins. Only its bytes are limited.
+    pub(crate) fn renew_for_part(&mut self) {
+        (self.bytes_left, self.elements_left) = (MAX_BYTES, usize::MAX);
+    }
+
+    /// Returns the size of the strings that were kept since the limits were last renewed.
+    pub(crate) fn kept_bytes(&self) -> usize {
+        MAX_BYTES - self.bytes_left
+    }
+
     pub(crate) fn is_valkey(&self) -> bool {
         self.version == VALKEY_VERSION
     }

@@ -18,8 +18,10 @@ mod lzf;
 mod object;
 mod packed;
 mod payload;
+mod pieces;
 mod read;
 mod read_stream;
+mod split;
 mod write;
 
 #[cfg(test)]
@@ -29,4 +31,5 @@ pub use error::Error;
 pub use file::{Entry, Reader, Record};
 pub use input::{MAX_BYTES, MAX_ELEMENTS};
 pub use object::{Consumer, Group, HashField, Object, Pending, Stream};
-pub use payload::{dump, dump_functions, undump, undump_functions, undump_noting};
+pub use payload::{dump, dump_functions, undump, undump_functions, undump_noting, undump_pieces};
+pub use pieces::{Piece, PieceSize};

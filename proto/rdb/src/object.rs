@@ -108,10 +108,8 @@ impl Stream {
 
     /// What a group at `id` is taken to have read where the encoding has no counters.
     pub(crate) fn presumed_read(&self, id: u128) -> Option<u64> {
-        if self.entries.is_empty() || id == self.last_id {
-            return Some(self.entries.len() as u64);
-        }
-        (id <= self.first_id()).then_some(u64::from(id == self.first_id()))
+        Extent { count: self.entries.len() as u64, first_id: self.first_id(), last_id: self.last_id }
+            .presumed_read(id)
     }
 
     fn check(&self) -> Result<(), Error> {
@@ -134,6 +132,24 @@ impl Stream {
             distinct("consumer", group.consumers.iter().map(|consumer| &consumer.name))?;
         }
         Ok(())
+    }
+}
+
+/// Which entries a whole stream has.
+#[derive(Clone, Copy)]
+pub(crate) struct Extent {
+    pub(crate) count: u64,
+    pub(crate) first_id: u128,
+    pub(crate) last_id: u128,
+}
+
+impl Extent {
+    /// See [`Stream::presumed_read`].
+    pub(crate) fn presumed_read(self, id: u128) -> Option<u64> {
+        if self.count == 0 || id == self.last_id {
+            return Some(self.count);
+        }
+        (id <= self.first_id).then_some(u64::from(id == self.first_id))
     }
 }
 

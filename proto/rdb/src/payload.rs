@@ -6,6 +6,7 @@ use crate::{
     format::{CRC, REDIS_VERSIONS, VALKEY_VERSION, mark},
     input::Input,
     object::Object,
+    pieces::{Piece, PieceSize, Pieces},
     read,
     write::{Output, plainest},
 };
@@ -35,20 +36,49 @@ pub fn undump(payload: &[u8]) -> Result<Object, Error> {
 /// # Errors
 /// As [`undump`].
 pub fn undump_noting(payload: &[u8]) -> Result<(Object, Option<&'static str>), Error> {
+    let (mut input, code) = open_value(payload)?;
+    let object = read::object(&mut input, code)?;
+    Ok((object, close_value(&input)?))
+}
+
+/// Passes the object in a payload to `take` in pieces, each with its position unless it is the whole object. Returns in words
+/// what the payload has that an object has no place for.
+///
+/// # Errors
+/// As [`undump`]. Some pieces may have been passed before the error is found.
+pub fn undump_pieces(
+    payload: &[u8],
+    size: PieceSize,
+    mut take: impl FnMut(Object, Option<Piece>),
+) -> Result<Option<&'static str>, Error> {
+    let (mut input, code) = open_value(payload)?;
+    let mut pieces = Pieces::begin(&mut input, code, size)?;
+    while let Some((object, piece)) = pieces.next(&mut input)? {
+        take(object, piece);
+    }
+    close_value(&input)
+}
+
+/// Opens the payload of a value, and reads its type.
+fn open_value(payload: &[u8]) -> Result<(Input<&[u8]>, u8), Error> {
     let mut input = open(payload)?;
     let mut code = input.byte()?;
     if code == mark::KEY_METADATA && !input.is_valkey() {
         foreign::key_metadata(&mut input)?;
         code = input.byte()?;
     }
-    let object = read::object(&mut input, code)?;
+    Ok((input, code))
+}
+
+/// Checks that nothing follows the value, and returns what was left out of it.
+fn close_value(input: &Input<&[u8]>) -> Result<Option<&'static str>, Error> {
     ensure(
         input.source.is_empty(),
         "count of trailing bytes after the value",
         input.source.len(),
         "must be 0",
     )?;
-    Ok((object, input.left_out))
+    Ok(input.left_out)
 }
 
 /// The payload of libraries, each given by its source.

@@ -15,10 +15,7 @@ use std::io::Read;
 pub(crate) fn object<R: Read>(input: &mut Input<R>, code: u8) -> Result<Object, Error> {
     let unknown = || Error::invalid("type", code, "must be a type known to Redis 4 to 8 or Valkey 7 to 9");
     let object = match code {
-        kind::VALKEY_EXPIRING if input.is_valkey() => Object::Hash(input.many(|input| {
-            let field = field(input, None)?;
-            Ok(HashField { expire_at_ms: input.time()?, ..field })
-        })?),
+        kind::VALKEY_EXPIRING if input.is_valkey() => Object::Hash(input.many(valkey_field)?),
         _ if input.is_valkey() && code > kind::VALKEY_EXPIRING => return Err(unknown()),
         kind::STRING => Object::String(input.string()?),
         kind::LIST => Object::List(input.many(Input::string)?),
@@ -28,12 +25,7 @@ pub(crate) fn object<R: Read>(input: &mut Input<R>, code: u8) -> Result<Object, 
         kind::SET => Object::Set(input.many(Input::string)?),
         kind::SET_INTSET => Object::Set(strings(input, Packing::Intset)?),
         kind::SET_LISTPACK => Object::Set(strings(input, Packing::Listpack)?),
-        kind::SORTED => {
-            Object::SortedSet(input.many(|input| Ok((input.string()?, f64::from_le_bytes(input.array()?))))?)
-        }
-        kind::SORTED_TEXT => {
-            Object::SortedSet(input.many(|input| Ok((input.string()?, text_score(input)?)))?)
-        }
+        kind::SORTED | kind::SORTED_TEXT => Object::SortedSet(input.many(|input| scored(input, code))?),
         kind::SORTED_ZIPLIST => packed_sorted(input, Packing::Ziplist)?,
         kind::SORTED_LISTPACK => packed_sorted(input, Packing::Listpack)?,
         kind::HASH => Object::Hash(input.many(|input| field(input, None))?),
@@ -88,21 +80,34 @@ fn strings<R: Read>(input: &mut Input<R>, packing: Packing) -> Result<Vec<Vec<u8
 }
 
 fn quicklist<R: Read>(input: &mut Input<R>, packing: Packing) -> Result<Object, Error> {
-    const PLAIN: u64 = 1;
-    const PACKED: u64 = 2;
     let mut elements = Vec::new();
     for _ in 0..input.number()? {
-        let node = if packing == Packing::Ziplist { PACKED } else { input.number()? };
-        match node {
-            PACKED => elements.extend(strings(input, packing)?),
-            PLAIN => {
-                input.charge(1)?;
-                elements.push(input.string()?);
-            }
-            _ => return Err(Error::invalid("container type of a list node", node, "must be 1 or 2")),
-        }
+        elements.extend(list_node(input, packing)?);
     }
     Ok(Object::List(elements))
+}
+
+/// Reads the elements of one node of a quicklist.
+pub(crate) fn list_node<R: Read>(input: &mut Input<R>, packing: Packing) -> Result<Vec<Vec<u8>>, Error> {
+    const PLAIN: u64 = 1;
+    const PACKED: u64 = 2;
+    let node = if packing == Packing::Ziplist { PACKED } else { input.number()? };
+    match node {
+        PACKED => strings(input, packing),
+        PLAIN => {
+            input.charge(1)?;
+            Ok(vec![input.string()?])
+        }
+        _ => Err(Error::invalid("container type of a list node", node, "must be 1 or 2")),
+    }
+}
+
+/// Reads a member and its score, of a sorted set of the type `code`.
+pub(crate) fn scored<R: Read>(input: &mut Input<R>, code: u8) -> Result<(Vec<u8>, f64), Error> {
+    let member = input.string()?;
+    let score =
+        if code == kind::SORTED_TEXT { text_score(input)? } else { f64::from_le_bytes(input.array()?) };
+    Ok((member, score))
 }
 
 fn text_score<R: Read>(input: &mut Input<R>) -> Result<f64, Error> {
@@ -119,7 +124,7 @@ fn packed_sorted<R: Read>(input: &mut Input<R>, packing: Packing) -> Result<Obje
         .map(Object::SortedSet)
 }
 
-fn field<R: Read>(input: &mut Input<R>, expire_at_ms: Option<u64>) -> Result<HashField, Error> {
+pub(crate) fn field<R: Read>(input: &mut Input<R>, expire_at_ms: Option<u64>) -> Result<HashField, Error> {
     Ok(HashField { name: input.string()?, value: input.string()?, expire_at_ms })
 }
 
@@ -132,13 +137,20 @@ fn packed_hash<R: Read>(input: &mut Input<R>, packing: Packing, expiring: bool) 
     fields.map(Object::Hash)
 }
 
-/// Before each field stands 0 for no expiry, 1 for `earliest`, and so on.
 fn expiring_hash<R: Read>(input: &mut Input<R>, earliest: u64) -> Result<Object, Error> {
-    let fields = input.many(|input| {
-        let Some(later) = input.number()?.checked_sub(1) else { return field(input, None) };
-        let at = earliest.saturating_add(later);
-        ensure(i64::try_from(at).is_ok(), "expiry of a field", at, "must be below 2^63")?;
-        field(input, Some(at))
-    });
-    fields.map(Object::Hash)
+    input.many(|input| expiring_field(input, earliest)).map(Object::Hash)
+}
+
+/// Before each field stands 0 for no expiry, 1 for `earliest`, and so on.
+pub(crate) fn expiring_field<R: Read>(input: &mut Input<R>, earliest: u64) -> Result<HashField, Error> {
+    let Some(later) = input.number()?.checked_sub(1) else { return field(input, None) };
+    let at = earliest.saturating_add(later);
+    ensure(i64::try_from(at).is_ok(), "expiry of a field", at, "must be below 2^63")?;
+    field(input, Some(at))
+}
+
+/// Valkey writes a field's expiry time after its value.
+pub(crate) fn valkey_field<R: Read>(input: &mut Input<R>) -> Result<HashField, Error> {
+    let field = field(input, None)?;
+    Ok(HashField { expire_at_ms: input.time()?, ..field })
 }

@@ -10,7 +10,7 @@ use crate::{
     foreign,
     format::{flag, kind},
     input::Input,
-    object::{Consumer, Group, Id, Pending, Stream},
+    object::{Consumer, Extent, Group, Id, Pending, Stream},
     packed::{Items, Packing},
 };
 use std::{collections::BTreeMap, io::Read};
@@ -21,13 +21,21 @@ pub(crate) fn stream<R: Read>(input: &mut Input<R>, code: u8) -> Result<Stream, 
     for _ in 0..input.number()? {
         node(input, &mut stream)?;
     }
+    let (count, first_id) = (stream.entries.len() as u64, stream.first_id());
+    tail(input, code, &mut stream, count, first_id)?;
+    Ok(stream)
+}
+
+/// Reads the counters and groups that follow the nodes. The nodes had `count` entries, beginning with `first_id`.
+pub(crate) fn tail<R: Read>(
+    input: &mut Input<R>,
+    code: u8,
+    stream: &mut Stream,
+    count: u64,
+    first_id: u128,
+) -> Result<(), Error> {
     let length = input.number()?;
-    ensure(
-        length == stream.entries.len() as u64,
-        "length of a stream",
-        length,
-        "must match the number of entries",
-    )?;
+    ensure(length == count, "length of a stream", length, "must match the number of entries")?;
     stream.last_id = id(input)?;
     stream.entries_added = length;
     if code >= kind::STREAM_COUNTERS {
@@ -36,11 +44,12 @@ pub(crate) fn stream<R: Read>(input: &mut Input<R>, code: u8) -> Result<Stream, 
         stream.max_deleted_id = id(input)?;
         stream.entries_added = input.number()?;
     }
-    stream.groups = input.many(|input| group(input, code, &stream))?;
+    let extent = Extent { count, first_id, last_id: stream.last_id };
+    stream.groups = input.many(|input| group(input, code, extent))?;
     if code >= kind::STREAM_PRODUCERS {
         foreign::producers(input)?;
     }
-    Ok(stream)
+    Ok(())
 }
 
 fn join(ms: u64, sequence: u64) -> u128 {
@@ -51,7 +60,8 @@ fn id<R: Read>(input: &mut Input<R>) -> Result<u128, Error> {
     Ok(join(input.number()?, input.number()?))
 }
 
-fn node<R: Read>(input: &mut Input<R>, stream: &mut Stream) -> Result<(), Error> {
+/// Reads a node and adds its entries to `stream`.
+pub(crate) fn node<R: Read>(input: &mut Input<R>, stream: &mut Stream) -> Result<(), Error> {
     let base = <[u8; 16]>::try_from(input.blob()?).map(u128::from_be_bytes);
     let base = base.map_err(|id| Error::invalid("size of an id", id.len(), "must be 16"))?;
     let blob = input.blob()?;
@@ -90,10 +100,10 @@ fn node<R: Read>(input: &mut Input<R>, stream: &mut Stream) -> Result<(), Error>
     ensure(found == announced, "node", Id(base), "must have as many entries as its header declares")
 }
 
-fn group<R: Read>(input: &mut Input<R>, code: u8, stream: &Stream) -> Result<Group, Error> {
+fn group<R: Read>(input: &mut Input<R>, code: u8, extent: Extent) -> Result<Group, Error> {
     let (name, last_id) = (input.string()?, id(input)?);
     let entries_read = match code {
-        kind::STREAM => stream.presumed_read(last_id),
+        kind::STREAM => extent.presumed_read(last_id),
         _ => Some(input.number()?).filter(|read| i64::try_from(*read).is_ok()),
     };
     let mut unowned = BTreeMap::new();
