@@ -30,7 +30,8 @@ impl Call<'_> {
 
     /// Whether it is about keys, rather than about all there are, which may take its time.
     pub(crate) fn is_quick(&self) -> bool {
-        self.spec.keys.first != 0 && self.timeout().is_none()
+        (self.spec.keys.first != 0 || self.spec.id == predis_resp::CommandId::Msetex)
+            && self.timeout().is_none()
     }
 
     /// Whether its work is bounded, so that it cannot be what made a node fail.

@@ -9,10 +9,12 @@ use crate::{
     core::Core,
     credentials::Credentials,
     error::CallError,
+    exclusive::ExclusiveConnection,
     follow::Follower,
     near::{self, Near},
     net::{Connector, Tcp},
     pieces,
+    pipeline::Pipeline,
     plan::{Plan, plan},
     settings::{Config, Settings},
     tls::Tls,
@@ -217,6 +219,40 @@ impl Client {
         limit: Duration,
     ) -> Result<Vec<Result<Reply, CallError>>, CallError> {
         self.inner.core.call_many_on(node, commands, limit).await
+    }
+
+    /// Returns a connection to one node that no other call shares, for commands that keep state on their connection.
+    ///
+    /// # Errors
+    /// The node cannot be reached.
+    pub async fn exclusive(&self, node: NodeId) -> Result<ExclusiveConnection, CallError> {
+        ExclusiveConnection::open(self.inner.core.clone(), node).await
+    }
+
+    /// Executes commands in order, and returns the result of each as [`Client::call_raw`] does. `limit` applies to each
+    /// command.
+    ///
+    /// A client [for a proxy](Client::for_proxy) sends them in one round trip if they are all for one partition and none is a
+    /// blocking command. That requires nodes that know [`crate::ORDERED_CONNECTION`]. Otherwise they are sent one at a time.
+    pub async fn call_in_order(
+        &self,
+        commands: &[&[Bytes]],
+        limit: Duration,
+    ) -> Vec<Result<Reply, CallError>> {
+        let core = &*self.inner.core;
+        let borrowed: Vec<Vec<&[u8]>> =
+            commands.iter().map(|args| args.iter().map(AsRef::as_ref).collect()).collect();
+        if core.reach.is_proxy
+            && core.reach.near.is_none()
+            && let Some(pipeline) = Pipeline::plan(core, &borrowed, limit)
+        {
+            return pipeline.execute().await;
+        }
+        let mut results = Vec::with_capacity(commands.len());
+        for (args, owned) in borrowed.iter().zip(commands) {
+            results.push(self.carry_out(args, owned, limit).await);
+        }
+        results
     }
 
     /// As if a node had known better than the view.

@@ -46,7 +46,7 @@ pub(crate) struct Core {
     pub(crate) reach: Arc<Reach>,
     pub(crate) upstreams: Upstreams,
     routing: ArcSwap<Routing>,
-    budget: Budget,
+    pub(crate) budget: Budget,
     turn: AtomicUsize,
     /// Told when a node knew better than the view.
     pub(crate) outdated: Arc<Notify>,
@@ -192,7 +192,7 @@ impl Core {
     }
 
     /// Whether the way in which a connection ended allows sending its call again.
-    fn may_resend(&self, call: &Call<'_>, end: End) -> bool {
+    pub(crate) fn may_resend(&self, call: &Call<'_>, end: End) -> bool {
         match end {
             End::Gone => !(self.reach.is_proxy && call.spec.runs_script()),
             // The node may yet read a write from the connection, and execute it after later ones. It may also be silent
@@ -277,7 +277,7 @@ impl Core {
     }
 
     /// Resolves when a node fails to reply to a PING. The first one is sent at `from`.
-    async fn unreachable(&self, upstream: &Arc<Upstream>, from: Instant) {
+    pub(crate) async fn unreachable(&self, upstream: &Arc<Upstream>, from: Instant) {
         let settings = &self.reach.settings;
         let ping = || async {
             let connection = upstream.connection(Mode::Primary, 0).await.ok()?;

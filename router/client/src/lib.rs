@@ -25,12 +25,14 @@ mod core;
 mod credentials;
 mod error;
 mod exchange;
+mod exclusive;
 mod follow;
 mod metrics;
 mod near;
 mod net;
 mod one_node;
 mod pieces;
+mod pipeline;
 mod plan;
 mod redirect;
 mod retry;
@@ -48,14 +50,21 @@ pub use commands::{Expiry, SetOptions};
 pub use credentials::Credentials;
 pub use error::{CallError, Setback};
 pub use exchange::{exchange, http_get};
+pub use exclusive::ExclusiveConnection;
 pub use metrics::{Metrics, Sample};
 pub use net::{BoxedStream, Connecting, Connector, Stream, Tcp};
+pub use pipeline::ORDERED_CONNECTION;
 pub use predis_resp::Reply;
 pub use predis_types::{Database, TraceParent};
 pub use settings::{BreakerSettings, Config, NearSettings, ReadFrom, RetrySettings, Settings};
 pub use tls::{Tls, TlsError};
 pub use trace::traced;
 pub use view::{BadView, View};
+
+/// Splits a multi-key command by slot, and merges the replies to its pieces.
+pub mod split {
+    pub use crate::pieces::{Piece, merge, split};
+}
 
 #[cfg(test)]
 mod tests;

@@ -1,22 +1,35 @@
-//! Commands whose keys lie in several slots: cut up by slot, sent all at once, answered as one.
+//! Commands whose keys are in several slots: splits them by slot, sends all pieces at once, and merges the replies.
 //!
-//! Not atomic: others may see, and failures may leave, some pieces done and others not. Knows nothing of nodes.
+//! This is not atomic. Other clients may see some pieces applied and others not, and a failure may leave them so.
 
 use crate::{call::Call, core::Core, error::CallError, plan::place_of, view::View};
 use futures_util::future::join_all;
-use predis_resp::{CommandId, CommandSpec, Reply};
+use predis_resp::{CommandId, CommandSpec, IntegerText, Reply};
 use predis_types::{Slot, key_slot};
 use std::{collections::BTreeMap, time::Duration};
 
-/// One slot's share of a command.
-struct Piece<'a> {
-    slot: Slot,
-    args: Vec<&'a [u8]>,
-    /// Which of the command's keys these are, in order.
+/// The part of a command that concerns one slot.
+pub struct Piece<'a> {
+    /// The slot of the piece's keys.
+    pub slot: Slot,
+    spec: &'static CommandSpec,
+    /// The arguments of the whole command.
+    whole: &'a [&'a [u8]],
+    /// The index of each of the piece's keys in `whole`.
+    key_indexes: Vec<usize>,
+    /// The position of each of the piece's keys among the keys of the whole command.
     keys: Vec<usize>,
+    key_count: IntegerText,
 }
 
-/// Carries a command out in pieces.
+impl Piece<'_> {
+    /// Returns the piece as a command: the name, the piece's keys with their values, and the options.
+    pub fn args(&self) -> Vec<&[u8]> {
+        self.spec.part(self.whole, &self.key_indexes, self.key_count.as_bytes())
+    }
+}
+
+/// Executes a command in pieces.
 pub(crate) async fn call(
     core: &Core,
     spec: &'static CommandSpec,
@@ -24,34 +37,42 @@ pub(crate) async fn call(
     view: &View,
     limit: Duration,
 ) -> Result<Reply, CallError> {
-    let pieces = cut(spec, args);
+    let pieces = split(spec, args);
     let calls = pieces.iter().map(|piece| async move {
-        core.call(place_of(piece.slot, view), &Call { spec, args: &piece.args, owned: &[] }, limit).await
+        core.call(place_of(piece.slot, view), &Call { spec, args: &piece.args(), owned: &[] }, limit).await
     });
     let replies = join_all(calls).await.into_iter().collect::<Result<Vec<Reply>, CallError>>()?;
-    if let Some(refused) = replies.iter().find(|reply| reply.is_error()) {
-        return Ok(refused.clone());
-    }
-    let unexpected = || CallError::Unexpected(spec.name);
-    match spec.id {
-        CommandId::Mset => Ok(Reply::ok()),
-        CommandId::Mget => gather(&pieces, replies).ok_or_else(unexpected),
-        _ => sum(&replies).map(Reply::Integer).ok_or_else(unexpected),
-    }
+    merge(spec, &pieces, replies).ok_or(CallError::Unexpected(spec.name))
 }
 
-/// By slot, in the order of slots; what belongs to a key, such as MSET's value, goes with it.
-fn cut<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> Vec<Piece<'a>> {
-    let mut pieces: BTreeMap<Slot, Piece<'a>> = BTreeMap::new();
-    for (number, index) in spec.keys_of(args).enumerate() {
-        let slot = key_slot(args[index]);
-        let piece =
-            pieces.entry(slot).or_insert_with(|| Piece { slot, args: vec![args[0]], keys: Vec::new() });
-        let end = (index + spec.keys.step.max(1)).min(args.len());
-        piece.args.extend(&args[index..end]);
-        piece.keys.push(number);
+/// Splits a [splittable](CommandSpec::is_splittable) command into one piece for each slot, in ascending order of slots.
+pub fn split<'a>(spec: &'static CommandSpec, args: &'a [&'a [u8]]) -> Vec<Piece<'a>> {
+    let mut by_slot: BTreeMap<Slot, (Vec<usize>, Vec<usize>)> = BTreeMap::new();
+    for (position, index) in spec.keys_of(args).enumerate() {
+        let (keys, key_indexes) = by_slot.entry(key_slot(args[index])).or_default();
+        keys.push(position);
+        key_indexes.push(index);
     }
-    pieces.into_values().collect()
+    let pieces = by_slot.into_iter().map(|(slot, (keys, key_indexes))| {
+        let key_count = IntegerText::new(keys.len() as i64);
+        Piece { slot, spec, whole: args, key_indexes, keys, key_count }
+    });
+    pieces.collect()
+}
+
+/// Merges the replies to a command's pieces into the command's reply, which is the first error if there is one. Returns `None`
+/// if a reply is malformed.
+pub fn merge(spec: &CommandSpec, pieces: &[Piece<'_>], replies: Vec<Reply>) -> Option<Reply> {
+    if let Some(error) = replies.iter().find(|reply| reply.is_error()) {
+        return Some(error.clone());
+    }
+    match spec.id {
+        CommandId::Mset => Some(Reply::ok()),
+        // Without NX and XX, every piece sets its keys.
+        CommandId::Msetex => Some(Reply::Integer(1)),
+        CommandId::Mget => gather(pieces, replies),
+        _ => sum(&replies).map(Reply::Integer),
+    }
 }
 
 /// The values in the order of the command's keys.
@@ -86,10 +107,10 @@ mod tests {
     fn cut_line(line: &str) -> Vec<(String, Vec<usize>)> {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let text = |piece: Piece<'_>| {
-            let words: Vec<_> = piece.args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();
+            let words: Vec<_> = piece.args().into_iter().map(String::from_utf8_lossy).collect();
             (words.join(" "), piece.keys)
         };
-        cut(lookup(&args).unwrap(), &args).into_iter().map(text).collect()
+        split(lookup(&args).unwrap(), &args).into_iter().map(text).collect()
     }
 
     #[test]
@@ -103,12 +124,16 @@ mod tests {
             cut_line("MSET foo 1 bar 2 foo 3"),
             [("MSET bar 2".into(), vec![1]), ("MSET foo 1 foo 3".into(), vec![0, 2])]
         );
+        assert_eq!(
+            cut_line("MSETEX 3 foo 1 bar 2 foo 3 EX 9"),
+            [("MSETEX 1 bar 2 EX 9".into(), vec![1]), ("MSETEX 2 foo 1 foo 3 EX 9".into(), vec![0, 2])]
+        );
     }
 
     #[test]
     fn values_come_back_in_the_order_of_the_keys() {
         let args: Vec<&[u8]> = vec![b"mget", b"foo", b"bar", b"{foo}2"];
-        let pieces = cut(lookup(&args).unwrap(), &args);
+        let pieces = split(lookup(&args).unwrap(), &args);
         let reply = |numbers: &[i64]| Reply::Array(numbers.iter().copied().map(Reply::Integer).collect());
         assert_eq!(gather(&pieces, vec![reply(&[2]), reply(&[1, 3])]), Some(reply(&[1, 2, 3])));
         assert_eq!(gather(&pieces, vec![reply(&[2]), reply(&[1])]), None, "one value is missing");

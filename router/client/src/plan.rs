@@ -43,11 +43,7 @@ pub(crate) fn plan(args: &[&[u8]], view: &View) -> Result<Plan, CallError> {
     if slots.all(|slot| slot == first) {
         return Ok(Plan::Whole(spec, place_of(first, view)));
     }
-    use CommandId::{Del, Exists, Mget, Mset, Touch, Unlink};
-    match spec.id {
-        Mget | Mset | Del | Unlink | Exists | Touch => Ok(Plan::Pieces(spec)),
-        _ => Err(CrossSlot.into()),
-    }
+    if spec.is_splittable(args) { Ok(Plan::Pieces(spec)) } else { Err(CrossSlot.into()) }
 }
 
 /// Where the keys of a slot are.
@@ -78,9 +74,27 @@ fn keyless(spec: &'static CommandSpec, args: &[&[u8]], view: &View) -> Result<Pl
     };
     let place = match spec.id {
         Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => return Ok(Plan::AllKeys(spec.id)),
-        Asking | Auth | Discard | Exec | Hello | Multi | Quit | Unwatch | Readonly | Readwrite | Reset
-        | Select | ClientCaching | ClientNoEvict | ClientNoTouch | ClientSetinfo | ClientSetname
-        | ClientTracking => {
+        Asking
+        | Auth
+        | Discard
+        | Exec
+        | Hello
+        | Multi
+        | Quit
+        | Unwatch
+        | Readonly
+        | Readwrite
+        | Reset
+        | Select
+        | ClientCaching
+        | ClientNoEvict
+        | ClientNoTouch
+        | ClientSetinfo
+        | ClientSetname
+        | ClientTracking
+        | CommandId::PartitionLock
+        | CommandId::PartitionCommit
+        | CommandId::PartitionUnlock => {
             return Err(CallError::Stateful(spec.name));
         }
         PartitionExec
@@ -143,7 +157,10 @@ mod tests {
     #[test]
     fn what_spans_slots_is_cut_up_or_refused_unless_it_lives_together() {
         assert!(matches!(planned("mget foo bar", None), Ok(Plan::Pieces(_))));
-        assert_eq!(planned("msetnx foo 1 bar 2", None).unwrap_err(), CallError::CrossSlot(CrossSlot));
+        assert!(matches!(planned("msetex 2 foo 1 bar 2 ex 9", None), Ok(Plan::Pieces(_))));
+        for line in ["msetnx foo 1 bar 2", "msetex 2 foo 1 bar 2 nx"] {
+            assert_eq!(planned(line, None).unwrap_err(), CallError::CrossSlot(CrossSlot), "{line}");
+        }
         for line in ["mget foo bar", "msetnx foo 1 bar 2", "rename foo bar"] {
             let Place::Partition { partition, .. } = place(line, Some(5)) else { panic!("{line}") };
             assert_eq!(partition, PartitionId(5), "{line}");

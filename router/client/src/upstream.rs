@@ -69,6 +69,10 @@ pub(crate) enum Mode {
     Script,
     /// The primary, for one call at a time.
     Exclusive,
+    /// The primary, for pipelines; see [`crate::ORDERED_CONNECTION`].
+    Pipeline,
+    /// The same for pipelines with scripts, so that other pipelines do not wait behind one that runs long.
+    ScriptPipeline,
 }
 
 /// Why there is no connection.
@@ -125,6 +129,8 @@ pub(crate) struct Upstream {
     replica_lanes: Box<[Lane]>,
     tracked_lanes: Box<[Lane]>,
     script_lanes: Box<[Lane]>,
+    pipeline_lanes: Box<[Lane]>,
+    script_pipeline_lanes: Box<[Lane]>,
     /// Connections that blocking calls have had for themselves.
     spare: Mutex<Vec<Arc<Connection>>>,
 }
@@ -140,6 +146,8 @@ impl Upstream {
             replica_lanes: lanes(),
             tracked_lanes: lanes(),
             script_lanes: lanes(),
+            pipeline_lanes: lanes(),
+            script_pipeline_lanes: lanes(),
             spare: Mutex::default(),
             reach,
         }
@@ -191,6 +199,8 @@ impl Upstream {
             Mode::Replica => &self.replica_lanes,
             Mode::Tracked => &self.tracked_lanes,
             Mode::Script => &self.script_lanes,
+            Mode::Pipeline => &self.pipeline_lanes,
+            Mode::ScriptPipeline => &self.script_pipeline_lanes,
         };
         &lanes[number % lanes.len()]
     }
@@ -220,6 +230,9 @@ impl Upstream {
                 Ok(connection) => lane.open.store(Some(connection.clone())),
                 // That the caller is nobody says nothing against the node.
                 Err(NoConnection::Auth(_)) => {}
+                // A quota may reject the handshake of a pipeline, which then falls back to the ordinary connection.
+                Err(NoConnection::Setback(Setback::Refused { .. }))
+                    if matches!(mode, Mode::Pipeline | Mode::ScriptPipeline) => {}
                 Err(_) => upstream.failed(),
             }
             *lock(&lane.opening) = None;

@@ -2,7 +2,7 @@
 //!
 //! Knows nothing of how the connection came to be.
 
-use crate::{credentials::Login, error::code, net::BoxedStream, upstream::Mode};
+use crate::{ORDERED_CONNECTION, credentials::Login, error::code, net::BoxedStream, upstream::Mode};
 use bytes::BytesMut;
 use predis_resp::{Reply, ReplyDecoder, SHARED_CONNECTION, encode_command};
 use predis_types::Database;
@@ -44,8 +44,10 @@ pub(crate) async fn shake_hands(
 ) -> Result<Link, HandshakeError> {
     let broken = |error: &dyn std::fmt::Display| HandshakeError::Broken(error.to_string());
     let (mut words, count) = greeting.words();
+    let is_ordered = matches!(greeting.mode, Mode::Pipeline | Mode::ScriptPipeline);
     if greeting.is_shared {
-        encode_command(&["CLIENT", "SETINFO", "LIB-NAME", SHARED_CONNECTION], &mut words);
+        let mark = if is_ordered { ORDERED_CONNECTION } else { SHARED_CONNECTION };
+        encode_command(&["CLIENT", "SETINFO", "LIB-NAME", mark], &mut words);
     }
     stream.write_all(&words).await.map_err(|error| broken(&error))?;
     stream.flush().await.map_err(|error| broken(&error))?;
@@ -63,8 +65,8 @@ pub(crate) async fn shake_hands(
                 Err(error) => return Err(broken(&error)),
             }
         };
-        // The connection is usable even if the node rejects the mark, for instance because of a quota.
-        if let (Reply::Error(line), true) = (reply, index < count) {
+        // A shared connection is usable even if the node rejects the mark, for instance because of a quota. An ordered one is not.
+        if let (Reply::Error(line), true) = (reply, index < count || is_ordered) {
             return Err(match code(&line) {
                 "NOAUTH" | "WRONGPASS" | "NOPERM" => HandshakeError::Auth(line.into_owned()),
                 _ => HandshakeError::Refused(line.into_owned()),
@@ -95,7 +97,9 @@ impl Greeting {
             count += 1;
         }
         let more: &[&str] = match self.mode {
-            Mode::Primary | Mode::Script | Mode::Exclusive => return (words, count),
+            Mode::Primary | Mode::Script | Mode::Exclusive | Mode::Pipeline | Mode::ScriptPipeline => {
+                return (words, count);
+            }
             Mode::Replica => &["READONLY"],
             Mode::Tracked => &["CLIENT", "TRACKING", "ON"],
         };

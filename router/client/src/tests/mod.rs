@@ -7,5 +7,6 @@ mod connections;
 mod failures;
 mod follow;
 mod near;
+mod pipeline;
 mod rig;
 mod tls;

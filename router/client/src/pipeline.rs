@@ -1,0 +1,205 @@
+//! Sends consecutive commands for one partition in a single round trip, and keeps their order when some must be retried.
+//!
+//! ```text
+//! sent      SET a   INCR b   GET a     GET b
+//! replies   OK      MOVED    skipped   skipped      the node halts the connection at the first command that will be retried
+//! then              INCR b                          alone, as an ordinary call, which follows redirects and waits for a failover
+//! then                       GET a     GET b        together again, on a new connection
+//! ```
+//! A command is never retried once a later one may have taken effect. So if the connection breaks, only the last write that
+//! was sent and the reads after it can be repeated, under the rules for single calls. The outcome of the others is unknown.
+
+use crate::{
+    call::{Call, Place},
+    connection::{Broken, End},
+    core::{Core, note},
+    error::{CallError, Setback},
+    plan::{Plan, plan},
+    redirect::{Told, told},
+    upstream::{Mode, Upstream},
+};
+use predis_resp::Reply;
+use predis_types::PartitionId;
+use std::{collections::VecDeque, time::Duration};
+use tokio::time::{Instant, timeout_at};
+
+/// The library name (CLIENT SETINFO) with which a proxy marks a connection for pipelines.
+///
+/// Such a connection is shared, as with [`predis_resp::SHARED_CONNECTION`]. In addition, once the node has rejected a command
+/// with an error that clients retry, it executes nothing more on the connection, and replies TRYAGAIN to every request.
+pub const ORDERED_CONNECTION: &str = "predis-proxy-pipeline";
+
+/// Commands for one partition that are executed in order.
+pub(crate) struct Pipeline<'a> {
+    core: &'a Core,
+    partition: PartitionId,
+    /// The timeout of each command.
+    limit: Duration,
+    /// The commands that have no result yet, in order.
+    pending: VecDeque<Pending<'a>>,
+    /// The results so far, by position.
+    results: Vec<Option<Result<Reply, CallError>>>,
+}
+
+struct Pending<'a> {
+    position: usize,
+    place: Place,
+    call: Call<'a>,
+}
+
+/// What became of a command that was sent as part of a pipeline.
+enum Outcome {
+    /// The command has its final reply.
+    Replied(Reply),
+    /// The command was not executed.
+    NotExecuted(Setback),
+    /// The command may have been executed.
+    Unknown { cause: Setback, may_repeat: bool },
+}
+
+impl<'a> Pipeline<'a> {
+    /// Returns the pipeline for these commands, or `None` unless all are non-blocking commands for the same partition.
+    pub(crate) fn plan(
+        core: &'a Core,
+        commands: &'a [Vec<&'a [u8]>],
+        limit: Duration,
+    ) -> Option<Pipeline<'a>> {
+        let routing = core.routing();
+        let mut common = None;
+        let mut pending = VecDeque::with_capacity(commands.len());
+        for (position, args) in commands.iter().enumerate() {
+            let Ok(Plan::Whole(spec, place @ Place::Partition { partition, .. })) = plan(args, &routing.view)
+            else {
+                return None;
+            };
+            let call = Call { spec, args, owned: &[] };
+            if *common.get_or_insert(partition) != partition || call.timeout().is_some() {
+                return None;
+            }
+            pending.push_back(Pending { position, place, call });
+        }
+        let results = commands.iter().map(|_| None).collect();
+        Some(Pipeline { core, partition: common?, limit, pending, results })
+    }
+
+    /// Executes the commands, and returns their results in order.
+    pub(crate) async fn execute(mut self) -> Vec<Result<Reply, CallError>> {
+        let mut is_serving = true;
+        loop {
+            let mut waiting_since = Instant::now();
+            if is_serving
+                && self.pending.len() > 1
+                && let Some(outcomes) = self.send_together(&mut waiting_since).await
+            {
+                self.settle(outcomes);
+            }
+            // Whatever stopped the pipeline is left to an ordinary call. The others are only sent together again once such a
+            // call has succeeded, because every failed attempt costs a connection.
+            let Some(Pending { position, place, call }) = self.pending.pop_front() else { break };
+            let limit = self.limit.saturating_sub(waiting_since.elapsed());
+            let result = self.core.call(place, &call, limit).await;
+            is_serving = result.is_ok();
+            self.results[position] = Some(result);
+        }
+        self.results.into_iter().flatten().collect()
+    }
+
+    /// Sends all pending commands once, and returns their outcomes, or `None` if nothing could be sent. Advances
+    /// `waiting_since` to the time of each reply.
+    async fn send_together(&self, waiting_since: &mut Instant) -> Option<Vec<Outcome>> {
+        let upstream = self.core.routing().primary(self.partition)?;
+        let calls: Vec<&Call<'_>> = self.pending.iter().map(|pending| &pending.call).collect();
+        let has_script = calls.iter().any(|call| call.spec.runs_script());
+        let mode = if has_script { Mode::ScriptPipeline } else { Mode::Pipeline };
+        let is_quick = calls.iter().all(|call| call.is_quick());
+        let due = Instant::now() + if is_quick { self.core.reach.settings.silence_limit } else { self.limit };
+        let commands: Vec<Vec<&[u8]>> = calls.iter().map(|call| call.args.to_vec()).collect();
+        let send = async {
+            let connection = upstream.connection(mode, usize::from(self.partition.0)).await.ok()?;
+            let replies = connection.send_run(&commands, due).await.ok()?;
+            Some((connection, replies))
+        };
+        let (connection, replies) = timeout_at(*waiting_since + self.limit, send).await.ok()??;
+
+        let mut outcomes = Vec::with_capacity(replies.len());
+        let mut has_failed = false;
+        for (call, reply) in calls.into_iter().zip(replies) {
+            self.core.budget.deposit();
+            let reply = timeout_at(*waiting_since + self.limit, reply).await.ok().and_then(Result::ok);
+            let outcome = match reply.unwrap_or(Err(Broken { sent: true, end: End::GaveUp })) {
+                Ok(reply) => {
+                    *waiting_since = Instant::now();
+                    // The circuit breaker counts a pipeline's failure only once.
+                    if !has_failed {
+                        note(&upstream, &connection, &reply);
+                    }
+                    self.outcome_of_reply(call, &upstream, reply)
+                }
+                Err(broken) => self.outcome_of_break(call, &upstream, broken),
+            };
+            if !has_failed && !matches!(outcome, Outcome::Replied(_)) {
+                has_failed = true;
+                connection.retire();
+            }
+            outcomes.push(outcome);
+        }
+        Some(outcomes)
+    }
+
+    fn outcome_of_reply(&self, call: &Call<'_>, upstream: &Upstream, reply: Reply) -> Outcome {
+        let rejected = |line| Setback::Refused { addr: upstream.addr.clone(), line };
+        match told(reply) {
+            Told::Reply(reply) => Outcome::Replied(reply),
+            Told::Later { line, may_have_run: true } => {
+                Outcome::Unknown { cause: rejected(line), may_repeat: self.is_idempotent(call) }
+            }
+            Told::Later { line, .. } | Told::NoAuth(line) => Outcome::NotExecuted(rejected(line)),
+            Told::Moved(addr) => Outcome::NotExecuted(rejected(format!("MOVED {addr}"))),
+            Told::WouldBlock => Outcome::NotExecuted(rejected(predis_resp::WOULD_BLOCK.to_owned())),
+        }
+    }
+
+    fn outcome_of_break(&self, call: &Call<'_>, upstream: &Upstream, broken: Broken) -> Outcome {
+        let addr = upstream.addr.clone();
+        let cause = if broken.end == End::Gone { Setback::Lost { addr } } else { Setback::Silent { addr } };
+        if !broken.sent {
+            return Outcome::NotExecuted(cause);
+        }
+        Outcome::Unknown {
+            cause,
+            may_repeat: self.core.may_resend(call, broken.end) && self.is_idempotent(call),
+        }
+    }
+
+    fn is_idempotent(&self, call: &Call<'_>) -> bool {
+        self.core.routing().view.may_repeat(call.spec, call.args)
+    }
+
+    /// Records the results of the pending commands, and keeps those that are to be retried.
+    fn settle(&mut self, outcomes: Vec<Outcome>) {
+        let sent = std::mem::take(&mut self.pending);
+        // The commands are visited from the last to the first, to know whether a later one may have taken effect.
+        let mut is_overtaken = false;
+        for (pending, outcome) in sent.into_iter().zip(outcomes).rev() {
+            let overtakes = match outcome {
+                Outcome::Replied(_) => true,
+                Outcome::NotExecuted(_) => false,
+                Outcome::Unknown { .. } => pending.call.spec.may_write(),
+            };
+            let position = pending.position;
+            match outcome {
+                Outcome::NotExecuted(_) | Outcome::Unknown { may_repeat: true, .. } if !is_overtaken => {
+                    self.pending.push_front(pending);
+                }
+                Outcome::Replied(reply) => self.results[position] = Some(Ok(reply)),
+                Outcome::Unknown { cause, .. } => {
+                    self.results[position] = Some(Err(CallError::Ambiguous { cause }));
+                }
+                Outcome::NotExecuted(cause) => {
+                    self.results[position] = Some(Err(CallError::Server(format!("TRYAGAIN {cause}"))));
+                }
+            }
+            is_overtaken |= overtakes;
+        }
+    }
+}
