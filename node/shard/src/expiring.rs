@@ -36,6 +36,11 @@ impl Expiring {
         self.keys
     }
 
+    /// Returns the sum of their expiry times, in milliseconds.
+    pub(crate) fn sum_ms(self) -> u128 {
+        self.sum_ms
+    }
+
     /// The mean of their times, in milliseconds; `None` when nothing expires.
     pub(crate) fn mean_ms(self) -> Option<u64> {
         self.sum_ms.checked_div(u128::from(self.keys)).map(|mean| mean as u64)

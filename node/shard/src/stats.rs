@@ -59,3 +59,22 @@ pub struct Stats {
     /// Events.
     pub counters: Counters,
 }
+
+/// The keys of one numbered database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseStats {
+    /// The number of keys, including expired keys that have not been removed yet.
+    pub keys: u64,
+    /// The number of keys that have an expiry time.
+    pub expiring: u64,
+    /// The sum of those expiry times, in milliseconds since the Unix epoch.
+    pub expire_at_sum_ms: u128,
+}
+
+impl std::ops::AddAssign for DatabaseStats {
+    fn add_assign(&mut self, more: DatabaseStats) {
+        self.keys += more.keys;
+        self.expiring += more.expiring;
+        self.expire_at_sum_ms += more.expire_at_sum_ms;
+    }
+}

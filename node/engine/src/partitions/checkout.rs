@@ -7,7 +7,7 @@
 //! blocking a thread.
 
 use super::{local_replica::Pools, partition::LockedPartition};
-use predis_shard::{Shard, Stats};
+use predis_shard::{DatabaseStats, Shard, Stats};
 use predis_types::{Database, TenantId};
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) struct CheckoutRecord {
 struct TenantSnapshot {
     tenant: TenantId,
     stats: Stats,
-    database_sizes: [usize; Database::COUNT],
+    databases: [DatabaseStats; Database::COUNT],
 }
 
 impl CheckoutRecord {
@@ -40,13 +40,6 @@ pub(crate) struct Checkout {
     record: Arc<CheckoutRecord>,
 }
 
-/// Returns the number of keys in each of the tenant's databases.
-fn database_sizes(shard: &Shard, tenant: TenantId) -> [usize; Database::COUNT] {
-    std::array::from_fn(|number| {
-        Database::new(number as i64).map_or(0, |database| shard.len_of(tenant, database))
-    })
-}
-
 impl LockedPartition {
     /// Takes the shard out and leaves `empty` in its place. Returns `None` if the partition has no shard.
     pub(crate) fn check_out(&mut self, empty: Shard, since_us: u64) -> Option<Box<Checkout>> {
@@ -55,7 +48,7 @@ impl LockedPartition {
         let tenants = shard.tenants().map(|tenant| TenantSnapshot {
             tenant,
             stats: shard.stats(tenant),
-            database_sizes: database_sizes(&shard, tenant),
+            databases: shard.database_stats(tenant),
         });
         let record = Arc::new(CheckoutRecord { since_us, tenants: tenants.collect() });
         self.checkout = Some(record.clone());
@@ -92,14 +85,14 @@ impl LockedPartition {
         stats.unwrap_or_default()
     }
 
-    /// Returns the number of keys in each of a tenant's databases. While the shard is checked out, the numbers are those
-    /// from the time of the checkout.
-    pub(crate) fn database_sizes(&self, tenant: TenantId) -> [usize; Database::COUNT] {
-        let sizes = match &self.checkout {
-            Some(record) => record.snapshot(tenant).map(|snapshot| snapshot.database_sizes),
-            None => self.replica.as_ref().map(|replica| database_sizes(&replica.shard, tenant)),
+    /// Returns the statistics of each of a tenant's databases. While the shard is checked out, they are those from the time
+    /// of the checkout.
+    pub(crate) fn database_stats(&self, tenant: TenantId) -> [DatabaseStats; Database::COUNT] {
+        let databases = match &self.checkout {
+            Some(record) => record.snapshot(tenant).map(|snapshot| snapshot.databases),
+            None => self.replica.as_ref().map(|replica| replica.shard.database_stats(tenant)),
         };
-        sizes.unwrap_or_default()
+        databases.unwrap_or_default()
     }
 
     /// Returns the memory usage in bytes of each tenant that has keys, according to [`LockedPartition::stats`].
