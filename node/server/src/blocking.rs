@@ -103,6 +103,7 @@ impl Blocked {
             Ok(upstream) => upstream,
             Err(error) => return Ok(Err(error)),
         };
+        connection.record_forwarded_writes(std::slice::from_ref(&self.command));
         proxy::record_forwarded(&connection.server, &self.command, self.caller.tracked_reader);
         let reply = async {
             tokio::select! {

@@ -7,7 +7,10 @@
 //! ```
 //! Whether this node serves the slot is not checked here. The engine does that under the partition's lock.
 
-use crate::{error::Error, session::ListenerKind};
+use crate::{
+    error::Error,
+    session::{ListenerKind, Session},
+};
 use predis_access::Identity;
 use predis_resp::{CommandId, CommandSpec, Flag, command_named, lookup};
 use predis_router::route_keys;
@@ -52,16 +55,17 @@ impl Plan {
 }
 
 /// Plans a request for a batch. Returns its command and slot if it is a plain command on keys, and otherwise the plan that
-/// [`plan`] makes at the cluster port.
+/// [`plan`] makes.
 #[inline(always)]
 pub(crate) fn plan_on_keys(
+    listener: ListenerKind,
     identity: Option<&Identity>,
     args: &[&[u8]],
 ) -> Result<(&'static CommandSpec, Slot), Box<Plan>> {
     if let Some(planned) = plan_single_key(identity, args) {
         return Ok(planned);
     }
-    match plan(ListenerKind::Cluster, identity, args) {
+    match plan(listener, identity, args) {
         Plan::Keys(spec, slot) => Ok((spec, slot)),
         other => Err(Box::new(other)),
     }
@@ -101,7 +105,11 @@ pub(crate) fn plan<A: AsRef<[u8]>>(listener: ListenerKind, identity: Option<&Ide
         // Messages reach every node, so sharded channels of different slots may be combined.
         Err(Error::CrossSlot(_)) if spec.flags.contains(Flag::Pubsub) => Plan::Node(spec),
         Ok(_) if is_transaction_control(spec.id) => Plan::Transaction(spec),
-        Ok(None) | Err(Error::CrossSlot(_)) if listener == ListenerKind::Proxy && fans_out(spec.id) => {
+        // Whether the tenant may watch keys of several slots is decided when WATCH is executed.
+        Err(Error::CrossSlot(_)) if listener == ListenerKind::Proxy && spec.id == CommandId::Watch => {
+            Plan::Transaction(spec)
+        }
+        Ok(None) | Err(Error::CrossSlot(_)) if listener == ListenerKind::Proxy && fans_out(spec, args) => {
             Plan::FanOut(spec)
         }
         Ok(_) => Plan::Node(spec),
@@ -134,7 +142,11 @@ fn check_and_route<A: AsRef<[u8]>>(
 }
 
 /// Charges a planned request to the tenant's rate limit. Returns the plan, or a rejection if the limit is exceeded.
-pub(crate) fn apply_quota(plan: Plan, identity: Option<&Identity>, now_us: u64) -> Plan {
+pub(crate) fn apply_quota(plan: Plan, session: &Session, now_us: u64) -> Plan {
+    // At the proxy, an unbatched command is charged later, by the node that executes it.
+    if session.listener == ListenerKind::Proxy && matches!(plan, Plan::Unbatched(..)) {
+        return plan;
+    }
     let (Plan::Keys(spec, _)
     | Plan::Unbatched(spec, _)
     | Plan::Node(spec)
@@ -143,30 +155,33 @@ pub(crate) fn apply_quota(plan: Plan, identity: Option<&Identity>, now_us: u64) 
     else {
         return plan;
     };
-    match over_quota(spec, identity, now_us) {
+    match over_quota(spec, session.identity().as_deref(), now_us) {
         Some(error) => Plan::Rejected { spec: Some(spec), error },
         None => plan,
     }
 }
 
 /// Charges one command to the tenant's rate limit, and returns the error if the limit is exceeded. Commands that need no
-/// authentication, such as AUTH and HELLO, are never rejected.
+/// authentication, such as AUTH and HELLO, are never rejected. Nor are those that end a transaction across slots, because that
+/// would leave half of it applied.
 #[inline]
 pub(crate) fn over_quota(
     spec: &'static CommandSpec,
     identity: Option<&Identity>,
     now_us: u64,
 ) -> Option<Error> {
-    let exceeded =
-        identity?.tenant_state.admit(now_us).err().filter(|_| !spec.flags.contains(Flag::NoAuth))?;
-    Some(Error::OverQuota(exceeded))
+    let exceeded = identity?.tenant_state.admit(now_us).err()?;
+    let is_exempt = spec.flags.contains(Flag::NoAuth)
+        || matches!(spec.id, CommandId::PartitionCommit | CommandId::PartitionUnlock);
+    (!is_exempt).then_some(Error::OverQuota(exceeded))
 }
 
 /// Returns true if the proxy may split a command across partitions. These are the multi-key commands that Redis Cluster clients
 /// also split, and the commands on all keys.
-fn fans_out(id: CommandId) -> bool {
+fn fans_out<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> bool {
     use CommandId::*;
-    matches!(id, Mget | Mset | Del | Unlink | Exists | Touch)
+    let id = spec.id;
+    spec.is_splittable(args)
         || matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan)
         || matches!(
             id,
@@ -180,8 +195,9 @@ fn fans_out(id: CommandId) -> bool {
 }
 
 fn is_transaction_control(id: CommandId) -> bool {
-    use CommandId::{Discard, Exec, Multi, PartitionExec, PartitionWatch, Unwatch, Watch};
-    matches!(id, Multi | Exec | Discard | Watch | Unwatch | PartitionExec | PartitionWatch)
+    use CommandId::*;
+    matches!(id, Multi | Exec | Discard | Watch | Unwatch)
+        || matches!(id, PartitionExec | PartitionWatch | PartitionLock | PartitionCommit | PartitionUnlock)
 }
 
 /// Returns true if a command name is the first word of a line in an HTTP request. Redis checks for the same two words.
@@ -222,7 +238,11 @@ mod tests {
         assert_eq!(spec.id, CommandId::ClientId);
         for (line, message) in [
             ("get", "ERR wrong number of arguments for 'get' command"),
-            ("mget a b", "CROSSSLOT Keys in request don't hash to the same slot"),
+            (
+                "mget a b",
+                "CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common {tag} prefix, or use a \
+                 colocated tenant.",
+            ),
             ("nonsense a", "ERR unknown command 'nonsense', with args beginning with: 'a' "),
             ("cluster nonsense", "ERR unknown subcommand 'nonsense'. Try CLUSTER HELP."),
         ] {
@@ -240,6 +260,7 @@ mod tests {
         {
             assert!(gathered(line), "{line}");
         }
+        assert!(gathered("msetex 2 a 1 b 2 ex 9") && !gathered("msetex 2 a 1 b 2 nx"));
         for line in ["mget {a}1 {a}2", "get a", "ping", "msetnx a 1 b 2", "rename a b", "client id"] {
             assert!(!gathered(line), "{line}");
         }

@@ -144,6 +144,13 @@ impl From<Error> for Reply {
 }
 
 impl Error {
+    /// Returns true if a proxy that gets this error for a forwarded command may send the command again.
+    pub(crate) fn is_retried_by_proxy(&self) -> bool {
+        use Error::*;
+        matches!(self, Moved(..) | NotServed | ClusterDown | TryAgain | StaleReplica | NoReplicas)
+            || matches!(self, Unacknowledged | WouldBlock | NotAuthenticated)
+    }
+
     /// Returns the error for a command that the engine rejected. The command's keys are in `slot`, which `partition` holds.
     pub(crate) fn from_rejection(
         rejection: Rejection,

@@ -9,6 +9,7 @@
 //! once, at the engine's reply barrier. The clock is also read once for each batch, and its commands share the time evenly in
 //! the statistics.
 
+pub(crate) mod ordered;
 mod requests;
 pub(crate) mod single;
 
@@ -90,7 +91,7 @@ struct FinishedBatch {
 enum BatchEnd {
     /// All requests have been executed.
     Done,
-    /// The batch has buffered many replies, made eviction necessary, or kept its thread for long.
+    /// The batch has buffered many replies, made eviction necessary, kept its thread for long, or halted its connection.
     Full,
     /// The next request exceeds the tenant's rate limit.
     OverQuota(&'static CommandSpec, Error),
@@ -98,6 +99,16 @@ enum BatchEnd {
     Wait(PartitionId),
     /// The next request is not a plain command on keys. At the proxy, it may also be one that another node serves.
     Other(Plan),
+}
+
+/// What became of one command of a batch.
+enum CommandOutcome {
+    /// Its reply or its error is buffered.
+    Replied,
+    /// Its error is buffered, and has [halted](ordered) the connection.
+    Halted,
+    /// It has no reply yet, and has to be retried or forwarded.
+    Deferred,
 }
 
 /// A request that is waiting for its partition. The wait's timeout keeps running when the request is retried.
@@ -125,9 +136,6 @@ impl<'p> Pipeline<'p> {
             self.connection.output.bytes = buffers::acquire();
         }
         let is_proxy = self.connection.session.listener == ListenerKind::Proxy;
-        if is_proxy && self.connection.transaction.is_open() {
-            return self.forward_remaining().await;
-        }
         self.connection.start_timer();
         let mut now_us = self.connection.started_us;
         let mut waiting = None;
@@ -138,6 +146,13 @@ impl<'p> Pipeline<'p> {
                 && Box::pin(transaction::enqueue(self.connection, self.requests.get(self.next))).await?
             {
                 self.next += 1;
+                if !self.connection.transaction.is_open() {
+                    if self.connection.session.is_closing() {
+                        return Ok(self.next);
+                    }
+                    // EXEC may have taken long.
+                    now_us = self.connection.now_us();
+                }
             }
 
             // The batch buffers its replies at once. They may leave only if the lease still holds and, under quorum, every
@@ -162,16 +177,24 @@ impl<'p> Pipeline<'p> {
 
             match reason {
                 BatchEnd::Done => return Ok(self.next),
+                _ if ordered::is_halted(self.connection) => return Ok(self.next),
                 BatchEnd::Full => {
                     self.connection.flush_if_full().await?;
                     yield_now().await;
                 }
                 BatchEnd::OverQuota(spec, error) => self.reject_next(Some(spec), error).await?,
-                _ if is_proxy => return self.forward_remaining().await,
-                BatchEnd::Wait(partition) => self.wait_for_partition(partition, &mut waiting).await?,
+                BatchEnd::Wait(_) if is_proxy => return self.forward_remaining().await,
+                BatchEnd::Other(plan) if is_proxy && self.connection.segment_partition(&plan).is_some() => {
+                    return self.forward_remaining().await;
+                }
+                BatchEnd::Wait(partition) => {
+                    self.wait_for_partition(partition, &mut waiting).await?;
+                    if ordered::is_halted(self.connection) {
+                        return Ok(self.next);
+                    }
+                }
                 BatchEnd::Other(plan) => {
-                    let plan =
-                        dispatch::apply_quota(plan, self.connection.session.identity().as_deref(), now_us);
+                    let plan = dispatch::apply_quota(plan, &self.connection.session, now_us);
                     Box::pin(single::execute_plan(self.connection, plan, self.requests.to_owned(self.next)))
                         .await?;
                     self.next += 1;
@@ -198,14 +221,17 @@ impl<'p> Pipeline<'p> {
         let mut batch = context.engine.executor.batch(session.caller_as(identity), now_us);
 
         // At the cluster port every command goes to the engine, which rejects it with MOVED if need be. The proxy batches only
-        // async commands on its own partitions. Quorum commands go to `proxy::execute_pipeline`, which waits for all partitions concurrently.
+        // commands on its own partitions. A sharded quorum tenant's commands go to `proxy::execute_pipeline` instead, which waits
+        // for the replicas of all partitions concurrently.
         let partitions = context.engine.partitions.count();
         let colocated = identity.and_then(|identity| identity.tenant_state.colocated);
-        let proxy_topology = (session.listener == ListenerKind::Proxy).then(|| context.topology.load());
+        let listener = session.listener;
+        let proxy_topology = (listener == ListenerKind::Proxy).then(|| context.topology.load());
         let local_partition = |batch: &Batch<'_>, slot| {
             let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
             let Some(topology) = &proxy_topology else { return Some(partition) };
-            (!batch.is_quorum() && topology.primary(partition) == Some(context.node())).then_some(partition)
+            let may_batch = colocated.is_some() || !batch.is_quorum();
+            (may_batch && topology.primary(partition) == Some(context.node())).then_some(partition)
         };
 
         let requests = self.requests;
@@ -219,7 +245,7 @@ impl<'p> Pipeline<'p> {
             group.clear();
             let planned =
                 requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
-                    let (spec, slot) = dispatch::plan_on_keys(identity, args)?;
+                    let (spec, slot) = dispatch::plan_on_keys(listener, identity, args)?;
                     let partition =
                         local_partition(&batch, slot).ok_or_else(|| Box::new(Plan::Keys(spec, slot)))?;
                     let hash = batch.hash_of(spec, args);
@@ -237,10 +263,14 @@ impl<'p> Pipeline<'p> {
                 if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
                     break 'batch BatchEnd::OverQuota(command.spec, error);
                 }
-                if !self.execute_command(&mut batch, command, is_readonly) {
-                    break 'batch BatchEnd::Wait(command.partition);
+                match self.execute_command(&mut batch, command, is_readonly) {
+                    CommandOutcome::Replied => self.next += 1,
+                    CommandOutcome::Halted => {
+                        self.next += 1;
+                        break 'batch BatchEnd::Full;
+                    }
+                    CommandOutcome::Deferred => break 'batch BatchEnd::Wait(command.partition),
                 }
-                self.next += 1;
                 if batch.must_end()
                     || Shard::takes_long(command.spec.id)
                     || self.connection.is_output_full() && self.next < requests.len()
@@ -255,15 +285,14 @@ impl<'p> Pipeline<'p> {
         FinishedBatch { reason, barrier: batch.finish() }
     }
 
-    /// Executes one command of a batch, and buffers its reply or its error. Returns false, without a reply, if the command has
-    /// to be retried or forwarded.
+    /// Executes one command of a batch, and buffers its reply or its error.
     #[inline(always)]
     fn execute_command(
         &mut self,
         batch: &mut Batch<'_>,
         command: &PlannedCommand<'_>,
         is_readonly: bool,
-    ) -> bool {
+    ) -> CommandOutcome {
         let &PlannedCommand { args, spec, slot, partition, hash } = command;
         let connection = &mut *self.connection;
         let session = &connection.session;
@@ -283,7 +312,7 @@ impl<'p> Pipeline<'p> {
                 || session.listener == ListenerKind::Proxy && !rejection.was_executed()
         };
         if result.is_err_and(must_retry) {
-            return false;
+            return CommandOutcome::Deferred;
         }
         session.clear_caching_override();
         if let Err(rejection) = result {
@@ -292,7 +321,11 @@ impl<'p> Pipeline<'p> {
             connection.buffer_rejection(Some(spec), error);
         }
         self.buffered.push(BufferedReply { spec, partition, start, executed: result.is_ok() });
-        true
+        if result.is_err() && ordered::is_halted(connection) {
+            CommandOutcome::Halted
+        } else {
+            CommandOutcome::Replied
+        }
     }
 
     /// Waits until the batch's replies are complete and have passed the reply barrier.

@@ -1,9 +1,9 @@
 //! Requests that are executed one at a time instead of in a batch.
 //!
 //! These are all requests other than plain commands on keys, and every request of a restricted connection: one that is in
-//! subscriber mode, has turned its replies off, or may be subject to CLIENT PAUSE.
+//! subscriber mode, has turned its replies off, may be subject to CLIENT PAUSE, or has [halted](super::ordered).
 
-use super::{Pipeline, Requests};
+use super::{Pipeline, Requests, ordered};
 use crate::{
     blocking,
     commands::{self, Request, pubsub::subscription},
@@ -35,6 +35,7 @@ pub(crate) fn is_restricted(connection: &Connection) -> bool {
     connection.reply_mode != ReplyMode::On
         || connection.session.is_in_subscriber_mode()
         || connection.server.pauses.is_any()
+        || ordered::is_halted(connection)
 }
 
 /// Executes the request at `index` for a restricted connection, and returns the index of the next request.
@@ -44,6 +45,10 @@ pub(super) async fn execute_restricted(
     index: usize,
 ) -> io::Result<usize> {
     use CommandId::{ClientReply, Ping, Quit, Reset};
+    if ordered::is_halted(connection) {
+        ordered::skip(connection).await?;
+        return Ok(index + 1);
+    }
     let spec = lookup(requests.get(index)).ok();
     let is_subscription = spec.is_some_and(|spec| subscription(spec.id).is_some());
     if let Some(spec) = spec {

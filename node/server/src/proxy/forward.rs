@@ -4,11 +4,12 @@
 //! GET a  SET b  GET a | DBSIZE | GET c      a and b run concurrently if they are in different partitions; then DBSIZE; then c
 //! ```
 //! Consecutive commands on keys form a segment. Within a segment, the commands of one partition run in order, and different
-//! partitions run concurrently. Any other request ends the segment. Replies always come in the order of the requests.
+//! partitions run concurrently. The whole segment takes one round trip to the other nodes. Any other request ends the segment.
+//! Replies always come in the order of the requests.
 
 use super::Upstream;
 use crate::{
-    NodeContext, Server,
+    Server, Session,
     connection::Connection,
     dispatch::{Plan, apply_quota, plan},
     error::Error,
@@ -20,9 +21,12 @@ use crate::{
 use futures_util::future::join_all;
 use predis_access::Identity;
 use predis_engine::{Caller, OwnedCommand, Rejection, ReplyBuffer};
-use predis_resp::{Flag, Reply, lookup};
-use predis_types::{PartitionId, TraceParent};
+use predis_resp::{CommandId, Flag, Reply, lookup};
+use predis_types::{PartitionId, TraceParent, key_slot};
 use std::{collections::BTreeMap, io, ops::Range};
+
+/// The first metadata version whose members know [`predis_client::ORDERED_CONNECTION`].
+const ORDERED_CONNECTION_VERSION: u32 = 7;
 
 /// Consecutive commands on keys, grouped by partition.
 #[derive(Default)]
@@ -74,8 +78,10 @@ pub(crate) async fn execute_pipeline(
         let args = requests.to_owned(index);
         let identity = connection.session.identity().as_ref().cloned();
         let plan = plan(connection.session.listener, identity.as_deref(), &args);
-        if let Plan::Keys(spec, slot) = plan {
-            segment.push(Location::of_slot(connection, slot).partition, OwnedCommand { spec, args });
+        if let Plan::Keys(spec, _) | Plan::Unbatched(spec, _) = plan
+            && let Some(partition) = connection.segment_partition(&plan)
+        {
+            segment.push(partition, OwnedCommand { spec, args });
             // PREDIS.TRACE and CLIENT CACHING apply to the next command only, so that command gets a segment of its own.
             if connection.trace.is_some() || connection.session.tracking_id().is_some() {
                 execute_segment(connection, std::mem::take(&mut segment)).await?;
@@ -83,12 +89,7 @@ pub(crate) async fn execute_pipeline(
             continue;
         }
         execute_segment(connection, std::mem::take(&mut segment)).await?;
-        // An unbatched command is charged to the rate limit by the node that executes it.
-        let plan = if matches!(plan, Plan::Unbatched(..)) {
-            plan
-        } else {
-            apply_quota(plan, identity.as_deref(), connection.started_us)
-        };
+        let plan = apply_quota(plan, &connection.session, connection.started_us);
         Box::pin(single::execute_plan(connection, plan, args)).await?;
         if connection.session.is_closing() || single::is_restricted(connection) {
             return Ok(index + 1);
@@ -98,6 +99,22 @@ pub(crate) async fn execute_pipeline(
     Ok(range.end)
 }
 
+impl Connection {
+    /// Returns the partition of a request that can be part of a segment, and `None` for a request that ends one.
+    pub(crate) fn segment_partition(&self, plan: &Plan) -> Option<PartitionId> {
+        match *plan {
+            Plan::Keys(_, slot) => Some(Location::of_slot(self, slot).partition),
+            // Queue libraries send pipelines of scripts. A local script gains nothing from a segment.
+            Plan::Unbatched(spec, _) if spec.runs_script() => {
+                let context = &self.server.context;
+                let partition = self.session.colocated_partition()?;
+                (context.topology.load().primary(partition) != Some(context.node())).then_some(partition)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Replies to requests that this node executed but may no longer acknowledge. Those that are safe to repeat are forwarded to the
 /// new primary, and the others get an error that says that their outcome is unknown.
 pub(crate) async fn retry_elsewhere(
@@ -105,22 +122,40 @@ pub(crate) async fn retry_elsewhere(
     requests: &Requests<'_>,
     range: Range<usize>,
 ) -> io::Result<()> {
+    // The requests were planned for a batch, so each is a known command with keys.
+    let mut commands = Vec::with_capacity(range.len());
+    let mut last_writes = BTreeMap::new();
     for args in range.map(|index| requests.to_owned(index)) {
-        let spec = lookup(&args).ok();
-        let command = spec.map(|spec| OwnedCommand { spec, args });
-        match (command, connection.server.proxy.upstream(&connection.session)) {
-            (Some(command), Ok(upstream)) if upstream.may_repeat(&command) => {
-                connection.started_us = connection.now_us();
-                forward(connection, command).await?;
-            }
-            _ => connection.reject(spec, Error::Unacknowledged).await?,
+        let spec = lookup(&args).expect("the request was executed");
+        let slot = spec.keys_of(&args).next().map(|index| key_slot(&args[index]));
+        let partition = slot.map(|slot| Location::of_slot(connection, slot).partition);
+        if spec.may_write() {
+            last_writes.insert(partition, commands.len());
+        }
+        commands.push((partition, OwnedCommand { spec, args }));
+    }
+    for (position, (partition, command)) in commands.into_iter().enumerate() {
+        // A later write may survive, and then a repeated command would run after it.
+        let is_overtaken = last_writes.get(&partition).is_some_and(|last| *last > position);
+        let upstream = connection.server.proxy.upstream(&connection.session);
+        if !is_overtaken && upstream.is_ok_and(|upstream| upstream.may_repeat(&command)) {
+            connection.started_us = connection.now_us();
+            forward(connection, command).await?;
+        } else {
+            connection.reject(Some(command.spec), suppressed_error(&command)).await?;
         }
     }
     Ok(())
 }
 
+/// Returns the error for a command that was executed, but whose reply was suppressed and that is not repeated.
+fn suppressed_error(command: &OwnedCommand) -> Error {
+    if command.spec.may_write() { Error::Unacknowledged } else { Error::ClusterDown }
+}
+
 /// Executes one command through the cluster client, which splits it across nodes if it has to, and buffers the reply.
 pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) -> io::Result<()> {
+    connection.record_forwarded_writes(std::slice::from_ref(&command));
     let outcome = match connection.server.proxy.upstream(&connection.session) {
         Ok(upstream) => Outcome::Forwarded(with_trace(connection.trace, upstream.call(&command.args)).await),
         Err(error) => Outcome::Rejected(error),
@@ -164,7 +199,8 @@ async fn execute_segment(connection: &mut Connection, segment: Segment) -> io::R
         return Ok(());
     };
     let router = &Router {
-        context: &connection.server.context,
+        server: &connection.server,
+        session: &connection.session,
         upstream: &upstream,
         identity: &identity,
         caller: connection.session.caller(),
@@ -188,7 +224,8 @@ async fn execute_segment(connection: &mut Connection, segment: Segment) -> io::R
 
 /// What the concurrent parts of one segment share.
 struct Router<'a> {
-    context: &'a NodeContext,
+    server: &'a Server,
+    session: &'a Session,
     upstream: &'a Upstream,
     identity: &'a Identity,
     caller: Caller,
@@ -199,18 +236,46 @@ struct Router<'a> {
 impl Router<'_> {
     /// Executes commands on one partition in order, on whichever node is its primary.
     async fn execute(&self, partition: PartitionId, commands: &[OwnedCommand]) -> Vec<Outcome> {
-        let primary = self.context.topology.load().primary(partition);
-        if primary == Some(self.context.node()) {
+        let context = &self.server.context;
+        let is_local = context.topology.load().primary(partition) == Some(context.node());
+        // Scripts are only in a segment if the partition was on another node when they were planned.
+        if is_local && !commands.iter().any(|command| command.spec.runs_script()) {
             self.execute_locally(partition, commands).await
         } else {
+            if commands.iter().any(|command| command.spec.may_write()) {
+                self.server.record_forwarded_write(self.session, partition);
+            }
             with_trace(self.trace, self.execute_upstream(commands)).await
         }
     }
 
+    /// Forwards commands on one partition to its primary.
     async fn execute_upstream(&self, commands: &[OwnedCommand]) -> Vec<Outcome> {
+        // As for a single script, this node caches the source so that EVALSHA still works after a failover.
+        for command in
+            commands.iter().filter(|command| matches!(command.spec.id, CommandId::Eval | CommandId::EvalRo))
+        {
+            let _ = self.server.load_script(self.caller.tenant, &command.args[1]);
+        }
+        if commands.len() > 1
+            && self.server.context.meta.published().state.level() >= ORDERED_CONNECTION_VERSION
+        {
+            return self
+                .upstream
+                .call_pipelined(commands)
+                .await
+                .into_iter()
+                .map(Outcome::Forwarded)
+                .collect();
+        }
         let mut outcomes = Vec::with_capacity(commands.len());
-        for command in commands {
-            outcomes.push(Outcome::Forwarded(self.upstream.call(&command.args).await));
+        for OwnedCommand { spec, args } in commands {
+            let reply = if spec.runs_script() {
+                self.upstream.call_script(args).await
+            } else {
+                self.upstream.call(args).await
+            };
+            outcomes.push(Outcome::Forwarded(reply));
         }
         outcomes
     }
@@ -221,17 +286,26 @@ impl Router<'_> {
         let gate = &self.identity.tenant_state;
         let admitted = commands.iter().take_while(|_| gate.admit(self.now_us).is_ok()).count();
         let (admitted, over_quota) = commands.split_at(admitted);
-        let results = self.context.engine.executor.execute_all(self.caller, partition, admitted).await;
+        let results = self.server.context.engine.executor.execute_all(self.caller, partition, admitted).await;
+        let has_written = |(command, result): (&OwnedCommand, &Result<ReplyBuffer, Rejection>)| {
+            command.spec.may_write() && result.as_ref().err().is_none_or(|rejection| rejection.was_executed())
+        };
+        let last_write = admitted.iter().zip(&results).rposition(has_written);
+        if admitted.iter().any(|command| command.spec.may_write()) {
+            self.session.record_writes(std::iter::once(partition));
+        }
         let mut outcomes = Vec::with_capacity(commands.len());
-        for (command, result) in admitted.iter().zip(results) {
+        for (position, (command, result)) in admitted.iter().zip(results).enumerate() {
+            // A later write may survive, and then a repeated command would run after it.
+            let is_overtaken = last_write.is_some_and(|last| last > position);
             outcomes.push(match result {
                 Ok(reply) => Outcome::Local(reply),
                 Err(Rejection::NoReplicas) => Outcome::Rejected(Error::NoReplicas),
                 Err(Rejection::Busy) => Outcome::Rejected(Error::Busy),
                 Err(Rejection::OutOfMemory) => Outcome::Rejected(Error::OutOfMemory),
                 // The command was executed and its write may survive, so it is only forwarded if repeating it is harmless.
-                Err(Rejection::Suppressed) if !self.upstream.may_repeat(command) => {
-                    Outcome::Rejected(Error::Unacknowledged)
+                Err(Rejection::Suppressed) if is_overtaken || !self.upstream.may_repeat(command) => {
+                    Outcome::Rejected(suppressed_error(command))
                 }
                 Err(Rejection::Interrupted) => Outcome::Rejected(Error::Unacknowledged),
                 Err(_) => Outcome::Forwarded(self.upstream.call(&command.args).await),

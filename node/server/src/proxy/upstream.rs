@@ -5,18 +5,21 @@ use crate::context::NodeContext;
 use crate::topology;
 use bytes::Bytes;
 use predis_access::TenantState;
-use predis_client::{CallError, Client, Credentials, Parts, Settings, View};
+use predis_client::{CallError, Client, Credentials, ExclusiveConnection, Parts, Settings, View};
 use predis_engine::{OwnedCommand, SCRIPT_LIMIT_US};
 use predis_meta::Ack;
 use predis_raft::Published;
 use predis_resp::{CommandId, FOR_EVER, Reply};
-use predis_types::{Database, SplitMix64};
+use predis_types::{Database, NodeId, SplitMix64};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
 
 /// The timeout for a forwarded command, including its redirects and retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The timeout for a forwarded script.
+const SCRIPT_TIMEOUT: Duration = TIMEOUT.saturating_add(Duration::from_micros(SCRIPT_LIMIT_US));
 
 /// A client of this node's own cluster, authenticated as one user.
 pub(crate) struct Upstream(Client);
@@ -61,7 +64,26 @@ impl Upstream {
 
     /// Like [`Upstream::call`], with a timeout that is long enough for a script.
     pub(crate) async fn call_script(&self, args: &[Bytes]) -> Reply {
-        to_reply(self.0.call_raw(args, TIMEOUT + Duration::from_micros(SCRIPT_LIMIT_US)).await)
+        to_reply(self.0.call_raw(args, SCRIPT_TIMEOUT).await)
+    }
+
+    /// Executes commands on one partition in order, in a single round trip unless some of them have to be retried. Every member
+    /// must know [`predis_client::ORDERED_CONNECTION`].
+    pub(super) async fn call_pipelined(&self, commands: &[OwnedCommand]) -> Vec<Reply> {
+        let has_script = commands.iter().any(|command| command.spec.runs_script());
+        let args: Vec<&[Bytes]> = commands.iter().map(|command| &command.args[..]).collect();
+        let results = self.0.call_in_order(&args, if has_script { SCRIPT_TIMEOUT } else { TIMEOUT }).await;
+        results.into_iter().map(to_reply).collect()
+    }
+
+    /// Sends a command to one node, without retrying. Returns `None` if there is no reply within `timeout`.
+    pub(crate) async fn call_on(&self, node: NodeId, args: Vec<Bytes>, timeout: Duration) -> Option<Reply> {
+        self.0.call_many_on(node, &[args], timeout).await.ok()?.pop()?.ok()
+    }
+
+    /// Returns a connection to one node that no other client shares.
+    pub(crate) async fn exclusive(&self, node: NodeId) -> Result<ExclusiveConnection, CallError> {
+        self.0.exclusive(node).await
     }
 
     /// Executes a command that blocks until `deadline`. After a failover it continues to wait at the next primary, unless it may
@@ -139,7 +161,7 @@ fn text_of(reply: &Reply) -> Option<&[u8]> {
 
 fn to_reply(result: Result<Reply, CallError>) -> Reply {
     result.unwrap_or_else(|error| match error {
-        CallError::CrossSlot(error) => Reply::error(error.to_string()),
+        CallError::CrossSlot(_) | CallError::Server(_) => Reply::error(error.to_string()),
         error => Reply::error(format!("ERR proxy: {error}")),
     })
 }
