@@ -15,6 +15,7 @@ import socket
 import time
 
 import lab
+from model import CROSS_SLOT
 
 MIB = 1 << 20
 PROTOCOL = "ERR Protocol error: "
@@ -81,8 +82,8 @@ REFUSED = [
     ("INCRBYFLOAT a x", "ERR value is not a valid float"),
     ("SETRANGE a -1 x", "ERR offset is out of range"),
     ("SETRANGE a 536870912 x", "ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
-    ("MGET a b", "CROSSSLOT Keys in request don't hash to the same slot"),
-    ("RENAME a b", "CROSSSLOT Keys in request don't hash to the same slot"),
+    ("MGET a b", CROSS_SLOT),
+    ("RENAME a b", CROSS_SLOT),
     ("SELECT 16", "ERR DB index is out of range"),
     ("SELECT x", "ERR value is not an integer or out of range"),
     ("SCAN x", "ERR invalid cursor"),

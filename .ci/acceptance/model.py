@@ -61,7 +61,9 @@ NOT_AN_INTEGER = Error("ERR value is not an integer or out of range")
 NOT_A_FLOAT = Error("ERR value is not a valid float")
 OVERFLOW = Error("ERR increment or decrement would overflow")
 NO_SUCH_KEY = Error("ERR no such key")
-CROSS_SLOT = Error("CROSSSLOT Keys in request don't hash to the same slot")
+CROSS_SLOT = Error(
+    "CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common {tag} prefix, or use a colocated tenant."
+)
 SLOT, GATHERED, ANY = "slot", "gathered", "any"
 PIECES = [b"a", b"Z", b"7", b" ", b"\x00", b"\n", b"\r", b'"', b"\\", b"\xff", b"'", "é".encode(), b"xyz" * 10, b"{}"]
 

@@ -24,7 +24,7 @@ import time
 import grpc
 import lab
 from admin import Admin
-from model import ANY, GATHERED, OK, Error, Operations, Within
+from model import ANY, CROSS_SLOT, GATHERED, OK, Error, Operations, Within
 from redis import Redis
 from redis.backoff import NoBackoff
 from redis.cluster import RedisCluster
@@ -176,7 +176,7 @@ def whole(checks, base, proxy):
     words = [(key, value) for key in ("x1", "x2") for value in ("1",)]
     with lab.Resp(proxy, 10) as raw:
         reply = raw.call("MSETNX", *(word for pair in words for word in pair))
-        checks.that(reply == "CROSSSLOT Keys in request don't hash to the same slot", f"MSETNX across slots: {reply}")
+        checks.that(reply == CROSS_SLOT, f"MSETNX across slots: {reply}")
         checks.that(raw.call("EXISTS", "x1", "x2") == 0, "MSETNX across slots wrote something")
         checks.that(raw.call("MSETNX", "{x}1", "1", "{x}2", "2") == 1, "MSETNX in one slot")
         order(checks, raw)

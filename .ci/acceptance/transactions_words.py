@@ -17,7 +17,8 @@ NULLS = (b"*-1", b"$-1")
 
 WORDS = {
     "aborted": "-EXECABORT Transaction discarded because of previous errors.",
-    "crossed": "-CROSSSLOT Keys in request don't hash to the same slot",
+    "crossed": "-CROSSSLOT Keys in request don't hash to the same slot. "
+    "Give the keys a common {tag} prefix, or use a colocated tenant.",
 }
 
 CASES = """

@@ -4,9 +4,11 @@
 
 use predis_types::{PartitionCount, PartitionId, Slot, TenantId, mix64};
 
-/// The keys of one command lie in different slots. Displays Redis's words.
+/// The keys of one command are in different slots. The message begins with Redis's text, and adds how to avoid the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("CROSSSLOT Keys in request don't hash to the same slot")]
+#[error(
+    "CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common {{tag}} prefix, or use a colocated tenant."
+)]
 pub struct CrossSlot;
 
 /// The one slot of a command's keys, or `None` for a command without keys.

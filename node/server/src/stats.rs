@@ -14,7 +14,7 @@ use crate::rates::Rates;
 use predis_resp::CommandId;
 use predis_types::lock;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::{array, collections::BTreeMap};
 
 /// The number of sets of counters. It is enough to spread the cores of one machine over them.
@@ -168,6 +168,14 @@ impl Stripe {
     }
 }
 
+/// The errors of one command whose keys were in different slots.
+#[derive(Default)]
+struct CrossSlotErrors {
+    count: AtomicU64,
+    /// Whether there has ever been one. CONFIG RESETSTAT does not clear this.
+    has_occurred: AtomicBool,
+}
+
 /// All statistics of one server.
 pub struct Stats {
     stripes: Box<[Stripe]>,
@@ -175,6 +183,8 @@ pub struct Stats {
     rejected_connections: AtomicU64,
     query_buffer_disconnections: AtomicU64,
     forwarded: AtomicU64,
+    /// Indexed by [`CommandId`].
+    cross_slot: Box<[CrossSlotErrors]>,
     rates: Mutex<Rates>,
 }
 
@@ -186,6 +196,7 @@ impl Default for Stats {
             rejected_connections: AtomicU64::new(0),
             query_buffer_disconnections: AtomicU64::new(0),
             forwarded: AtomicU64::new(0),
+            cross_slot: CommandId::ALL.iter().map(|_| CrossSlotErrors::default()).collect(),
             rates: Mutex::default(),
         }
     }
@@ -215,6 +226,20 @@ impl Stats {
     /// Counts commands that the proxy forwarded.
     pub(crate) fn count_forwarded(&self, commands: u64) {
         self.forwarded.fetch_add(commands, Relaxed);
+    }
+
+    /// Counts a command that failed because its keys were in different slots. Returns true the first time for each command.
+    pub(crate) fn count_cross_slot(&self, id: CommandId) -> bool {
+        let errors = &self.cross_slot[id as usize];
+        errors.count.fetch_add(1, Relaxed);
+        !errors.has_occurred.swap(true, Relaxed)
+    }
+
+    /// Returns each command that has failed because its keys were in different slots, and how often.
+    pub fn cross_slot_errors(&self) -> Vec<(CommandId, u64)> {
+        let counted =
+            CommandId::ALL.iter().map(|id| (*id, self.cross_slot[*id as usize].count.load(Relaxed)));
+        counted.filter(|(_, count)| *count > 0).collect()
     }
 
     /// Returns the sum of one counter over all stripes.
@@ -343,6 +368,7 @@ impl Stats {
         self.rejected_connections.store(0, Relaxed);
         self.query_buffer_disconnections.store(0, Relaxed);
         self.forwarded.store(0, Relaxed);
+        self.cross_slot.iter().for_each(|errors| errors.count.store(0, Relaxed));
         *lock(&self.rates) = Rates::default();
     }
 }
@@ -350,6 +376,17 @@ impl Stats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_cross_slot_error_of_a_command_is_reported_as_new() {
+        let stats = Stats::default();
+        let is_new = [CommandId::Mget, CommandId::Mget, CommandId::Exec].map(|id| stats.count_cross_slot(id));
+        assert_eq!(is_new, [true, false, true]);
+        assert!(stats.cross_slot_errors().contains(&(CommandId::Mget, 2)));
+        stats.reset();
+        assert_eq!(stats.cross_slot_errors(), []);
+        assert!(!stats.count_cross_slot(CommandId::Mget));
+    }
 
     #[test]
     fn stripes_are_summed() {

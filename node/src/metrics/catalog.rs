@@ -197,6 +197,9 @@ catalog! {
              evenly among them. Buckets range from 1 microsecond to 4.194304 seconds.";
         ERRORS_TOTAL = Counter("predis_errors_total", "replies", ["code"])
             "Error replies by error code, such as MOVED or OOM.";
+        CROSSSLOT_ERRORS_TOTAL = Counter("predis_crossslot_errors_total", "commands", ["command"])
+            "Commands, transactions and scripts that failed because their keys were in different slots. Many \
+             libraries hide this error from the application.";
         REFUSALS_TOTAL = Counter("predis_refusals_total", "requests", ["reason"])
             "Connections and requests denied by access control, by reason: certificate, auth, command, \
              tenant or quota.";

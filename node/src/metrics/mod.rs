@@ -249,6 +249,10 @@ fn clients(page: &mut Page, running: &Running) {
     let labels: Vec<[(&str, &str); 1]> = errors.iter().map(|(code, _)| [("code", *code)]).collect();
     let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(errors.iter().map(|(_, n)| *n)).collect();
     page.family(&catalog::ERRORS_TOTAL, &samples);
+    let cross_slot = stats.cross_slot_errors();
+    let labels: Vec<[(&str, &str); 1]> = cross_slot.iter().map(|(id, _)| [("command", id.name())]).collect();
+    let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(cross_slot.iter().map(|(_, n)| *n)).collect();
+    page.family(&catalog::CROSSSLOT_ERRORS_TOTAL, &samples);
 }
 
 fn commands(page: &mut Page, running: &Running) {

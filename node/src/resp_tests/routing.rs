@@ -14,7 +14,8 @@ pub(super) fn partition_of(key: &str) -> u16 {
 async fn keys_of_several_slots_are_refused_whole() {
     let rig = Rig::new().await;
     let mut client = rig.client();
-    let words = "CROSSSLOT Keys in request don't hash to the same slot";
+    let words = "CROSSSLOT Keys in request don't hash to the same slot. \
+                 Give the keys a common {tag} prefix, or use a colocated tenant.";
     assert_eq!(client.error("MSET a 1 b 2").await, words);
     assert_eq!(client.call("EXISTS a").await, Reply::Integer(0));
     assert_eq!(client.call("MSET {t}a 1 {t}b 2").await, Reply::ok());
@@ -24,6 +25,72 @@ async fn keys_of_several_slots_are_refused_whole() {
     let a = neighbours.next().unwrap();
     let b = neighbours.find(|key| key_slot(key.as_bytes()) != key_slot(a.as_bytes())).unwrap();
     assert_eq!(client.error(&format!("DEL {a} {b}")).await, words);
+}
+
+#[tokio::test]
+async fn cross_slot_errors_are_counted_by_command() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    for line in [
+        "MGET a b",
+        "MGET a b",
+        "MULTI",
+        "RENAME a b",
+        "DISCARD",
+        "MULTI",
+        "GET a",
+        "GET b",
+        "EXEC",
+        "MGET a",
+    ] {
+        client.call(line).await;
+    }
+    // The script swallows the error.
+    assert_eq!(client.call("EVAL redis.pcall('get','b') 1 a").await, Reply::Null);
+    let info = client.text("INFO stats").await;
+    let mut counts: Vec<&str> =
+        info.lines().filter_map(|line| line.strip_prefix("crossslot_errors_")).collect();
+    counts.sort_unstable();
+    assert_eq!(counts, ["eval:1", "exec:1", "mget:2", "rename:1"]);
+}
+
+/// Opens a connection as another node's proxy does for pipelines.
+async fn ordered_client(rig: &Rig) -> Client {
+    let mut client = rig.client();
+    assert_eq!(client.call("CLIENT SETINFO LIB-NAME predis-proxy-pipeline").await, Reply::ok());
+    client
+}
+
+#[tokio::test]
+async fn an_ordered_connection_executes_nothing_after_a_command_that_will_be_retried() {
+    for (rejected, code) in [("GET foo", "MOVED"), ("EVAL return 1 foo", "MOVED"), ("GET a", "TRYAGAIN")] {
+        let rig = Rig::new().await;
+        rig.give_away(&[partition_of("foo")]).await;
+        rig.replicate(&[partition_of("a")]).await;
+        rig.serving.engine.replicas.begin_switchover(PartitionId(partition_of("a")), OTHER.node);
+        let mut client = ordered_client(&rig).await;
+        client
+            .raw(format!("INCR bar\r\nLPOP bar\r\nINCR bar\r\n{rejected}\r\nINCR bar\r\n").as_bytes())
+            .await;
+        assert_eq!(client.reply().await, Reply::Integer(1));
+        assert!(text_of(&client.reply().await).starts_with("WRONGTYPE"));
+        assert_eq!(client.reply().await, Reply::Integer(2), "a final error does not halt the connection");
+        assert!(text_of(&client.reply().await).starts_with(code), "{rejected}");
+        assert!(text_of(&client.reply().await).starts_with("TRYAGAIN An earlier command"), "{rejected}");
+        assert!(client.error("INCR bar").await.starts_with("TRYAGAIN An earlier command"), "{rejected}");
+        assert_eq!(rig.client().call("GET bar").await, bulk("2"), "{rejected}");
+    }
+}
+
+#[tokio::test]
+async fn an_ordered_connection_stays_halted_when_the_lease_returns() {
+    let rig = Rig::new().await;
+    let mut client = ordered_client(&rig).await;
+    rig.serving.lease.set(0);
+    assert!(client.error("SET a 1").await.starts_with("CLUSTERDOWN"));
+    rig.serving.lease.set(u64::MAX);
+    assert!(client.error("SET a 2").await.starts_with("TRYAGAIN An earlier command"));
+    assert_eq!(rig.client().call("GET a").await, Reply::Null);
 }
 
 #[tokio::test]

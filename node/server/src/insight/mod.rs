@@ -125,7 +125,21 @@ impl Server {
                 }
             }
             TransactionEvent::CallRejected(id) => stats.record_rejection(id, None),
+            TransactionEvent::CrossSlot(id) => self.record_cross_slot(session, id),
             TransactionEvent::ErrorCaught(error) => stats.record_error(error),
+        }
+    }
+
+    /// Counts a command that failed because its keys were in different slots. The first failure of each command is logged,
+    /// because many libraries hide this error from the application.
+    pub(crate) fn record_cross_slot(&self, session: &Session, id: CommandId) {
+        if self.stats.count_cross_slot(id) {
+            tracing::warn!(
+                command = id.name(), client = %session.addr, user = %session.user(),
+                "CROSSSLOT: a command was rejected because its keys are in different slots. Give the keys a common {{tag}} \
+                 prefix, or use a colocated tenant. Further errors of this command are only counted, in \
+                 predis_crossslot_errors_total"
+            );
         }
     }
 
@@ -173,6 +187,12 @@ fn redact<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], max_bytes: usize) -> V
     let redact_one = |(index, arg): (usize, &A)| match arg.as_ref() {
         _ if index > 0 && matches!(spec.id, CommandId::Auth | CommandId::Hello) => "(redacted)".into(),
         _ if index > 1 && matches!(spec.id, CommandId::AclSetuser | CommandId::AclDryrun) => {
+            "(redacted)".into()
+        }
+        _ if spec.id == CommandId::ConfigSet
+            && index > 2
+            && args[index - 1].as_ref().eq_ignore_ascii_case(b"requirepass") =>
+        {
             "(redacted)".into()
         }
         arg if arg.len() > max_bytes => {
