@@ -92,6 +92,33 @@ async fn numbers_follow_what_happened_until_they_are_reset() {
 }
 
 #[tokio::test]
+async fn each_database_reports_its_own_expiring_keys() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    let lines = [
+        "SET a 1 PX 1000",
+        "SELECT 3",
+        "SET a 1 PX 2000",
+        "SET b 1",
+        "PEXPIRE b 9000",
+        "PEXPIRE b 4000",
+        "SET c 1 PX 7000",
+        "PERSIST c",
+        "SET d 1 PX 8000",
+        "DEL d",
+        "SET e 1 PX 5000",
+        "MOVE e 5",
+    ];
+    for line in lines {
+        assert!(!client.call(line).await.is_error(), "{line}");
+    }
+    let info = client.text("INFO keyspace").await;
+    assert_eq!(field(&info, "db0"), "keys=1,expires=1,avg_ttl=1000");
+    assert_eq!(field(&info, "db3"), "keys=3,expires=2,avg_ttl=3000");
+    assert_eq!(field(&info, "db5"), "keys=1,expires=1,avg_ttl=5000");
+}
+
+#[tokio::test]
 async fn operations_a_second_are_sampled() {
     let rig = Rig::new().await;
     let mut client = rig.client();

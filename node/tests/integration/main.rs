@@ -4,5 +4,6 @@
 
 mod changes;
 mod lives;
+mod proxy;
 mod tls;
 mod ways_in;

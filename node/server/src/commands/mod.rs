@@ -9,14 +9,14 @@ mod client_kill;
 mod cluster;
 mod cluster_nodes;
 mod command;
-mod config;
+pub(super) mod config;
 mod connection;
 mod consumer;
 mod function;
-mod info;
+pub(super) mod info;
 pub(super) mod insight;
 mod keyspace;
-mod parameters;
+pub(super) mod parameters;
 mod partition;
 mod propose;
 pub(super) mod pubsub;
@@ -125,7 +125,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | CommandGetkeys
         | CommandGetkeysandflags
         | CommandList => command::run(request),
-        Info => info::run(request),
+        Info => Ok(info::run(request).await),
         ConfigGet | ConfigSet | ConfigResetstat => config::run(request).await,
         Dbsize | Flushall | Flushdb | Keys | Randomkey => keyspace::run(request).await,
         Scan => scan::run(request).await,

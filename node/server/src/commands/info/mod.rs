@@ -5,17 +5,25 @@
 
 mod device;
 mod node;
+mod other_nodes;
 mod shadows;
 mod statistics;
 
+pub(super) use other_nodes::reset_on_primary;
+
 use super::{Request, is_keyword, verbatim};
-use crate::error::Error;
 use bytes::Bytes;
+use other_nodes::OtherNodes;
 use predis_resp::Reply;
 use std::fmt::Write;
 
 /// A function that writes the fields of one section.
-type Writer = fn(&Request<'_>, &mut Fields);
+enum Writer {
+    /// The section describes this node.
+    Local(fn(&Request<'_>, &mut Fields)),
+    /// At the proxy endpoint, the section may include figures of other nodes.
+    Combined(fn(&Request<'_>, &OtherNodes, &mut Fields)),
+}
 
 /// A section of INFO.
 struct Section {
@@ -37,92 +45,98 @@ static SECTIONS: [Section; 14] = [
         name: "server",
         heading: "Server",
         is_default: true,
-        write: node::server,
+        write: Writer::Local(node::server),
     },
     Section {
         needs_cluster_scope: false,
         name: "clients",
         heading: "Clients",
         is_default: true,
-        write: node::clients,
+        write: Writer::Local(node::clients),
     },
     Section {
         needs_cluster_scope: false,
         name: "memory",
         heading: "Memory",
         is_default: true,
-        write: node::memory,
+        write: Writer::Combined(node::memory),
     },
     Section {
         needs_cluster_scope: false,
         name: "persistence",
         heading: "Persistence",
         is_default: true,
-        write: node::persistence,
+        write: Writer::Local(node::persistence),
     },
     Section {
         needs_cluster_scope: false,
         name: "stats",
         heading: "Stats",
         is_default: true,
-        write: statistics::stats,
+        write: Writer::Combined(statistics::stats),
     },
     Section {
         needs_cluster_scope: false,
         name: "replication",
         heading: "Replication",
         is_default: true,
-        write: node::replication,
+        write: Writer::Local(node::replication),
     },
-    Section { needs_cluster_scope: true, name: "cpu", heading: "CPU", is_default: true, write: node::cpu },
+    Section {
+        needs_cluster_scope: true,
+        name: "cpu",
+        heading: "CPU",
+        is_default: true,
+        write: Writer::Local(node::cpu),
+    },
     Section {
         needs_cluster_scope: true,
         name: "commandstats",
         heading: "Commandstats",
         is_default: false,
-        write: statistics::commands,
+        write: Writer::Local(statistics::commands),
     },
     Section {
         needs_cluster_scope: true,
         name: "errorstats",
         heading: "Errorstats",
         is_default: true,
-        write: statistics::errors,
+        write: Writer::Local(statistics::errors),
     },
     Section {
         needs_cluster_scope: true,
         name: "latencystats",
         heading: "Latencystats",
         is_default: false,
-        write: statistics::latency,
+        write: Writer::Local(statistics::latency),
     },
     Section {
         needs_cluster_scope: false,
         name: "cluster",
         heading: "Cluster",
         is_default: true,
-        write: node::cluster,
+        write: Writer::Local(node::cluster),
     },
     Section {
         needs_cluster_scope: false,
         name: "keyspace",
         heading: "Keyspace",
         is_default: true,
-        write: statistics::keyspace,
+        write: Writer::Combined(statistics::keyspace),
     },
     Section {
         needs_cluster_scope: false,
         name: "shadows",
         heading: "Shadows",
         is_default: false,
-        write: shadows::write,
+        write: Writer::Local(shadows::write),
     },
     Section {
         needs_cluster_scope: true,
         name: "device",
         heading: "Device",
         is_default: false,
-        write: device::write,
+        write: Writer::Local(device::write),
     },
 ];
 
@@ -139,22 +153,41 @@ impl Fields {
 }
 
 /// Executes `INFO [section ...]`. Unknown sections are skipped, as in Redis.
-pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
+pub(super) async fn run(request: &Request<'_>) -> Reply {
+    let sections = requested_sections(request);
+    let others = OtherNodes::query(request, |name| sections.iter().any(|section| section.name == name)).await;
+    write_sections(request, &sections, &others)
+}
+
+/// Executes INFO without asking other nodes, for a script, which occupies its partition meanwhile.
+pub(crate) fn run_on_this_node(request: &Request<'_>) -> Reply {
+    write_sections(request, &requested_sections(request), &OtherNodes::default())
+}
+
+/// Returns the sections that the client has asked for and may see.
+fn requested_sections(request: &Request<'_>) -> Vec<&'static Section> {
     let names = &request.args[1..];
-    let mut out = String::new();
     let has_cluster_scope = request.has_cluster_scope();
-    for section in SECTIONS
+    SECTIONS
         .iter()
         .filter(|section| is_requested(section, names) && (has_cluster_scope || !section.needs_cluster_scope))
-    {
+        .collect()
+}
+
+fn write_sections(request: &Request<'_>, sections: &[&Section], others: &OtherNodes) -> Reply {
+    let mut out = String::new();
+    for section in sections {
         let mut fields = Fields::default();
-        (section.write)(request, &mut fields);
+        match section.write {
+            Writer::Local(write) => write(request, &mut fields),
+            Writer::Combined(write) => write(request, others, &mut fields),
+        }
         if !out.is_empty() {
             out.push_str("\r\n");
         }
         out.extend(["# ", section.heading, "\r\n", &fields.0]);
     }
-    Ok(verbatim(out))
+    verbatim(out)
 }
 
 /// Returns true if the arguments of INFO, `names`, select `section`.

@@ -1,6 +1,6 @@
 //! The INFO sections on the node's state: server, clients, memory, persistence, replication, cpu and cluster.
 
-use super::{Fields, Request, human_size};
+use super::{Fields, OtherNodes, Request, human_size};
 use crate::commands::{cluster, connection, parameters};
 use crate::process;
 use crate::session::ListenerKind;
@@ -17,7 +17,10 @@ pub(super) fn server(request: &Request<'_>, fields: &mut Fields) {
     fields.put("redis_version", REDIS_VERSION);
     fields.put("server_name", "predis");
     fields.put("predis_version", env!("CARGO_PKG_VERSION"));
-    fields.put("redis_mode", connection::server_mode(request.session.listener));
+    // A script that another node's proxy has forwarded sees the same mode as its client.
+    let listener =
+        if request.session.serves_proxy_client() { ListenerKind::Proxy } else { ListenerKind::Cluster };
+    fields.put("redis_mode", connection::server_mode(listener));
     fields.put("os", std::env::consts::OS);
     fields.put("arch_bits", usize::BITS);
     fields.put("process_id", std::process::id());
@@ -64,12 +67,13 @@ pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
 }
 
 /// Writes the `memory` section for the client's tenant.
-pub(super) fn memory(request: &Request<'_>, fields: &mut Fields) {
+pub(super) fn memory(request: &Request<'_>, others: &OtherNodes, fields: &mut Fields) {
     let budget = request.server.context.engine.memory.budget(request.session.tenant());
     // Replicas count as used memory, because the limit covers both primaries and replicas.
     let replica_bytes = budget.map_or(0, |budget| budget.replica_bytes);
-    let used = replica_bytes + budget.map_or(0, |budget| budget.used_bytes);
-    let limit = parameters::max_memory(request).unwrap_or(0);
+    let used_here = replica_bytes + budget.map_or(0, |budget| budget.used_bytes);
+    let used = others.primary.map_or(used_here, |primary| primary.used_bytes);
+    let limit = budget.and_then(|budget| budget.total_bytes).unwrap_or(0);
     fields.put("used_memory", used);
     fields.put("used_memory_human", human_size(used));
     fields.put("used_memory_dataset", used);
@@ -97,7 +101,8 @@ pub(super) fn persistence(request: &Request<'_>, fields: &mut Fields) {
     // The number of changes covers all tenants, so it is hidden from users without cluster scope.
     let effects = request.has_cluster_scope().then(|| context.engine.replication.effect_counts().total());
     let status = request.server.snapshots.status();
-    fields.put("loading", u8::from(status.is_loading));
+    let is_loading = if context.is_standalone() { request.server.is_loading() } else { status.is_loading };
+    fields.put("loading", u8::from(is_loading));
     fields.put("rdb_bgsave_in_progress", u8::from(status.is_in_progress));
     fields.put("rdb_last_save_time", status.last_save_s);
     fields.put("rdb_last_bgsave_status", if status.has_failed { "err" } else { "ok" });
@@ -142,7 +147,7 @@ pub(super) fn cpu(_: &Request<'_>, fields: &mut Fields) {
 
 /// Writes the `cluster` section. The proxy listener reports that cluster mode is disabled.
 pub(super) fn cluster(request: &Request<'_>, fields: &mut Fields) {
-    if request.session.listener == ListenerKind::Proxy {
+    if request.session.serves_proxy_client() {
         return fields.put("cluster_enabled", 0);
     }
     let topology = request.server.context.topology.load();

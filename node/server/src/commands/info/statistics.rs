@@ -1,11 +1,14 @@
 //! The INFO sections of counters: stats, commandstats, errorstats, latencystats and keyspace.
 
-use super::{Fields, Request};
+use super::{Fields, OtherNodes, Request};
 use predis_resp::CommandId;
 
 /// Writes the `stats` section: the tenant's counters, and the node's totals if the user has cluster scope.
-pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
-    let counters = request.server.context.engine.memory.stats(request.session.tenant()).counters;
+pub(super) fn stats(request: &Request<'_>, others: &OtherNodes, fields: &mut Fields) {
+    let counters = match others.primary {
+        Some(primary) => primary.counters,
+        None => request.server.context.engine.memory.stats(request.session.tenant()).counters,
+    };
     if request.has_cluster_scope() {
         node_totals(request, fields);
     }
@@ -13,6 +16,9 @@ pub(super) fn stats(request: &Request<'_>, fields: &mut Fields) {
     fields.put("evicted_keys", counters.evicted);
     fields.put("keyspace_hits", counters.hits);
     fields.put("keyspace_misses", counters.misses);
+    if let Some(missing) = others.missing_partitions {
+        fields.put("keyspace_missing_partitions", missing);
+    }
     for (name, source) in ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"]
         .into_iter()
         .zip(crate::channels::SubscriptionKind::ALL)
@@ -37,12 +43,18 @@ fn node_totals(request: &Request<'_>, fields: &mut Fields) {
     fields.put("instantaneous_output_kbps", kibibytes(rates.net_out_bytes));
     fields.put("rejected_connections", stats.connections_rejected());
     fields.put("client_query_buffer_limit_disconnections", stats.query_buffer_disconnections());
+    let limits = &request.server.client_limits;
+    fields.put("client_output_buffer_limit_disconnections", limits.output_limit_disconnections());
+    fields.put("evicted_clients", limits.evicted_clients());
     fields.put("migrate_cached_sockets", 0);
     let tracking = request.server.context.tracking.totals();
     fields.put("tracking_total_keys", tracking.keys);
     fields.put("tracking_total_items", tracking.items);
     fields.put("tracking_total_prefixes", tracking.prefixes);
     fields.put("total_error_replies", stats.error_replies());
+    for (id, count) in stats.cross_slot_errors() {
+        fields.put(&format!("crossslot_errors_{}", id.name().replace('|', "_")), count);
+    }
     fields.put("total_reads_processed", stats.reads());
     fields.put("total_writes_processed", stats.writes());
 }
@@ -88,24 +100,18 @@ pub(super) fn latency(request: &Request<'_>, fields: &mut Fields) {
 }
 
 /// Writes the `keyspace` section, with a line for each of the tenant's databases that has keys.
-pub(super) fn keyspace(request: &Request<'_>, fields: &mut Fields) {
+pub(super) fn keyspace(request: &Request<'_>, others: &OtherNodes, fields: &mut Fields) {
     let context = &request.server.context;
-    let stats = context.engine.memory.stats(request.session.tenant());
-    if stats.keys == 0 {
-        return;
-    }
-    let ttl_ms = stats.mean_expire_at_ms.map_or(0, |at| at.saturating_sub(context.time.now_ms()));
-    // Expiring keys are counted across all databases, so the totals go on the line of the first database.
-    let mut expiry = Some((stats.expiring, ttl_ms));
-    for (number, keys) in context
-        .engine
-        .memory
-        .database_sizes(request.session.tenant())
-        .into_iter()
-        .enumerate()
-        .filter(|(_, keys)| *keys > 0)
-    {
-        let (expiring, ttl_ms) = expiry.take().unwrap_or_default();
-        fields.put(&format!("db{number}"), format_args!("keys={keys},expires={expiring},avg_ttl={ttl_ms}"));
+    let now_ms = u128::from(context.time.now_ms());
+    let local = context.engine.memory.database_stats(request.session.tenant());
+    for (number, (local, others)) in local.iter().zip(&others.databases).enumerate() {
+        let keys = local.keys + others.keys;
+        let expiring = local.expiring + others.expiring;
+        let local_ttl_sum_ms = local.expire_at_sum_ms.saturating_sub(now_ms * u128::from(local.expiring));
+        let ttl_ms = (local_ttl_sum_ms + others.ttl_sum_ms).checked_div(expiring.into()).unwrap_or(0);
+        if keys > 0 {
+            fields
+                .put(&format!("db{number}"), format_args!("keys={keys},expires={expiring},avg_ttl={ttl_ms}"));
+        }
     }
 }
