@@ -1,11 +1,8 @@
 //! Handles [cluster bus](crate::cluster_bus) messages, whether they come from another node or from this one.
 
-use crate::cluster_bus::bus_message;
-use crate::{Server, channels::SubscriptionKind};
+use crate::{Server, cluster_bus::bus_message};
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::parse_integer;
-use predis_script::Script;
-use predis_shard::glob_matches;
 use predis_types::TenantId;
 use std::time::Duration;
 
@@ -22,27 +19,15 @@ impl Server {
         match (message.topic(), message.args.first()) {
             // Pub/Sub.
             (Topic::Publish | Topic::Notify, _) => reply.counts.push(channels.deliver(message)),
-            (Topic::Channels, pattern) => {
-                reply.texts = channels.active_names(tenant, SubscriptionKind::of_message(message));
-                reply.texts.retain(|name| pattern.is_none_or(|pattern| glob_matches(pattern, name)));
+            (Topic::Channels | Topic::Subscribers | Topic::Patterns, _) => reply = channels.inspect(message),
+            (Topic::SubscriptionChanges | Topic::AllSubscriptions, _) => {
+                reply.counts.extend(channels.remote.apply(message).map(u64::from));
             }
-            (Topic::Subscribers, _) => {
-                let kind = SubscriptionKind::of_message(message);
-                reply
-                    .counts
-                    .extend(message.args.iter().map(|name| channels.subscriber_count(tenant, kind, name)));
-            }
-            (Topic::Patterns, _) => reply.texts = channels.active_names(tenant, SubscriptionKind::Pattern),
 
             // Scripts.
-            (Topic::LoadScript, Some(source)) => {
-                if let Ok(script) = Script::new(source) {
-                    self.scripts.insert(tenant, script.into());
-                }
-            }
-            (Topic::FindScript, Some(sha)) => {
-                reply.texts.extend(self.scripts.get(tenant, sha).map(|script| script.text.clone()));
-            }
+            (Topic::LoadScript, Some(source)) => self.copy_loaded_script(tenant, source),
+            (Topic::FindScript, Some(sha)) => reply = self.describe_script(tenant, sha),
+            (Topic::ListScripts, _) => reply.texts = self.loaded_digests(tenant),
             (Topic::FlushScripts, _) => self.scripts.flush(tenant),
             (Topic::KillScripts, kind) => {
                 let functions = kind.map(|kind| kind == "function");
@@ -63,7 +48,11 @@ impl Server {
             }
             (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
 
-            // Snapshots and metadata.
+            // Replication.
+            (Topic::Acknowledged, _) => reply.counts = self.count_acknowledgements(&message.args),
+
+            // Settings, snapshots and metadata.
+            (Topic::Configure, _) => reply.counts.push(self.configure_for_peer(&message.args).await.into()),
             (topic @ (Topic::Save | Topic::Saving), _) => {
                 if topic == Topic::Save {
                     self.snapshots.schedule();

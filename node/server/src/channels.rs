@@ -3,17 +3,26 @@
 //! Every message is sent to every node, even for a sharded channel, so a subscription stays valid when its slot moves.
 //! Confirmations are queued in the same way as messages and under the same lock, so a client never receives a message
 //! before the confirmation of its subscription or after the confirmation of its end.
+//!
+//! Each node also [announces](announce) its numbers of subscribers to the others, which keep them in [`remote`].
+
+mod announce;
+mod remote;
+
+pub(crate) use announce::repair_announcements;
 
 use crate::cluster_bus::ClusterBus;
 use crate::error::Error;
 use crate::notifications::EventClasses;
 use crate::session::{ListenerKind, Session};
+use announce::{Announcer, SubscriberCount};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use predis_proto::replica::{Note, Topic};
+use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::Reply;
 use predis_shard::glob_matches;
 use predis_types::{TenantId, lock};
+use remote::RemoteSubscriptions;
 use std::collections::BTreeMap;
 use std::sync::{
     Arc, Mutex,
@@ -84,19 +93,23 @@ impl Subscriptions {
     }
 }
 
-/// For each channel or pattern, the subscribed sessions by client id.
-type SubscribersByName = BTreeMap<Bytes, BTreeMap<u64, Arc<Session>>>;
+/// The subscribers on one node, for each tenant, kind of subscription, and channel or pattern.
+type SubscriptionTable<T> = BTreeMap<(TenantId, SubscriptionKind), BTreeMap<Bytes, T>>;
 
 /// The Pub/Sub state of one incarnation of a node.
 #[derive(Default)]
 pub struct Channels {
-    subscribers: Mutex<BTreeMap<(TenantId, SubscriptionKind), SubscribersByName>>,
+    /// The subscribed sessions, by client id.
+    subscribers: Mutex<SubscriptionTable<BTreeMap<u64, Arc<Session>>>>,
     /// The value of `notify-keyspace-events` for each tenant that has one.
     pub(crate) notification_classes: ArcSwap<BTreeMap<TenantId, EventClasses>>,
     /// Whether any tenant has a value for `notify-keyspace-events`.
     pub(crate) has_notifications: AtomicBool,
     /// The cluster bus, which carries messages to the other nodes.
     pub bus: ClusterBus,
+    /// The numbers of subscribers on the other nodes.
+    pub(crate) remote: RemoteSubscriptions,
+    announcer: Announcer,
 }
 
 impl Channels {
@@ -120,15 +133,24 @@ impl Channels {
             ));
         }
         session.is_subscriber.store(true, Relaxed);
+        let mut changes = Vec::new();
         for name in names {
             let is_new = subscriptions.names[kind as usize].insert(name.clone(), tenant).is_none();
             if is_new {
                 subscriptions.size_bytes += name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
                 let by_name = subscribers.entry((tenant, kind)).or_default();
-                by_name.entry(name.clone()).or_default().insert(session.id, session.clone());
+                let sessions = by_name.entry(name.clone()).or_default();
+                sessions.insert(session.id, session.clone());
+                changes.push(SubscriberCount {
+                    tenant,
+                    kind,
+                    name: name.clone(),
+                    count: sessions.len() as u64,
+                });
             }
             session.push_message(&subscriptions.confirmation(kind, "subscribe", Some(name.clone())));
         }
+        self.announce_changes(session, changes);
         Ok(())
     }
 
@@ -152,21 +174,25 @@ impl Channels {
         if names.is_empty() {
             confirm(subscriptions.confirmation(kind, "unsubscribe", None));
         }
+        let mut changes = Vec::new();
         for name in names {
             if let Some(tenant) = subscriptions.names[kind as usize].remove(&name)
                 && let Some(by_name) = subscribers.get_mut(&(tenant, kind))
             {
                 subscriptions.size_bytes -= name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
-                let was_last = by_name
-                    .get_mut(&name)
-                    .is_some_and(|sessions| sessions.remove(&session.id).is_some() && sessions.is_empty());
-                if was_last {
+                let count = by_name.get_mut(&name).map_or(0, |sessions| {
+                    sessions.remove(&session.id);
+                    sessions.len() as u64
+                });
+                if count == 0 {
                     by_name.remove(&name);
                 }
+                changes.push(SubscriberCount { tenant, kind, name: name.clone(), count });
             }
             confirm(subscriptions.confirmation(kind, "unsubscribe", Some(name)));
         }
         session.is_subscriber.store(subscriptions.size_bytes > 0, Relaxed);
+        self.announce_changes(session, changes);
     }
 
     /// Removes all subscriptions of a client, without confirmations.
@@ -217,9 +243,27 @@ impl Channels {
         lock(&self.subscribers).get(&(tenant, kind)).into_iter().flat_map(BTreeMap::keys).cloned().collect()
     }
 
-    /// Returns the number of subscribers that a channel or pattern has on this node.
-    pub(crate) fn subscriber_count(&self, tenant: TenantId, kind: SubscriptionKind, name: &[u8]) -> u64 {
-        let subscribers = lock(&self.subscribers);
-        subscribers.get(&(tenant, kind)).and_then(|by_name| by_name.get(name)).map_or(0, BTreeMap::len) as u64
+    /// Returns this node's reply to the cluster bus message of a PUBSUB subcommand.
+    pub(crate) fn inspect(&self, query: &Note) -> NoteAnswer {
+        inspect(&lock(&self.subscribers), query, |sessions| sessions.len() as u64)
     }
+}
+
+/// Returns one node's reply to the cluster bus message of a PUBSUB subcommand. `count` returns the number of subscribers
+/// in an entry of `table`.
+fn inspect<T>(table: &SubscriptionTable<T>, query: &Note, count: impl Fn(&T) -> u64) -> NoteAnswer {
+    let kind = match query.topic() {
+        Topic::Patterns => SubscriptionKind::Pattern,
+        _ => SubscriptionKind::of_message(query),
+    };
+    let by_name = table.get(&(TenantId(query.tenant), kind));
+    let mut reply = NoteAnswer::default();
+    if query.topic() == Topic::Subscribers {
+        let count_of = |name: &Bytes| by_name.and_then(|by_name| by_name.get(name)).map_or(0, &count);
+        reply.counts.extend(query.args.iter().map(count_of));
+    } else {
+        let is_listed = |name: &&Bytes| query.args.first().is_none_or(|pattern| glob_matches(pattern, name));
+        reply.texts.extend(by_name.into_iter().flat_map(BTreeMap::keys).filter(is_listed).cloned());
+    }
+    reply
 }

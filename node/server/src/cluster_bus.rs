@@ -6,21 +6,21 @@
 //! A node's messages arrive in order and at most once. Messages for a member that is unreachable or too slow are dropped
 //! and counted. The type of a message is [`Note`]. This module only transports messages; `bus_handler` interprets them.
 
-use crate::context::NodeContext;
+use crate::{channels, context::NodeContext};
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, RelayRequest, Topic, replica_client::ReplicaClient};
 use predis_shard::Kind;
-use predis_types::{NodeId, TenantId, limits::MAX_MESSAGE_BYTES, lock};
+use predis_types::{NodeId, Replica, TenantId, limits::MAX_MESSAGE_BYTES, lock};
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{Notify, oneshot, watch},
     task::{AbortHandle, JoinSet},
 };
 
@@ -32,6 +32,13 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 
 /// The timeout of one call, not including the allowance for round trips.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The members to which a message is sent.
+#[derive(Clone, Copy)]
+enum Recipients {
+    All,
+    Only(NodeId),
+}
 
 /// A message that waits to be sent to one member.
 struct QueuedMessage {
@@ -54,6 +61,10 @@ struct Queue {
 pub struct ClusterBus {
     queues: Mutex<BTreeMap<NodeId, Queue>>,
     dropped: AtomicU64,
+    /// This node's id and incarnation. It is set before the first queue is created.
+    identity: OnceLock<Replica>,
+    /// The members that have a queue, with their current incarnations.
+    peers: watch::Sender<Vec<Replica>>,
 }
 
 /// Builds a cluster bus message that does not refer to a sharded channel.
@@ -64,12 +75,18 @@ pub fn bus_message(tenant: TenantId, topic: Topic, args: &[Bytes]) -> Note {
 impl ClusterBus {
     /// Queues a message for all other members, without waiting.
     pub fn broadcast(&self, message: &Note) {
-        self.enqueue(message, false);
+        self.enqueue(message, Recipients::All, false);
     }
 
     /// Sends a message to all other members and returns their replies. Members that fail to reply are omitted.
     pub async fn query(&self, message: &Note) -> Vec<NoteAnswer> {
-        futures_util::future::join_all(self.enqueue(message, true)).await.into_iter().flatten().collect()
+        let receivers = self.enqueue(message, Recipients::All, true);
+        futures_util::future::join_all(receivers).await.into_iter().flatten().collect()
+    }
+
+    /// Sends a message to one other member and returns its reply, or `None` if it is down or fails to reply.
+    pub(crate) async fn query_member(&self, node: NodeId, message: &Note) -> Option<NoteAnswer> {
+        self.enqueue(message, Recipients::Only(node), true).pop()?.await.ok()
     }
 
     /// Returns true if some member's queue is so large that publishers should wait.
@@ -82,10 +99,29 @@ impl ClusterBus {
         self.dropped.load(Relaxed)
     }
 
-    /// Adds a message to every queue that is not full. If `wants_reply` is true, returns a receiver for each such queue.
-    fn enqueue(&self, message: &Note, wants_reply: bool) -> Vec<oneshot::Receiver<NoteAnswer>> {
+    /// Returns this node's id and incarnation, or `None` if there is no other member to send a message to.
+    pub(crate) fn sender(&self) -> Option<Replica> {
+        self.identity.get().copied().filter(|_| !lock(&self.queues).is_empty())
+    }
+
+    /// Watches the members to which messages are sent.
+    pub(crate) fn watch_peers(&self) -> watch::Receiver<Vec<Replica>> {
+        self.peers.subscribe()
+    }
+
+    /// Adds a message to each recipient's queue that is not full. If `wants_reply` is true, returns a receiver for each
+    /// such queue.
+    fn enqueue(
+        &self,
+        message: &Note,
+        recipients: Recipients,
+        wants_reply: bool,
+    ) -> Vec<oneshot::Receiver<NoteAnswer>> {
         let mut receivers = Vec::new();
-        for queue in lock(&self.queues).values_mut() {
+        for (node, queue) in lock(&self.queues).iter_mut() {
+            if matches!(recipients, Recipients::Only(recipient) if recipient != *node) {
+                continue;
+            }
             if queue.size_bytes > MAX_QUEUE_BYTES {
                 self.dropped.fetch_add(1, Relaxed);
                 continue;
@@ -108,6 +144,8 @@ pub async fn run(context: Arc<NodeContext>) -> String {
     let mut tasks = JoinSet::new();
     let bus = &context.channels.bus;
     let mut senders = BTreeMap::<NodeId, AbortHandle>::new();
+    bus.identity.get_or_init(|| context.identity);
+    tasks.spawn(channels::repair_announcements(context.clone()));
     loop {
         let state = metadata.borrow_and_update().state.clone();
         let is_recipient = |node: NodeId| {
@@ -130,6 +168,13 @@ pub async fn run(context: Arc<NodeContext>) -> String {
                 let wakeup = lock(&bus.queues).entry(node).or_default().wakeup.clone();
                 tasks.spawn(send_to_member(context.clone(), node, wakeup))
             });
+        }
+        let peers: Vec<Replica> = senders
+            .keys()
+            .filter_map(|&node| Some(Replica { node, incarnation: state.node(node)?.incarnation }))
+            .collect();
+        if *bus.peers.borrow() != peers {
+            bus.peers.send_replace(peers);
         }
         // Reap the aborted tasks.
         while tasks.try_join_next().is_some() {}

@@ -70,6 +70,6 @@ impl EffectSink for Subscribers {
         let args = [channel, payload].map(Bytes::copy_from_slice);
         let message = Note { is_sharded, ..bus_message(tenant, Topic::Publish, &args) };
         self.channels.bus.broadcast(&message);
-        self.channels.deliver(&message)
+        self.channels.deliver(&message) + self.channels.remote.receiver_count(&message)
     }
 }

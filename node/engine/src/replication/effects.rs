@@ -43,7 +43,7 @@ pub trait EffectSink: Send + Sync + 'static {
     /// Delivers keyspace notifications for the tenant.
     fn events(&self, _tenant: TenantId, _events: &[Event<'_>]) {}
 
-    /// Publishes a message on behalf of a script. Returns the number of subscribers on this node that received it.
+    /// Publishes a message on behalf of a script. Returns the number of subscribers on all nodes that receive it.
     fn publish(&self, _tenant: TenantId, _is_sharded: bool, _channel: &[u8], _message: &[u8]) -> u64 {
         0
     }

@@ -1,18 +1,51 @@
 //! PUBLISH, SPUBLISH and PUBSUB, and the classification of the commands that subscribe and unsubscribe.
 //!
 //! Messages reach every node. As in Redis Cluster, the counts and channel names in replies cover only this node; on the
-//! proxy listener they cover all nodes.
+//! proxy listener and in scripts they cover all nodes.
 
 use super::Request;
 use crate::cluster_bus::bus_message;
-use crate::{bus_handler::sum_counts, channels::SubscriptionKind, error::Error, session::ListenerKind};
+use crate::{
+    Server, bus_handler::sum_counts, channels::SubscriptionKind, error::Error, session::ListenerKind,
+};
 use bytes::Bytes;
-use predis_proto::replica::{Note, Topic};
-use predis_resp::{CommandId, Reply};
+use predis_proto::replica::{Note, NoteAnswer, Topic};
+use predis_resp::{CommandId, CommandSpec, Reply};
+use predis_types::TenantId;
 use std::collections::BTreeSet;
 
 /// Executes PUBLISH, SPUBLISH or a PUBSUB subcommand.
 pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
+    let message = to_message(session.tenant(), spec, args)?;
+    let mut replies = vec![server.handle_bus_message(&message).await];
+    let bus = &server.context.channels.bus;
+    match (session.listener, message.topic()) {
+        (ListenerKind::Proxy, _) => replies.extend(bus.query(&message).await),
+        // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
+        // be dropped.
+        (_, Topic::Publish) if bus.is_congested() => drop(bus.query(&message).await),
+        (_, Topic::Publish) => bus.broadcast(&message),
+        _ => {}
+    }
+    Ok(merge_replies(&message, &replies))
+}
+
+/// Executes a PUBSUB subcommand for all nodes, from the subscriptions that they have announced to this one.
+pub(crate) fn inspect_without_waiting(
+    server: &Server,
+    tenant: TenantId,
+    spec: &CommandSpec,
+    args: &[Bytes],
+) -> Result<Reply, Error> {
+    let channels = &server.context.channels;
+    let message = to_message(tenant, spec, args)?;
+    let mut replies = channels.remote.inspect(&message);
+    replies.push(channels.inspect(&message));
+    Ok(merge_replies(&message, &replies))
+}
+
+/// Converts a command of this module to the cluster bus message that executes it on one node.
+fn to_message(tenant: TenantId, spec: &CommandSpec, args: &[Bytes]) -> Result<Note, Error> {
     use CommandId::*;
     let (topic, args) = match spec.id {
         Publish | Spublish => (Topic::Publish, &args[1..]),
@@ -21,32 +54,26 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
         PubsubNumpat => (Topic::Patterns, &args[2..]),
         _ => return Err(Error::Syntax),
     };
-    let message = Note {
-        is_sharded: matches!(spec.id, Spublish | PubsubShardchannels | PubsubShardnumsub),
-        ..bus_message(session.tenant(), topic, args)
-    };
-    let mut replies = vec![server.handle_bus_message(&message).await];
-    let bus = &server.context.channels.bus;
-    match (session.listener, topic) {
-        (ListenerKind::Proxy, _) => replies.extend(bus.query(&message).await),
-        // When the cluster bus is congested, wait for delivery. This slows the publisher down before messages have to
-        // be dropped.
-        (_, Topic::Publish) if bus.is_congested() => drop(bus.query(&message).await),
-        (_, Topic::Publish) => bus.broadcast(&message),
-        _ => {}
-    }
+    let is_sharded = matches!(spec.id, Spublish | PubsubShardchannels | PubsubShardnumsub);
+    Ok(Note { is_sharded, ..bus_message(tenant, topic, args) })
+}
+
+/// Merges the nodes' replies to `message` into the client's reply.
+fn merge_replies(message: &Note, replies: &[NoteAnswer]) -> Reply {
     let names: BTreeSet<Bytes> = replies.iter().flat_map(|reply| &reply.texts).cloned().collect();
-    Ok(match topic {
+    match message.topic() {
         Topic::Channels => Reply::Array(names.into_iter().map(Reply::Bulk).collect()),
         Topic::Patterns => Reply::Integer(names.len() as i64),
         Topic::Subscribers => Reply::Array(
-            args.iter()
+            message
+                .args
+                .iter()
                 .enumerate()
-                .flat_map(|(index, name)| [Reply::Bulk(name.clone()), sum_counts(&replies, index).into()])
+                .flat_map(|(index, name)| [Reply::Bulk(name.clone()), sum_counts(replies, index).into()])
                 .collect(),
         ),
-        _ => sum_counts(&replies, 0).into(),
-    })
+        _ => sum_counts(replies, 0).into(),
+    }
 }
 
 /// If `id` is a subscribe or unsubscribe command, returns the kind of subscription and whether the command subscribes
