@@ -1,17 +1,19 @@
 //! Finds the script or function that an EVAL, EVALSHA or FCALL command names.
 //!
-//! Scripts are held in a cache on each node, and a node that lacks one asks the other nodes. Function libraries are part
+//! Scripts are held in a [cache] on each node, and [distribution] gets them to the other nodes. Function libraries are part
 //! of the cluster metadata; each node caches them in parsed form. Errors are complete RESP error lines.
 
+mod cache;
+mod distribution;
+mod node_commands;
+
 use crate::Server;
-use crate::cluster_bus::bus_message;
 use crate::session::Session;
-use bytes::Bytes;
+use cache::ScriptCache;
 use predis_engine::{OwnedCommand, Program};
 use predis_meta::ClusterState;
-use predis_proto::replica::Topic;
 use predis_resp::{CommandId, parse_integer};
-use predis_script::{Library, Machine, Script, sha1};
+use predis_script::{Flags, Library, Machine, Script, SharedJsonSettings, sha1};
 use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,78 +21,75 @@ use std::sync::{Arc, Mutex};
 /// The maximum length of a script. It is limited because compilation does not yield to other tasks.
 const MAX_SCRIPT_BYTES: usize = 1 << 20;
 
-/// The size of one generation of a tenant's script cache. The cache keeps between one and two times this many bytes of
-/// the most recently used scripts.
-const GENERATION_BYTES: usize = 16 << 20;
-
-/// The memory that a cached script is assumed to use in addition to its source.
-const SCRIPT_OVERHEAD_BYTES: usize = 256;
-
 /// The length of a SHA-1 digest in hexadecimal.
 const SHA_DIGITS: usize = 40;
 
 /// The version of a tenant's libraries in the cluster metadata, and the parsed libraries.
 type VersionedLibraries = (u64, Arc<[Arc<Library>]>);
 
-/// One tenant's scripts by SHA-1 digest. Two generations approximate LRU eviction: a hit in the old generation moves the
-/// script to the young one, and a full young generation replaces the old one.
+/// What one tenant's scripts and functions leave behind on this node.
 #[derive(Default)]
-struct ScriptCache {
-    young: BTreeMap<String, Arc<Script>>,
-    young_bytes: usize,
-    old: BTreeMap<String, Arc<Script>>,
-}
-
-impl ScriptCache {
-    fn get(&mut self, sha: &str) -> Option<Arc<Script>> {
-        if let Some(script) = self.young.get(sha) {
-            return Some(script.clone());
-        }
-        let script = self.old.remove(sha)?;
-        self.insert(script.clone());
-        Some(script)
-    }
-
-    fn insert(&mut self, script: Arc<Script>) {
-        if self.young_bytes > GENERATION_BYTES {
-            self.old = std::mem::take(&mut self.young);
-            self.young_bytes = 0;
-        }
-        self.young.entry(script.sha.clone()).or_insert_with(|| {
-            self.young_bytes += script.text.len() + SCRIPT_OVERHEAD_BYTES;
-            script
-        });
-    }
+struct TenantScripts {
+    cache: ScriptCache,
+    /// The number of times that SCRIPT FLUSH has emptied the cache.
+    flush_count: u64,
+    /// The `cjson` settings of scripts. As in Redis, they last until SCRIPT FLUSH.
+    script_json_settings: SharedJsonSettings,
+    /// The `cjson` settings of functions, which Redis runs in a Lua state of their own.
+    function_json_settings: SharedJsonSettings,
 }
 
 /// The cached scripts and parsed libraries of all tenants.
 #[derive(Default)]
 pub(crate) struct Scripts {
-    caches: Mutex<BTreeMap<TenantId, ScriptCache>>,
+    tenants: Mutex<BTreeMap<TenantId, TenantScripts>>,
     libraries: Mutex<BTreeMap<TenantId, VersionedLibraries>>,
 }
 
+/// The code that a command of the EVAL or FCALL family names.
+pub(crate) struct Code {
+    /// The script, or the library that contains the function.
+    script: Arc<Script>,
+    /// The index of the function in the library, or `None` for a script.
+    function: Option<usize>,
+    /// The declared flags, or `None` for a script without a `#!` line.
+    pub(crate) flags: Option<Flags>,
+}
+
 impl Scripts {
+    fn with_tenant<T>(&self, tenant: TenantId, work: impl FnOnce(&mut TenantScripts) -> T) -> T {
+        work(lock(&self.tenants).entry(tenant).or_default())
+    }
+
+    fn with_cache<T>(&self, tenant: TenantId, work: impl FnOnce(&mut ScriptCache) -> T) -> T {
+        self.with_tenant(tenant, |scripts| work(&mut scripts.cache))
+    }
+
     /// Returns the tenant's cached script with this hexadecimal SHA-1 digest, which may be in upper or lower case.
-    pub(crate) fn get(&self, tenant: TenantId, sha: &[u8]) -> Option<Arc<Script>> {
+    fn get(&self, tenant: TenantId, sha: &[u8]) -> Option<Arc<Script>> {
         let digits = <[u8; SHA_DIGITS]>::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
         let sha = std::str::from_utf8(&digits).ok()?;
-        lock(&self.caches).get_mut(&tenant)?.get(sha)
+        self.with_cache(tenant, |cache| cache.get(sha))
     }
 
-    /// Adds a script to the tenant's cache.
-    pub(crate) fn insert(&self, tenant: TenantId, script: Arc<Script>) {
-        lock(&self.caches).entry(tenant).or_default().insert(script);
-    }
-
-    /// Empties the tenant's script cache on this node.
+    /// Empties the tenant's script cache on this node, and resets the `cjson` settings of its scripts.
     pub(crate) fn flush(&self, tenant: TenantId) {
-        lock(&self.caches).remove(&tenant);
+        let flushed = self.with_tenant(tenant, |scripts| {
+            scripts.flush_count += 1;
+            scripts.script_json_settings = SharedJsonSettings::default();
+            std::mem::take(&mut scripts.cache)
+        });
+        // The scripts are freed after the lock has been released, because all tenants share it.
+        drop(flushed);
+    }
+
+    fn flush_count(&self, tenant: TenantId) -> u64 {
+        self.with_tenant(tenant, |scripts| scripts.flush_count)
     }
 
     /// Returns the number of scripts in the tenant's cache.
     pub(crate) fn count(&self, tenant: TenantId) -> usize {
-        lock(&self.caches).get(&tenant).map_or(0, |cache| cache.young.len() + cache.old.len())
+        self.with_cache(tenant, |cache| cache.len())
     }
 }
 
@@ -112,7 +111,7 @@ impl Server {
         result
     }
 
-    /// Returns the script with this source. If it is not cached, compiles it and adds it to the cache.
+    /// Returns the script with this source. If it is not cached, compiles it and caches it as an evictable script.
     ///
     /// # Errors
     /// Fails if the script is too large or does not compile.
@@ -128,20 +127,8 @@ impl Server {
         }
         let script = Arc::new(Script::new(source)?);
         self.with_vm(tenant, |vm| vm.compile(script.clone()))?;
-        self.scripts.insert(tenant, script.clone());
+        self.scripts.with_cache(tenant, |cache| cache.insert_evictable(script.clone()));
         Ok(script)
-    }
-
-    /// Returns the script with this SHA-1 digest. If it is not cached here, asks the other nodes and caches it.
-    pub(crate) async fn find_script(&self, tenant: TenantId, sha: &Bytes) -> Option<Arc<Script>> {
-        if let Some(cached) = self.scripts.get(tenant, sha) {
-            return Some(cached);
-        }
-        // An overlong argument is truncated to a length at which it still matches no script.
-        let sha = sha.slice(..sha.len().min(SHA_DIGITS + 1));
-        let replies = self.context.channels.bus.query(&bus_message(tenant, Topic::FindScript, &[sha])).await;
-        let source = replies.iter().find_map(|reply| reply.texts.first())?;
-        self.load_script(tenant, source).ok()
     }
 
     /// Returns the version of a tenant's libraries in `state`, and the parsed libraries. Any that fail to parse are omitted.
@@ -163,13 +150,13 @@ impl Server {
     }
 
     /// Returns the tenant's library function with this name, ignoring case.
-    fn find_function(&self, tenant: TenantId, name: &[u8]) -> Option<Program> {
+    fn find_function(&self, tenant: TenantId, name: &[u8]) -> Option<Code> {
         let (_, libraries) = self.libraries(tenant, &self.context.meta.published().state);
         libraries.iter().find_map(|library| {
             let functions = &library.functions;
             let index =
                 functions.iter().position(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))?;
-            Some(Program {
+            Some(Code {
                 script: library.script.clone(),
                 function: Some(index),
                 flags: Some(functions[index].flags),
@@ -177,19 +164,43 @@ impl Server {
         })
     }
 
-    /// Returns the script or function that a command of the EVAL or FCALL family runs.
+    /// Returns the script or function that a client's command of the EVAL or FCALL family runs.
+    ///
+    /// # Errors
+    /// As [`Server::find_code`].
+    pub(crate) async fn program_for(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        command: &OwnedCommand,
+    ) -> Result<Program, String> {
+        let tenant = session.tenant();
+        let Code { script, function, flags } = self.find_code(tenant, command).await?;
+        let json_settings = self.scripts.with_tenant(tenant, |scripts| match function {
+            Some(_) => scripts.function_json_settings.clone(),
+            None => scripts.script_json_settings.clone(),
+        });
+        let server = self.clone();
+        let session = session.clone();
+        Ok(Program {
+            script,
+            function,
+            flags,
+            json_settings,
+            execute_on_node: Arc::new(move |call| {
+                Box::pin(node_commands::execute(server.clone(), session.clone(), call))
+            }),
+        })
+    }
+
+    /// Finds the code that a command of the EVAL or FCALL family names, and checks the command's number of keys.
     ///
     /// # Errors
     /// Fails if the program is unknown or invalid, if `numkeys` is invalid, or if a read-only command names a program
     /// whose flags allow writes.
-    pub(crate) async fn resolve_program(
-        &self,
-        tenant: TenantId,
-        command: &OwnedCommand,
-    ) -> Result<Program, String> {
+    pub(crate) async fn find_code(&self, tenant: TenantId, command: &OwnedCommand) -> Result<Code, String> {
         let OwnedCommand { spec, args } = command;
-        let from_script = |script: Arc<Script>| Program { flags: script.flags, script, function: None };
-        let program = match spec.id {
+        let from_script = |script: Arc<Script>| Code { flags: script.flags, script, function: None };
+        let code = match spec.id {
             CommandId::Eval | CommandId::EvalRo => from_script(self.load_script(tenant, &args[1])?),
             CommandId::Evalsha | CommandId::EvalshaRo => {
                 let script = self.find_script(tenant, &args[1]).await;
@@ -199,16 +210,16 @@ impl Server {
         };
         // These are Redis's error texts.
         let error = match parse_integer(&args[2]) {
-            None if program.function.is_some() => "ERR Bad number of keys provided",
+            None if code.function.is_some() => "ERR Bad number of keys provided",
             None => "ERR value is not an integer or out of range",
             Some(..0) => "ERR Number of keys can't be negative",
             Some(key_count) if key_count as usize > args.len() - 3 => {
                 "ERR Number of keys can't be greater than number of args"
             }
-            _ if !spec.may_write() && program.flags.is_some_and(|flags| flags.writes()) => {
+            _ if !spec.may_write() && code.flags.is_some_and(|flags| flags.writes()) => {
                 "ERR Can not execute a script with write flag using *_ro command."
             }
-            _ => return Ok(program),
+            _ => return Ok(code),
         };
         Err(error.into())
     }

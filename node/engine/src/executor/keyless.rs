@@ -6,6 +6,13 @@ use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_integer};
 use predis_types::ScanCursor;
 
+/// Returns true if the engine executes this command without keys itself, under the partition's lock.
+pub(super) fn executes(id: CommandId) -> bool {
+    use CommandId::{Echo, Ping, Publish, Select, Spublish, Swapdb, Time, Wait};
+    KeyspaceCommand::is_on_all_keys(id)
+        || matches!(id, Swapdb | Select | Publish | Spublish | Time | Ping | Echo | Wait)
+}
+
 impl Operation<'_> {
     /// Executes a command without keys inside a script or a transaction. SELECT changes the database in `caller`. An error
     /// reply may be returned as either `Ok` or `Err`.
@@ -58,6 +65,7 @@ impl Operation<'_> {
             (CommandId::Time, _) => time_reply(self.executor.partitions.clock.wall_us()),
             (CommandId::Ping, []) => Reply::simple("PONG"),
             (CommandId::Ping | CommandId::Echo, [message]) => Reply::Bulk(message.clone()),
+            (CommandId::Ping, _) => to_error("wrong number of arguments for 'ping' command"),
             // A script or transaction cannot block, so WAIT replies at once.
             (CommandId::Wait, _) => Reply::Integer(0),
             _ => Reply::error(NOT_ALLOWED),

@@ -1,15 +1,18 @@
 //! Runs a Lua script on a partition. This module drives the script's VM, and checks the commands that the script calls in the
 //! same way as a client's commands.
+//!
+//! Commands about the node, such as INFO, may lock any partition. A script therefore pauses before such a call, and the
+//! server executes it while the partition is reserved but not locked.
 
 use super::{
-    Executor,
+    Executor, keyless,
     operation::{Operation, borrowed},
     request::{OUT_OF_MEMORY, OwnedCommand},
 };
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
-use predis_script::{Flags, Input, Job, Machine, Script, Step};
+use predis_script::{Flags, Input, Job, Machine, Script, SharedJsonSettings, Step};
 use predis_shard::{Request, Shard};
 use predis_types::{
     PartitionId, Slot, TenantId, key_slot,
@@ -17,7 +20,10 @@ use predis_types::{
     lock, mix64,
     planted::{self, Bug},
 };
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 /// How long a script keeps its thread and the partition's lock before it pauses, in microseconds.
 const TIME_SLICE_US: u64 = 1_000;
@@ -34,8 +40,17 @@ pub(super) const SIZE_LIMIT_EXCEEDED: &str = "ERR a transaction may write at mos
 /// The error for a command that scripts may not call.
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
-/// The script or function that an EVAL or FCALL command runs.
-#[derive(Clone, Debug)]
+/// The error for a key outside the slot of a script's declared keys.
+const CROSS_SLOT: &str = "ERR Script attempted to access keys that do not hash to the same slot as its KEYS. \
+                          Give the keys a common {tag} prefix, or use a colocated tenant.";
+
+/// Executes a command about the node, such as INFO, for the client that runs a script. No lock is held meanwhile, but the
+/// script's partition stays reserved, so the command must not wait until that partition is served.
+type NodeCommandHandler =
+    Arc<dyn Fn(OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>> + Send + Sync>;
+
+/// The script or function that an EVAL or FCALL command runs, and what it needs from the server.
+#[derive(Clone)]
 pub struct Program {
     /// The script, or the library that contains the function.
     pub script: Arc<Script>,
@@ -43,6 +58,10 @@ pub struct Program {
     pub function: Option<usize>,
     /// The flags that the script or function declares, or `None` for a script without a `#!` line.
     pub flags: Option<Flags>,
+    /// The settings of `cjson`, which the program inherits from the tenant's earlier programs and may change.
+    pub json_settings: SharedJsonSettings,
+    /// Executes the commands that the program calls and the engine does not know.
+    pub execute_on_node: NodeCommandHandler,
 }
 
 impl Program {
@@ -68,6 +87,8 @@ pub enum TransactionEvent<'a> {
     },
     /// A command that a script called was rejected without being executed.
     CallRejected(CommandId),
+    /// A script, which this command started, used a key outside the slot of its declared keys.
+    CrossSlot(CommandId),
     /// A script received this error from a call, and did not return it to the client.
     ErrorCaught(&'a str),
 }
@@ -92,6 +113,22 @@ fn unknown_command_error(args: &[Bytes]) -> Reply {
     Reply::error(if is_cluster { NOT_ALLOWED } else { "ERR Unknown Redis command called from script" })
 }
 
+/// How a call that has passed its checks is executed.
+enum Dispatch {
+    /// The engine has executed it, with this reply.
+    Executed(Reply),
+    /// The server has to execute it.
+    OnNode,
+}
+
+/// A call for which a script has paused.
+enum PendingCall {
+    /// The call is expected to run long, so it runs without the lock.
+    Long(Step),
+    /// The server executes the call during the pause.
+    OnNode(OwnedCommand),
+}
+
 /// A script that has started and not yet finished.
 pub(super) struct RunningScript<'a> {
     vm: Machine,
@@ -113,8 +150,8 @@ pub(super) struct RunningScript<'a> {
     started_us: u64,
     /// The state that is shared with other clients for BUSY and SCRIPT KILL. It is created when the script first pauses.
     shared: Option<Arc<LongScript>>,
-    /// A call that is expected to run long. The script has paused, so that the call can run without the lock.
-    long_call: Option<Step>,
+    pending_call: Option<PendingCall>,
+    execute_on_node: NodeCommandHandler,
 }
 
 impl Executor {
@@ -200,7 +237,7 @@ impl<'a> RunningScript<'a> {
         command: &'a OwnedCommand,
         program: &Program,
     ) -> Result<RunningScript<'a>, Reply> {
-        let Program { script, function, flags } = program.clone();
+        let Program { script, function, flags, json_settings, execute_on_node } = program.clone();
         // The keys and arguments follow the command's name, the script and the number of keys.
         let keys = command.spec.keys_of(&command.args).len();
         Ok(RunningScript {
@@ -211,6 +248,7 @@ impl<'a> RunningScript<'a> {
                 args: command.args[3..].to_vec(),
                 keys,
                 seed: operation.cx.rng,
+                json_settings,
             }),
             command,
             caller,
@@ -222,7 +260,8 @@ impl<'a> RunningScript<'a> {
             last_error: None,
             started_us: operation.executor.partitions.clock.mono_us(),
             shared: None,
-            long_call: None,
+            pending_call: None,
+            execute_on_node,
         })
     }
 
@@ -241,13 +280,41 @@ impl<'a> RunningScript<'a> {
 
     /// Returns true if the script has paused before a long call, and must be resumed without the partition's lock.
     pub(super) fn has_long_call(&self) -> bool {
-        self.long_call.is_some()
+        matches!(self.pending_call, Some(PendingCall::Long(_)))
+    }
+
+    /// Spends a pause: executes the node command that the script has called, if any, and lets other tasks run. The caller must
+    /// not hold a partition's lock.
+    pub(super) async fn pause(&mut self, executor: &Executor, observer: Observer<'_>) {
+        let is_on_node = |call: &mut PendingCall| matches!(call, PendingCall::OnNode(_));
+        if let Some(PendingCall::OnNode(call)) = self.pending_call.take_if(is_on_node) {
+            let started_us = executor.partitions.clock.mono_us();
+            let reply = (self.execute_on_node)(call.clone()).await;
+            observer(TransactionEvent::CallExecuted {
+                call: &call,
+                has_failed: reply.is_error(),
+                took_us: executor.partitions.clock.mono_us() - started_us,
+            });
+            self.next_input = self.pass_reply(reply, observer);
+        }
+        tokio::task::yield_now().await;
+    }
+
+    /// Returns the input that gives the script the reply to its call.
+    fn pass_reply(&mut self, reply: Reply, observer: Observer<'_>) -> Input {
+        // The script has continued after the previous error, so it has caught that error.
+        if let Reply::Error(line) = &reply
+            && let Some(previous) = self.last_error.replace(line.to_string())
+        {
+            observer(TransactionEvent::ErrorCaught(&previous));
+        }
+        Input::Reply(reply)
     }
 
     /// Runs the script until it finishes, and returns its reply. `locked_us` is the time at which the partition was locked.
     ///
-    /// Returns `Err` with the script's shared state if the script pauses instead, because its time slice has ended or its next
-    /// call is expected to run long.
+    /// Returns `Err` with the script's shared state if the script pauses instead, because its time slice has ended, or its next
+    /// call is expected to run long or is for the server. Await [`RunningScript::pause`] before resuming it.
     pub(super) fn resume(
         &mut self,
         operation: &mut Operation<'_>,
@@ -278,23 +345,30 @@ impl<'a> RunningScript<'a> {
                 }
                 Step::Call(args, protocol) => {
                     self.caller.protocol = protocol;
-                    let spec = lookup(&args).map_err(|_| unknown_command_error(&args));
-                    let result = spec.clone().and_then(|spec| self.execute_call(operation, spec, &args));
-                    let has_failed = result.as_ref().ok().map(Reply::is_error);
-                    called = spec.ok().map(|spec| (OwnedCommand { spec, args }, has_failed));
-                    let (Ok(reply) | Err(reply)) = result;
-                    // The script has continued after the previous error, so it has caught that error.
-                    if let Reply::Error(line) = &reply
-                        && let Some(previous) = self.last_error.replace(line.to_string())
-                    {
-                        observer(TransactionEvent::ErrorCaught(&previous));
-                    }
-                    Input::Reply(reply)
+                    let reply = match lookup(&args) {
+                        Ok(spec) => {
+                            let call = OwnedCommand { spec, args };
+                            let (has_failed, reply) =
+                                match self.execute_call(operation, spec, &call.args, observer) {
+                                    Ok(Dispatch::Executed(reply)) => (Some(reply.is_error()), reply),
+                                    Ok(Dispatch::OnNode) => {
+                                        self.pending_call = Some(PendingCall::OnNode(call));
+                                        break;
+                                    }
+                                    Err(rejection) => (None, rejection),
+                                };
+                            called = Some((call, has_failed));
+                            reply
+                        }
+                        Err(_) => unknown_command_error(&args),
+                    };
+                    self.pass_reply(reply, observer)
                 }
                 Step::MayCall(args) => Input::Reply(match lookup(&args) {
                     Ok(spec) => Reply::Boolean(spec.role <= self.caller.role),
                     Err(_) => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
                 }),
+                Step::Clock => Input::Reply(Reply::Double(now_us as f64 / 1e6)),
                 _ => Input::GoOn,
             };
             // One reading of the clock both times the call and checks the time slice.
@@ -330,7 +404,9 @@ impl<'a> RunningScript<'a> {
     fn next_step(&mut self, operation: &Operation<'_>) -> Option<Step> {
         let input = std::mem::replace(&mut self.next_input, Input::GoOn);
         // A saved call is discarded if the script was killed during the pause.
-        if let Some(call) = self.long_call.take().filter(|_| !matches!(input, Input::Kill(_))) {
+        if let Some(PendingCall::Long(call)) = self.pending_call.take()
+            && !matches!(input, Input::Kill(_))
+        {
             return Some(call);
         }
         let step = self.vm.resume(input);
@@ -339,7 +415,7 @@ impl<'a> RunningScript<'a> {
             && spec.check_arity(args.len()).is_ok()
             && operation.shard.runs_long(operation.cx.tenant, &operation.shard.request(spec, &borrowed(args)))
         {
-            self.long_call = Some(step);
+            self.pending_call = Some(PendingCall::Long(step));
             return None;
         }
         Some(step)
@@ -350,14 +426,15 @@ impl<'a> RunningScript<'a> {
         executor.release_vm(self.caller.tenant, self.vm);
     }
 
-    /// Checks and executes a command that the script has called. Returns `Ok` with the reply, which may be an error, if the
-    /// command was executed, and `Err` with an error reply if it was rejected.
+    /// Checks a command that the script has called, and executes it unless the server has to. Returns `Err` with an error
+    /// reply if the command was rejected.
     fn execute_call(
         &mut self,
         operation: &mut Operation<'_>,
         spec: &'static CommandSpec,
         args: &[Bytes],
-    ) -> Result<Reply, Reply> {
+        observer: Observer<'_>,
+    ) -> Result<Dispatch, Reply> {
         let ensure =
             |condition: bool, error: &'static str| condition.then_some(()).ok_or(Reply::error(error));
         let writes = spec.flags.contains(Flag::Write);
@@ -381,18 +458,23 @@ impl<'a> RunningScript<'a> {
         // Each call gets its own seed, so that two SPOPs in one script draw independently.
         operation.cx.rng = mix64(operation.cx.rng);
         if !Shard::executes(spec.id) {
+            if !keyless::executes(spec.id) {
+                ensure(!spec.flags.contains(Flag::Noscript), NOT_ALLOWED)?;
+                return Ok(Dispatch::OnNode);
+            }
             self.has_written |= writes;
-            return operation.execute_keyless(&mut self.caller, spec.id, args).or_else(Ok);
+            let (Ok(reply) | Err(reply)) = operation.execute_keyless(&mut self.caller, spec.id, args);
+            return Ok(Dispatch::Executed(reply));
         }
 
         // A key in another slot could belong to another partition, which is not locked.
         let args = borrowed(args);
         let request = operation.shard.request(spec, &args);
         let is_local = self.caller.is_colocated || request.keys().all(|key| Some(key_slot(key)) == self.slot);
-        ensure(
-            is_local,
-            "ERR Script attempted to access keys that do not hash to the same slot as its KEYS",
-        )?;
+        if !is_local {
+            observer(TransactionEvent::CrossSlot(self.command.spec.id));
+            return Err(Reply::error(CROSS_SLOT));
+        }
         if writes {
             operation.write_limit_error().filter(|_| self.has_written).map_or(Ok(()), Err)?;
             ensure(self.admits_write(operation, &request), OUT_OF_MEMORY)?;
@@ -403,6 +485,7 @@ impl<'a> RunningScript<'a> {
             )?;
             self.has_written = true;
         }
-        Ok(spec.shape(args.len(), operation.execute_to_value(&self.caller, &request), self.caller.protocol))
+        let reply = operation.execute_to_value(&self.caller, &request);
+        Ok(Dispatch::Executed(spec.shape(args.len(), reply, self.caller.protocol)))
     }
 }

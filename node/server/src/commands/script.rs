@@ -12,8 +12,7 @@ pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) 
     let args = &args[2..];
     match spec.id {
         CommandId::ScriptLoad => {
-            let script = server.load_script(tenant, &args[0]).map_err(Error::Raw)?;
-            server.context.channels.bus.broadcast(&bus_message(tenant, Topic::LoadScript, args));
+            let script = server.load_on_all_nodes(tenant, &args[0]).await.map_err(Error::Raw)?;
             Ok(Reply::bulk(script.sha.clone()))
         }
         CommandId::ScriptExists => {
