@@ -29,7 +29,7 @@ pub use executor::{
     Batch, Executor, KeyCommand, KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest, LookupResult,
     OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP, Program, Rejection, Release, ReplicaReadiness, ReplyBarrier,
     ReplyBuffer, SCRIPT_LIMIT_US, Suppressed, Transaction, TransactionCommand, TransactionEvent,
-    TransactionReplies, WatchVersion, time_reply,
+    TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
 pub use lease::Lease;
 pub use memory::{

@@ -1,5 +1,6 @@
 //! MULTI, EXEC, DISCARD and WATCH. Commands are checked and queued here, and EXEC runs them as one atomic operation on the
-//! partition that holds all of their keys.
+//! partition that holds all of their keys. At the proxy endpoint the keys may be in several slots: `parts.rs` then divides the
+//! transaction by partition, and `coordinator.rs` has each node's `participant.rs` lock and execute its parts.
 //!
 //! ```text
 //! WATCH -> a version of the keys      MULTI -> each command is checked and queued -> EXEC -> Executor::execute_transaction
@@ -8,8 +9,11 @@
 //! The engine does not track who watches what: the connection keeps the versions, and presents them at EXEC. Queued commands that
 //! need no partition, such as PUBLISH, run right after the atomic part, so a subscriber finds what the transaction wrote.
 
+mod coordinator;
 mod execute;
+mod participant;
 mod partition;
+mod parts;
 
 pub(crate) use execute::{Unit, execute_unit};
 
@@ -23,12 +27,16 @@ use crate::{
     session::ListenerKind,
 };
 use bytes::Bytes;
+use futures_util::future::join_all;
+use participant::Prepared;
+use parts::Parts;
 use predis_engine::{KeyspaceCommand, OwnedCommand, WatchVersion};
+use predis_meta::Ack;
 use predis_resp::{CommandId, CommandSpec, Flag, Reply, Role};
 use predis_router::CrossSlot;
 use predis_shard::Shard;
 use predis_types::{
-    TenantId, key_slot,
+    PartitionId, TenantId, key_slot,
     limits::{MAX_ARGS, MAX_BULK_BYTES},
 };
 use std::{collections::BTreeMap, io};
@@ -43,6 +51,9 @@ pub const WATCHED_KEYS: usize = 16_384;
 /// The approximate memory that a queued argument takes in addition to its bytes.
 const ARG_OVERHEAD_BYTES: usize = 64;
 
+/// The first metadata version in which every node knows PARTITION LOCK.
+const SLOT_LOCKS_VERSION: u32 = 7;
+
 /// A connection's watched keys and open transaction.
 #[derive(Default)]
 pub(crate) struct TransactionState {
@@ -50,6 +61,8 @@ pub(crate) struct TransactionState {
     watched: BTreeMap<Bytes, Watch>,
     /// The commands since MULTI, or `None` if no transaction is open.
     queue: Option<Queue>,
+    /// The parts of a transaction across slots that a coordinator on another node has locked through this connection.
+    prepared: Option<Box<Prepared>>,
 }
 
 /// Where a key is stored, and its partition's version when the key was first watched.
@@ -71,8 +84,16 @@ struct Queue {
 
 struct QueuedCommand {
     command: OwnedCommand,
-    /// Where the command's keys are, or `None` if it has none.
-    location: Option<Location>,
+    keys: Keys,
+}
+
+/// Where the keys of a queued command are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    None,
+    In(Location),
+    /// They are in several slots, and the command can be split.
+    AcrossSlots,
 }
 
 impl TransactionState {
@@ -113,30 +134,65 @@ pub(crate) async fn execute_control(
         CommandId::Exec => Err(Error::Message("EXEC without MULTI")),
         CommandId::Discard => Err(Error::Message("DISCARD without MULTI")),
         CommandId::PartitionWatch => partition::watch(connection, &args).await,
-        _ => return partition::exec(connection, spec, &args).await,
+        CommandId::PartitionExec => return partition::exec(connection, spec, &args).await,
+        _ => return participant::execute(connection, spec, &args).await,
     };
     insight::monitor(connection, spec, &args);
     connection.complete(spec, result).await
 }
 
+/// Returns true if the client's tenant may have transactions across slots. A quorum tenant may not, because a failure during
+/// EXEC can leave some parts applied.
+fn may_span_slots(connection: &Connection) -> bool {
+    let state = connection.server.context.meta.published().state;
+    let tenant = state.tenants().get(&connection.session.tenant());
+    state.level() >= SLOT_LOCKS_VERSION && tenant.is_some_and(|tenant| tenant.settings.ack == Ack::Async)
+}
+
+/// Checks that this connection can coordinate a transaction across slots.
+fn ensure_may_coordinate(connection: &Connection) -> Result<(), Error> {
+    let is_allowed = connection.session.listener == ListenerKind::Proxy && may_span_slots(connection);
+    is_allowed.then_some(()).ok_or(CrossSlot.into())
+}
+
 /// `WATCH key [key ...]`
 async fn watch(connection: &mut Connection, keys: &[Bytes]) -> Result<Reply, Error> {
-    let tenant = connection.session.tenant();
-    let location = Location::of_slot(connection, key_slot(&keys[0]));
-    let database = connection.session.database();
-    let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(&database.stored(key))).collect();
     if connection.transaction.watched.len() + keys.len() > WATCHED_KEYS {
         return Err(Error::TooManyWatched);
     }
-    let version = match connection.session.listener {
-        ListenerKind::Cluster => execute::watch_locally(connection, location, &keys).await?,
-        ListenerKind::Proxy => match execute::watch_upstream(connection, location, &keys).await? {
-            Ok(version) => version,
-            Err(error_reply) => return Ok(error_reply),
-        },
-    };
+    let first = key_slot(&keys[0]);
+    if connection.session.colocated_partition().is_none() && keys.iter().any(|key| key_slot(key) != first) {
+        ensure_may_coordinate(connection)?;
+    }
+    let database = connection.session.database();
+    let mut groups: BTreeMap<PartitionId, (Location, Vec<Bytes>)> = BTreeMap::new();
     for key in keys {
-        connection.transaction.watched.entry(key).or_insert(Watch { tenant, location, version });
+        let location = Location::of_slot(connection, key_slot(key));
+        let (_, group) = groups.entry(location.partition).or_insert((location, Vec::new()));
+        group.push(Bytes::copy_from_slice(&database.stored(key)));
+    }
+
+    let mut versions = Vec::new();
+    if connection.session.listener == ListenerKind::Cluster {
+        for (location, keys) in groups.values() {
+            versions.push(execute::watch_locally(connection, *location, keys).await?);
+        }
+    } else {
+        let upstream = connection.server.proxy.upstream(&connection.session)?;
+        let calls =
+            groups.values().map(|(location, keys)| execute::watch_upstream(&upstream, *location, keys));
+        match join_all(calls).await.into_iter().collect() {
+            Ok(all) => versions = all,
+            Err(error_reply) => return Ok(error_reply),
+        }
+    }
+
+    let tenant = connection.session.tenant();
+    for ((_, keys), version) in groups.into_values().zip(versions) {
+        for key in keys {
+            let location = Location::of_slot(connection, key_slot(&key));
+            connection.transaction.watched.entry(key).or_insert(Watch { tenant, location, version });
+        }
     }
     Ok(Reply::ok())
 }
@@ -175,16 +231,16 @@ pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::
         | Plan::Node(spec)
         | Plan::FanOut(spec)
         | Plan::Transaction(spec)) => {
-            let checked = check_queueable(connection, plan, args).and_then(|location| {
+            let checked = check_queueable(connection, plan, args).and_then(|keys| {
                 // The proxy leaves commands on keys to be charged at EXEC, by the node that executes them.
-                let is_charged = location.is_none() || connection.session.listener == ListenerKind::Cluster;
+                let is_charged = keys == Keys::None || connection.session.listener == ListenerKind::Cluster;
                 let error = is_charged
                     .then(|| over_quota(spec, identity.as_deref(), connection.started_us))
                     .flatten();
-                error.map_or(Ok(location), Err)
+                error.map_or(Ok(keys), Err)
             });
             match checked {
-                Ok(location) => push(connection, spec, args, location).await?,
+                Ok(keys) => push(connection, spec, args, keys).await?,
                 Err(error) => abort(connection, Some(spec), error).await?,
             }
         }
@@ -192,23 +248,23 @@ pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::
     Ok(true)
 }
 
-/// Checks that a command may be part of a transaction, and returns the location of its keys if it has any.
-fn check_queueable(connection: &Connection, plan: &Plan, args: &[&[u8]]) -> Result<Option<Location>, Error> {
+/// Checks that a command may be part of a transaction, and returns where its keys are.
+fn check_queueable(connection: &Connection, plan: &Plan, args: &[&[u8]]) -> Result<Keys, Error> {
     match *plan {
-        Plan::Transaction(spec) if spec.id == CommandId::Unwatch => Ok(None),
-        Plan::Node(spec) if is_queueable_on_node(spec, args.len()) => Ok(None),
-        Plan::Node(spec) | Plan::FanOut(spec)
-            if spec.keys.first == 0 && runs_in_partition(connection, spec) =>
-        {
-            Ok(None)
+        Plan::Transaction(spec) if spec.id == CommandId::Unwatch => Ok(Keys::None),
+        Plan::Node(spec) if is_queueable_on_node(spec, args.len()) => Ok(Keys::None),
+        Plan::Node(spec) | Plan::FanOut(spec) if !spec.has_keys() && runs_in_partition(connection, spec) => {
+            Ok(Keys::None)
         }
-        Plan::Unbatched(_, None) => Ok(None),
-        Plan::FanOut(spec) if spec.keys.first > 0 => Err(CrossSlot.into()),
+        Plan::Unbatched(_, None) => Ok(Keys::None),
+        Plan::FanOut(spec) if spec.has_keys() => {
+            ensure_may_coordinate(connection).map(|()| Keys::AcrossSlots)
+        }
         // Many slow commands in one operation would hold the partition for too long.
         Plan::Keys(spec, _) if Shard::takes_long(spec.id) => Err(Error::NotQueued),
         Plan::Keys(spec, slot) | Plan::Unbatched(spec, Some(slot)) => {
             let location = Location::of_slot(connection, slot);
-            precheck(connection, location, spec, args).map_or(Ok(Some(location)), Err)
+            precheck(connection, location, spec, args).map_or(Ok(Keys::In(location)), Err)
         }
         _ => Err(Error::NotQueued),
     }
@@ -255,7 +311,7 @@ async fn push(
     connection: &mut Connection,
     spec: &'static CommandSpec,
     args: &[&[u8]],
-    location: Option<Location>,
+    keys: Keys,
 ) -> io::Result<()> {
     let queue = connection.transaction.queue.get_or_insert_default();
     queue.arg_count += args.len() + 1;
@@ -266,7 +322,7 @@ async fn push(
     // An aborted transaction will never run, so its commands are not kept.
     if !queue.is_aborted {
         let args = args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect();
-        queue.commands.push(QueuedCommand { command: OwnedCommand { spec, args }, location });
+        queue.commands.push(QueuedCommand { command: OwnedCommand { spec, args }, keys });
         connection.session.set_queued_count(Some(queue.commands.len()));
     }
     connection.output.push(&Reply::simple("QUEUED"), connection.session.protocol());
@@ -291,7 +347,7 @@ async fn abort(
 
 /// `EXEC`: closes the open transaction and executes it.
 async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Result<()> {
-    let TransactionState { watched, queue } = discard(connection);
+    let TransactionState { watched, queue, .. } = discard(connection);
     let Queue { commands, is_aborted, .. } = queue.unwrap_or_default();
     if is_aborted {
         let is_busy = connection.server.is_busy_for(&connection.session);
@@ -312,26 +368,22 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
         return connection.complete(spec, Ok(Reply::NullArray)).await;
     }
 
-    // All keys must be in one slot, unless the tenant is colocated.
     let mut locations = commands
         .iter()
-        .filter_map(|queued| queued.location)
+        .filter_map(|queued| if let Keys::In(location) = queued.keys { Some(location) } else { None })
         .chain(watched.values().map(|watch| watch.location));
     let location = locations.next();
     let is_together = |other: Location| {
         location.is_none_or(|first| first.slot == other.slot)
             || connection.session.colocated_partition().is_some()
     };
-    if !locations.all(is_together) {
-        return connection.reject(Some(spec), CrossSlot.into()).await;
+    let spans_slots =
+        !locations.all(is_together) || commands.iter().any(|queued| queued.keys == Keys::AcrossSlots);
+    if spans_slots && let Err(error) = ensure_may_coordinate(connection) {
+        return connection.reject(Some(spec), error).await;
     }
 
-    let mut unit = Unit {
-        location: location.unwrap_or_else(|| Location::for_keyless(connection)),
-        watched: watched.into_iter().map(|(key, watch)| (key, watch.version)).collect(),
-        commands: Vec::new(),
-        node_commands: Vec::new(),
-    };
+    let mut unit = Unit::empty(location.unwrap_or_else(|| Location::for_keyless(connection)));
     for QueuedCommand { command, .. } in commands {
         if command.spec.id == CommandId::ScriptLoad {
             // An EVALSHA in the atomic part may need the script. SCRIPT LOAD runs again later, and reports any error then.
@@ -343,5 +395,12 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
             unit.node_commands.push(execute::NodeCommand { position: unit.commands.len(), command });
         }
     }
-    execute_unit(connection, spec, unit).await
+    if !spans_slots {
+        unit.watched = watched.into_iter().map(|(key, watch)| (key, watch.version)).collect();
+        return execute_unit(connection, spec, unit).await;
+    }
+    let parts = Parts::divide(&unit.commands, watched, |slot| Location::of_slot(connection, slot));
+    let outcome = Box::pin(coordinator::run(connection, &unit.commands, &parts)).await;
+    drop(parts);
+    execute::complete_unit(connection, spec, unit, outcome).await
 }

@@ -5,6 +5,7 @@ use super::tenants::{shared, user};
 use super::users::token;
 use super::*;
 use predis_meta::UserRole;
+use predis_router::CrossSlot;
 use predis_server::{QUEUED_ARGS, WATCHED_KEYS};
 use predis_types::key_slot;
 
@@ -65,7 +66,7 @@ async fn what_is_wrong_is_said_at_once_and_nothing_is_carried_out() {
     for (line, error) in [
         ("NONSENSE a", "ERR unknown command 'NONSENSE', with args beginning with: 'a' "),
         ("GET", "ERR wrong number of arguments for 'get' command"),
-        ("MSET a 1 b 2", "CROSSSLOT Keys in request don't hash to the same slot"),
+        ("MSET a 1 b 2", &CrossSlot.to_string()),
         ("FLUSHALL", "ERR Command not allowed inside a transaction"),
         ("WAIT 0 0", "ERR Command not allowed inside a transaction"),
         ("DISCARD x", "ERR wrong number of arguments for 'discard' command"),
@@ -87,7 +88,7 @@ async fn what_is_wrong_is_said_at_once_and_nothing_is_carried_out() {
     assert_eq!(client.error("DISCARD").await, "ERR DISCARD without MULTI");
     // Keys that do not lie together.
     script(&mut client, &[("MULTI", Reply::ok()), ("SET a 2", queued()), ("SET b 2", queued())]).await;
-    assert_eq!(client.error("EXEC").await, "CROSSSLOT Keys in request don't hash to the same slot");
+    assert_eq!(client.error("EXEC").await, CrossSlot.to_string());
     assert_eq!(client.call("GET a").await, bulk("1"));
 }
 
@@ -127,7 +128,7 @@ async fn a_watched_key_that_changed_stops_it() {
     assert_eq!(client.call("EXEC").await, array([Reply::ok()]));
     // What is watched elsewhere than it is carried out cannot be looked at in the same moment.
     script(&mut client, &[("WATCH b", Reply::ok()), ("MULTI", Reply::ok()), ("GET a", queued())]).await;
-    assert_eq!(client.error("EXEC").await, "CROSSSLOT Keys in request don't hash to the same slot");
+    assert_eq!(client.error("EXEC").await, CrossSlot.to_string());
 }
 
 #[tokio::test]
@@ -224,4 +225,36 @@ async fn it_is_bounded() {
     let keys: String = (0..=WATCHED_KEYS).map(|key| format!(" {{a}}{key}")).collect();
     assert_eq!(client.error(&format!("WATCH{keys}")).await, "ERR at most 16384 keys can be watched");
     assert_eq!(client.call("WATCH a a").await, Reply::ok());
+}
+
+#[tokio::test]
+async fn parts_are_locked_and_committed_on_one_connection() {
+    let rig = Rig::new().await;
+    let (mut client, mut other) = (rig.client(), rig.client());
+    let mut keys = ["a", "b"];
+    keys.sort_by_key(|key| partition_of(key));
+    let [first, second] = keys.map(|key| format!("5 {} 0 2 INCR {key}", partition_of(key)));
+    let lock = format!("PARTITION LOCK 0 {first} {second}");
+
+    assert_eq!(client.call(&lock).await, Reply::ok());
+    assert!(other.error(&lock).await.starts_with("TRYAGAIN"));
+    assert_eq!(client.call("PARTITION LOCK").await, Reply::ok(), "a renewal");
+    let one = || array([Reply::Integer(1)]);
+    assert_eq!(client.call("PARTITION COMMIT").await, array([one(), one()]));
+    assert_eq!(client.error("PARTITION COMMIT").await, "ERR no slots are locked on this connection");
+
+    script(&mut other, &[(&lock, Reply::ok()), ("PARTITION UNLOCK", Reply::ok())]).await;
+    assert_eq!(client.call("GET a").await, bulk("1"));
+
+    let not_a_number = "ERR value is not an integer or out of range";
+    for (arguments, error) in [
+        (format!("0 {second} {first}"), "ERR the parts must be in ascending order of partition"),
+        (format!("0 {first} {first}"), "ERR the parts must be in ascending order of partition"),
+        (format!("soon {first}"), not_a_number),
+        ("0 -1".to_owned(), not_a_number),
+        ("0 0".to_owned(), "ERR syntax error"),
+        (format!("0 {first} 9 0 0"), "ERR syntax error"),
+    ] {
+        assert_eq!(client.error(&format!("PARTITION LOCK {arguments}")).await, error, "{arguments}");
+    }
 }

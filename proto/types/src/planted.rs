@@ -84,11 +84,15 @@ pub enum Bug {
     BudgetByCount,
     /// A script's write is rejected for lack of memory after the script has already written.
     ScriptRejectedMidway,
+    /// Commands and transactions do not wait for the slots that a transaction across slots has locked.
+    SlotLocksIgnored,
+    /// A switchover does not wait for the transactions that have locked slots of its partition.
+    SwitchoverBreaksLocks,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 39] = [
+    pub const ALL: [Bug; 41] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -128,6 +132,8 @@ impl Bug {
         Bug::SaveErasedAtStart,
         Bug::BudgetByCount,
         Bug::ScriptRejectedMidway,
+        Bug::SlotLocksIgnored,
+        Bug::SwitchoverBreaksLocks,
     ];
 }
 

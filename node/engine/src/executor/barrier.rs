@@ -7,16 +7,22 @@ use super::{Executor, Rejection};
 use crate::{
     memory::PendingEviction,
     partitions::{LockedPartition, Partition},
+    replication::WriteDelay,
 };
 use predis_replica::{Decision, HandOver, Lead, may_reply};
 use predis_types::{Epoch, PartitionId, Sequence, TenantId, probe::Event};
 use std::{collections::BTreeSet, pin::pin, time::Duration};
+
+/// How often a request that waits for a slot lock is retried although no lock was released, because locks also expire.
+pub(super) const SLOT_LOCK_POLL: Duration = Duration::from_millis(10);
 
 /// The conditions for sending the replies of one batch. Pass it to [`Executor::wait_for`].
 #[derive(Default)]
 pub struct ReplyBarrier {
     /// Eviction that the batch's writes made necessary. It finishes first, so that a fast writer cannot outrun its budget.
     pub(super) eviction: Option<PendingEviction>,
+    /// The delay that the batch's writes incurred because a backup, a snapshot or a replica cannot keep up with them.
+    pub(super) write_delay: Option<WriteDelay>,
     /// Whether the batch executed a long command.
     pub ran_long: bool,
     /// Whether the batch executed any command as a primary. Reads from a replica do not need the lease.
@@ -96,6 +102,10 @@ impl Executor {
     pub async fn wait_for(&self, barrier: ReplyBarrier) -> Release {
         if let Some(eviction) = barrier.eviction {
             self.memory.finish_eviction(eviction).await;
+        }
+        if let Some(delay) = barrier.write_delay {
+            // The wait is rare, so its timer is boxed and does not enlarge the future of every batch.
+            Box::pin(self.replication.wait_for_consumers(delay)).await;
         }
         let now_us = self.partitions.clock.mono_us();
         if barrier.observations.is_empty() {
@@ -198,24 +208,33 @@ impl Executor {
             // Subscribe before checking the partition, so that a release in between is not missed.
             let mut released = pin!(partition.released.notified());
             released.as_mut().enable();
-            let timeout = match &*partition.lock() {
-                locked if self.partitions.decide(locked) != Decision::Wait => return Ok(()),
+            let wait = match &*partition.lock() {
+                locked if self.partitions.decide(locked) != Decision::Wait => {
+                    if has_waited || locked.slot_locks.is_empty() {
+                        return Ok(());
+                    }
+                    // Only a retry can tell whether the request's own slot is still locked.
+                    let deadline_us = self.partitions.clock.mono_us() + SLOT_LOCK_POLL.as_micros() as u64;
+                    Some((deadline_us, Ok(())))
+                }
                 LockedPartition { script: Some(script), .. } => {
-                    Some((script.since_us + self.busy_ms() * 1000, Rejection::Busy))
+                    Some((script.since_us + self.busy_ms() * 1000, Err(Rejection::Busy)))
                 }
                 // A long command has begun meanwhile. The caller may not be allowed to wait for one, and a retry finds that out.
                 LockedPartition { checkout: Some(_), .. } if has_waited => return Ok(()),
                 // As in Redis, a client waits for another client's long command however long that takes.
                 LockedPartition { checkout: Some(_), .. } => None,
-                _ => Some((since_us.saturating_add(self.hold_us), Rejection::TryAgain)),
+                _ => Some((since_us.saturating_add(self.hold_us), Err(Rejection::TryAgain))),
             };
-            let Some((deadline_us, rejection)) = timeout else {
+            let Some((deadline_us, on_timeout)) = wait else {
                 released.await;
                 return Ok(());
             };
             let remaining =
                 Duration::from_micros(deadline_us.saturating_sub(self.partitions.clock.mono_us()));
-            tokio::time::timeout(remaining, released).await.map_err(|_| rejection)?;
+            if tokio::time::timeout(remaining, released).await.is_err() {
+                return on_timeout;
+            }
             has_waited = true;
         }
     }

@@ -21,12 +21,12 @@ use super::{
 };
 use crate::{
     memory::{Memory, TenantTable, is_over_budget},
-    partitions::{Caller, Checkout, LockedPartition, LongScript, Timestamp},
+    partitions::{Caller, Checkout, LockedPartition, LongScript, SlotScope, Timestamp},
     replication::{ChangeOrigin, EffectBuffer, EffectForms},
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
-use predis_replica::{Decision, ReadDecision, decide};
+use predis_replica::{Decision, HandOver, Hold, Phase, ReadDecision, decide};
 use predis_resp::{CommandId, CommandSpec};
 use predis_shard::CacheLines;
 use predis_types::{Epoch, PartitionId};
@@ -58,6 +58,8 @@ pub struct Batch<'e> {
     paused: Option<Arc<LongScript>>,
     /// The shard that the current operation has taken out of its partition, to run a long command without the lock.
     checkout: Option<Box<Checkout>>,
+    /// Set if the batch executes part of a transaction across slots: the epoch in which its slots were locked.
+    pub(super) locked_in: Option<Epoch>,
 }
 
 /// How far an operation got.
@@ -84,6 +86,7 @@ impl Executor {
             caller,
             paused: None,
             checkout: None,
+            locked_in: None,
             now: self.partitions.timestamp_at(now_us),
             lease_valid: self.partitions.lease.is_valid_at(now_us),
             effects,
@@ -152,7 +155,13 @@ impl Batch<'_> {
             }
             operation.admit_and_execute(&caller, &command.request, replies)
         };
-        let result = self.run(command.partition, command.writes(), execute, || command.size_bytes());
+        let result = self.run(
+            command.partition,
+            command.writes(),
+            || command.scope(),
+            execute,
+            || command.size_bytes(),
+        );
         if runs_long && caller.may_block { self.execute_unlocked(command, replies) } else { result }
     }
 
@@ -166,7 +175,7 @@ impl Batch<'_> {
             let number = operation.shard.watch(&operation.cx, keys, operation.effects);
             Ok(WatchVersion { epoch: operation.epoch, number })
         };
-        self.run(partition, false, watch, || 0)
+        self.run(partition, false, || SlotScope::of_keys(keys.iter().copied()), watch, || 0)
     }
 
     /// Executes a command on all of the client's keys in one partition.
@@ -184,10 +193,17 @@ impl Batch<'_> {
             runs_long = command.runs_long(operation);
             if runs_long { Err(Rejection::WouldBlock) } else { command.execute(operation, database) }
         };
-        let mut result = self.run(partition, command.writes(), execute, || command.size_bytes());
+        let mut result =
+            self.run(partition, command.writes(), || SlotScope::All, execute, || command.size_bytes());
         if runs_long && self.caller.may_block {
             let execute = |operation: &mut Operation<'_>| Outcome::Done(command.execute(operation, database));
-            result = self.run_unlocked(partition, command.writes(), execute, || command.size_bytes());
+            result = self.run_unlocked(
+                partition,
+                command.writes(),
+                || SlotScope::All,
+                execute,
+                || command.size_bytes(),
+            );
         }
         let (reply, flushed) = result?;
         // Freeing flushed keys takes long, so it happens here, after the lock has been released.
@@ -211,17 +227,19 @@ impl Batch<'_> {
         std::mem::take(&mut self.barrier)
     }
 
-    /// Runs one operation on a partition under its lock, provided that this node serves the partition. `size_bytes` returns how
-    /// much data the operation brought, and is only called if keys have to be evicted for it.
+    /// Runs one operation on a partition under its lock, provided that this node serves the partition. `scope` returns the
+    /// slots that the operation accesses, and is only called if any are locked. `size_bytes` returns how much data the operation
+    /// brought, and is only called if keys have to be evicted for it.
     #[inline]
     pub(super) fn run<R>(
         &mut self,
         id: PartitionId,
         writes: bool,
+        scope: impl FnOnce() -> SlotScope,
         body: impl FnOnce(&mut Operation<'_>) -> Result<R, Rejection>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
-        self.run_resumable(id, writes, |operation| Outcome::Done(body(operation)), size_bytes)
+        self.run_resumable(id, writes, scope, |operation| Outcome::Done(body(operation)), size_bytes)
     }
 
     /// Like [`Batch::run`], for an operation that may pause in a script. If it pauses, this returns [`Rejection::Wait`] and
@@ -231,6 +249,7 @@ impl Batch<'_> {
         &mut self,
         id: PartitionId,
         writes: bool,
+        scope: impl FnOnce() -> SlotScope,
         body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
@@ -241,7 +260,7 @@ impl Batch<'_> {
         let partition = executor.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         let mut locked = partition.lock();
         self.refresh_tenants();
-        let epoch = if is_resumed { self.resume(&mut locked)? } else { self.begin(&locked, writes)? };
+        let epoch = if is_resumed { self.resume(&mut locked)? } else { self.begin(&locked, writes, scope)? };
 
         let rng = locked.random();
         let LockedPartition { replica: Some(replica), waiters, .. } = &mut *locked else {
@@ -270,7 +289,9 @@ impl Batch<'_> {
         if has_changed {
             let at_us = if is_resumed { executor.partitions.clock.mono_us() } else { self.now.mono_us };
             let origin = ChangeOrigin { tenant, is_quorum: self.is_quorum, at_us };
-            executor.replication.deliver(id, replica, origin, &self.effects);
+            if let Some(delay) = executor.replication.deliver(id, replica, origin, &self.effects) {
+                self.barrier.write_delay = Some(delay);
+            }
         }
         let is_over_budget = has_changed && is_over_budget(pool);
 
@@ -287,7 +308,7 @@ impl Batch<'_> {
         }
 
         // If `busy-timeout` began a failover while the operation was suspended, what it wrote will be discarded.
-        let is_abandoned = is_resumed && locked.switchover.is_some();
+        let is_abandoned = is_resumed && locked.switchover.as_ref().is_some_and(HandOver::leaves);
         if is_resumed {
             executor.memory.republish(&mut locked);
         }
@@ -305,9 +326,18 @@ impl Batch<'_> {
 
     /// Checks that this node may execute an operation on the partition now, and returns the partition's epoch.
     #[inline(always)]
-    fn begin(&mut self, locked: &LockedPartition, writes: bool) -> Result<Epoch, Rejection> {
+    fn begin(
+        &mut self,
+        locked: &LockedPartition,
+        writes: bool,
+        scope: impl FnOnce() -> SlotScope,
+    ) -> Result<Epoch, Rejection> {
         let Executor { partitions, replication, .. } = self.executor;
-        let decision = decide(&partitions.local_state_with_lease(locked, self.lease_valid), &locked.owner);
+        let decision = if locked.slot_locks.is_empty() {
+            decide(&partitions.local_state_with_lease(locked, self.lease_valid), &locked.owner)
+        } else {
+            self.decide_with_slot_locks(locked, &scope())
+        };
         let (Decision::Serve { epoch }, Some(primary)) = (decision, locked.primary()) else {
             let would_block =
                 decision == Decision::Wait && locked.checkout.is_some() && !self.caller.may_block;
@@ -323,6 +353,27 @@ impl Batch<'_> {
             recorded: replication.is_sink_listening() || !locked.waiters.is_empty(),
         });
         Ok(epoch)
+    }
+
+    /// Decides whether an operation may begin on a partition in which slots are locked.
+    #[cold]
+    fn decide_with_slot_locks(&self, locked: &LockedPartition, scope: &SlotScope) -> Decision {
+        let partitions = &self.executor.partitions;
+        let mut state = partitions.local_state_with_lease(locked, self.lease_valid);
+        if let Some(epoch) = self.locked_in {
+            if epoch != locked.owner.epoch {
+                return Decision::ClusterDown;
+            }
+            // A switchover waits for the locks, so it must not hold their owner back.
+            if locked.switchover.as_ref().is_some_and(|switchover| switchover.phase() == Phase::Stopped) {
+                state.hold = if locked.is_occupied() { Hold::Wait } else { Hold::Open };
+            }
+        } else if state.hold == Hold::Open
+            && locked.slot_locks.blocks(self.caller.tenant, scope, partitions.clock.mono_us())
+        {
+            state.hold = Hold::Wait;
+        }
+        decide(&state, &locked.owner)
     }
 
     /// Resumes the suspended operation, and returns the partition's epoch. Fails if the replica was dropped meanwhile.

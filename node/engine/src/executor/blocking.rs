@@ -8,9 +8,10 @@ use super::{
     batch::{Batch, Outcome},
     operation::{Operation, borrowed},
 };
-use crate::partitions::{Caller, Partition, Waiter};
+use crate::partitions::{Caller, Partition, SlotScope, Waiter};
 use predis_resp::{CommandSpec, Reply};
-use predis_types::{Epoch, PartitionId, TenantId};
+use predis_types::{Epoch, PartitionId, Slot, TenantId, key_slot};
+use smallvec::SmallVec;
 use std::{pin::pin, time::Duration};
 use tokio::sync::oneshot;
 
@@ -47,15 +48,17 @@ impl Executor {
     ) -> Result<Option<Reply>, Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         let writes = command.spec.may_write();
+        let slots: SmallVec<[Slot; 4]> = command.keys().map(key_slot).collect();
+        let scope = || SlotScope::Slots(slots.clone());
         let mut cancelled = pin!(cancelled);
         loop {
             let mut registered = None;
             let attempt = |batch: &mut Batch<'_>| {
-                if batch.run(id, writes, |operation| Ok(runs_long(operation, command)), || 0)? {
+                if batch.run(id, writes, scope, |operation| Ok(runs_long(operation, command)), || 0)? {
                     let take = |operation: &mut Operation<'_>| {
                         Outcome::Done(Ok(execute(operation, caller, command)))
                     };
-                    let reply = batch.run_unlocked(id, writes, take, || 0)?;
+                    let reply = batch.run_unlocked(id, writes, scope, take, || 0)?;
                     if reply != Reply::Null {
                         return Ok(reply);
                     }
@@ -67,7 +70,7 @@ impl Executor {
                         (reply == Reply::Null).then(|| register(operation, partition, caller, command));
                     Ok(reply)
                 };
-                batch.run(id, writes, take_or_register, || 0)
+                batch.run(id, writes, scope, take_or_register, || 0)
             };
             let reply = self.run_one(caller, id, attempt).await?;
             let Some((registration, mut woken)) = registered else { return Ok(Some(reply)) };

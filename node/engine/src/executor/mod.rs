@@ -13,6 +13,7 @@ mod batch;
 mod blocking;
 mod keyless;
 mod keyspace;
+mod locking;
 mod lookup;
 mod operation;
 mod replica_reads;
@@ -25,6 +26,7 @@ pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, PREFETCH_GROUP};
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
+pub use locking::TransactionLocks;
 pub use lookup::{LookupRequest, LookupResult};
 pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
@@ -96,6 +98,7 @@ impl Executor {
     /// Records the metadata version of the oldest cluster member, which decides what may be written during a rolling upgrade.
     pub fn set_metadata_version(&self, version: u32) {
         self.metadata_version.store(version, Relaxed);
+        self.partitions.tuning.set_metadata_version(version);
     }
 
     /// Parses the database number that SELECT or SWAPDB was given.
@@ -104,7 +107,7 @@ impl Executor {
     /// The error text for the client, without the `ERR` prefix.
     pub fn database(&self, number: &[u8]) -> Result<Database, &'static str> {
         let number = predis_resp::parse_integer(number).ok_or("value is not an integer or out of range")?;
-        let database = Database::new(number).ok_or("DB index is out of range")?;
+        let database = self.partitions.tuning.database(number).ok_or("DB index is out of range")?;
         let is_supported = number == 0 || self.metadata_version.load(Relaxed) >= Kind::METADATA_VERSION;
         is_supported.then_some(database).ok_or("only database 0 can be selected until all nodes are upgraded")
     }

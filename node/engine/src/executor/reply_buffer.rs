@@ -6,7 +6,7 @@
 use super::Executor;
 use bytes::{Bytes, BytesMut};
 use predis_device::{DeviceQueue, Ticket};
-use predis_resp::{Protocol, Reply, parse_integer};
+use predis_resp::{Protocol, Reply, ReplyDecoder, ReplyLimits, parse_integer};
 use predis_shard::{Gap, LargeString, ReplyWriter, Resident};
 use predis_types::limits::MAX_BULK_BYTES;
 
@@ -113,6 +113,24 @@ impl ReplyBuffer {
         }
         reads.size_bytes = size_bytes;
         device.fetch(strings, &mut reads.tickets);
+    }
+
+    /// Decodes the replies into values. Device reads must have completed. Returns `None` if a reply is nested too deeply.
+    pub fn into_replies(self) -> Option<Vec<Reply>> {
+        let mut encoded = self.bytes;
+        if !self.long.is_empty() {
+            let short = std::mem::take(&mut encoded);
+            let mut copied = 0;
+            for long in &self.long {
+                encoded.extend_from_slice(&short[copied..long.at]);
+                encoded.extend_from_slice(&long.bytes);
+                copied = long.at;
+            }
+            encoded.extend_from_slice(&short[copied..]);
+        }
+        let mut decoder =
+            ReplyDecoder::new(ReplyLimits { max_elements: usize::MAX, ..ReplyLimits::default() });
+        std::iter::from_fn(|| decoder.decode(&mut encoded).transpose()).collect::<Result<_, _>>().ok()
     }
 
     /// Decodes the RESP2 reply of an MGET into its values, without copying them. Returns `None` if the reply is an error.

@@ -1,5 +1,6 @@
 //! The commands that the executor takes, and the reasons for which it rejects one.
 
+use crate::partitions::SlotScope;
 use bytes::Bytes;
 use predis_replica::Decision;
 use predis_resp::{CommandSpec, Flag};
@@ -26,6 +27,11 @@ impl KeyCommand<'_> {
         self.request.command.flags.contains(Flag::Write)
     }
 
+    /// Returns the slots of the command's keys.
+    pub(super) fn scope(&self) -> SlotScope {
+        SlotScope::of_keys(self.request.keys())
+    }
+
     /// Returns the total size of the command's arguments.
     pub(super) fn size_bytes(&self) -> usize {
         self.request.args.iter().map(|arg| arg.len()).sum()
@@ -39,6 +45,13 @@ pub struct OwnedCommand {
     pub spec: &'static CommandSpec,
     /// The arguments, beginning with the command's name.
     pub args: Vec<Bytes>,
+}
+
+impl OwnedCommand {
+    /// Iterates over the command's keys.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.spec.keys_of(&self.args).map(|at| &self.args[at][..])
+    }
 }
 
 /// The point in a partition's history at which WATCH ran. EXEC fails if a watched key has changed since then.
@@ -70,7 +83,8 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 /// Why a command has no reply. It was not executed, unless [`Rejection::was_executed`] returns true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// A switchover, a script or a long command holds the partition. Retry after [`super::Executor::wait_for_partition`].
+    /// A switchover, a script or a long command holds the partition, or a transaction has locked the slot. Retry after
+    /// [`super::Executor::wait_for_partition`].
     Wait,
     /// A script has held the partition for longer than [`super::Executor::busy_ms`].
     Busy,

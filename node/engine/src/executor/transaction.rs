@@ -9,12 +9,12 @@ use super::{
     operation::{Operation, borrowed},
     script::{Observer, Program, RunningScript, SIZE_LIMIT_EXCEEDED, TransactionEvent},
 };
-use crate::partitions::{Caller, LongScript};
+use crate::partitions::{Caller, LongScript, SlotScope};
 use bytes::Bytes;
 use predis_resp::{CommandSpec, Reply};
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
-    PartitionId, mix64,
+    Epoch, PartitionId, mix64,
     planted::{self, Bug},
 };
 use std::sync::Arc;
@@ -42,6 +42,25 @@ pub struct Transaction<'a> {
     pub observer: Observer<'a>,
 }
 
+impl Transaction<'_> {
+    /// Iterates over the keys that the transaction watches or names in its commands.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let watched = self.watched.iter().map(|(key, _)| &key[..]);
+        watched.chain(self.commands.iter().flat_map(|command| command.call.keys()))
+    }
+}
+
+/// The steps of a transaction that are to be executed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Steps {
+    /// The checks and then the commands, for a transaction on one partition.
+    All,
+    /// Only the checks of watched keys and memory, for a part whose slots were locked in this epoch.
+    Check(Epoch),
+    /// Only the commands, for a part that has passed its checks. Other parts may have run, so it must not be rejected now.
+    Commit(Epoch),
+}
+
 /// The replies of a transaction's commands.
 #[derive(Default)]
 pub struct TransactionReplies {
@@ -55,6 +74,7 @@ pub struct TransactionReplies {
 struct Execution<'a> {
     transaction: &'a Transaction<'a>,
     caller: Caller,
+    steps: Steps,
     /// The replies so far. `starts` has one offset for each command that has begun.
     replies: TransactionReplies,
     /// The script that is running.
@@ -76,7 +96,7 @@ impl Executor {
         let mut batch = self.batch(caller, self.partitions.clock.mono_us());
         let admits =
             |operation: &mut Operation<'_>| Ok(operation.admits(&operation.shard.request(spec, args)));
-        match batch.run(id, false, admits, || 0) {
+        match batch.run(id, false, || SlotScope::Nothing, admits, || 0) {
             Ok(is_admitted) => (!is_admitted).then_some(Rejection::OutOfMemory),
             Err(_) => self.is_busy(id).then_some(Rejection::Busy),
         }
@@ -91,12 +111,28 @@ impl Executor {
         caller: Caller,
         transaction: &Transaction<'_>,
     ) -> Result<Option<TransactionReplies>, Rejection> {
+        self.execute_steps(caller, transaction, Steps::All).await
+    }
+
+    /// Like [`Executor::execute_transaction`], for the given steps.
+    pub(super) async fn execute_steps(
+        &self,
+        caller: Caller,
+        transaction: &Transaction<'_>,
+        steps: Steps,
+    ) -> Result<Option<TransactionReplies>, Rejection> {
         let &Transaction { partition, commands, .. } = transaction;
         let writes = commands.iter().any(|command| command.call.spec.may_write());
         let size_bytes = || commands.iter().flat_map(|command| &command.call.args).map(Bytes::len).sum();
+        let scope = || SlotScope::of_keys(transaction.keys());
+        let locked_in = match steps {
+            Steps::All => None,
+            Steps::Check(epoch) | Steps::Commit(epoch) => Some(epoch),
+        };
         let mut execution = Execution {
             transaction,
             caller,
+            steps,
             replies: TransactionReplies::default(),
             script: None,
             runs_long: false,
@@ -105,20 +141,31 @@ impl Executor {
         let mut guard = SuspendGuard { batch: self.batch(caller, started_us), partition };
         let batch = &mut guard.batch;
         let was_executed = loop {
+            batch.locked_in = locked_in;
             let is_unlocked =
                 execution.runs_long || execution.script.as_ref().is_some_and(RunningScript::has_long_call);
             let advance = |operation: &mut Operation<'_>| execution.advance(operation);
             let result = if is_unlocked {
-                batch.run_unlocked(partition, writes, advance, size_bytes)
+                batch.run_unlocked(partition, writes, scope, advance, size_bytes)
             } else {
-                batch.run_resumable(partition, writes, advance, size_bytes)
+                batch.run_resumable(partition, writes, scope, advance, size_bytes)
             };
             match result {
-                _ if batch.is_paused() => tokio::task::yield_now().await,
+                _ if batch.is_paused() => {
+                    if let Some(script) = &mut execution.script {
+                        script.pause(self, transaction.observer).await;
+                    }
+                }
                 // The commands turned out to be long, so the next attempt runs without the lock.
                 Err(Rejection::WouldBlock) if caller.may_block => {}
-                Err(Rejection::Wait) => {
-                    self.wait_for_partition(partition, started_us).await?;
+                // A check does not wait, because its transaction holds locks on other partitions meanwhile.
+                Err(Rejection::Wait) if !matches!(steps, Steps::Check(_)) => {
+                    if steps == Steps::All {
+                        self.wait_for_partition(partition, started_us).await?;
+                    } else {
+                        // A part outwaits even a script that makes other clients get BUSY.
+                        self.wait_for_release(partition).await;
+                    }
                     // The old batch's time and lease are out of date after the wait.
                     *batch = self.batch(caller, self.partitions.clock.mono_us());
                 }
@@ -139,7 +186,7 @@ impl Execution<'_> {
     fn advance(&mut self, operation: &mut Operation<'_>) -> Outcome<bool> {
         if self.replies.starts.is_empty() {
             let may_begin = self.check(operation);
-            if may_begin != Ok(true) {
+            if may_begin != Ok(true) || matches!(self.steps, Steps::Check(_)) {
                 return Outcome::Done(may_begin);
             }
         }
@@ -158,13 +205,18 @@ impl Execution<'_> {
             plain.iter().map(|(spec, args)| operation.shard.request(spec, args)).collect();
 
         let estimates = requests.iter().map(|request| operation.shard.estimate(operation.cx.tenant, request));
-        if !self.runs_long && estimates.sum::<usize>() >= LONG_WORK {
+        if !self.runs_long && !matches!(self.steps, Steps::Check(_)) && estimates.sum::<usize>() >= LONG_WORK
+        {
             self.runs_long = true;
             return Err(Rejection::WouldBlock);
         }
         if commands.iter().any(|command| command.program.is_some()) {
             // A replica may be assigned while a script is paused, so the effects are encoded even if there is none now.
             operation.effects.draft.get_or_insert_default();
+        }
+
+        if matches!(self.steps, Steps::Commit(_)) {
+            return Ok(true);
         }
 
         let is_unchanged = |(key, version): &(Bytes, WatchVersion)| {

@@ -9,7 +9,9 @@ mod checkout;
 mod local_replica;
 mod partition;
 mod queue;
+mod slot_locks;
 mod table;
+mod throttle;
 mod timestamp;
 mod waiters;
 
@@ -18,12 +20,14 @@ pub use partition::LongScript;
 pub use queue::ReplicationQueue;
 pub use table::Partitions;
 
-pub(super) use capture::{CAPTURE_LIMIT_BYTES, ChangeCapture};
+pub(super) use capture::{CAPTURE_LIMIT_BYTES, ChangeCapture, ReaderKind};
 pub(super) use checkout::Checkout;
 pub(super) use local_replica::{
     Admission, LocalReplica, PageId, Pools, PrimaryState, ReplicaRole, ReplicaState,
 };
 pub(super) use partition::{LockedPartition, Partition};
+pub(super) use slot_locks::{LockLease, SlotScope};
 pub(super) use table::NodeEnvironment;
+pub(super) use throttle::WriteThrottle;
 pub(super) use timestamp::Timestamp;
 pub(super) use waiters::{Waiter, Waiters};

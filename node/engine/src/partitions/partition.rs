@@ -7,6 +7,7 @@
 
 use super::checkout::CheckoutRecord;
 use super::local_replica::{LocalReplica, PrimaryState, ReplicaRole};
+use super::slot_locks::SlotLocks;
 use super::waiters::Waiters;
 use crate::threads::block_in_place;
 use parking_lot::{Mutex, MutexGuard};
@@ -59,6 +60,8 @@ pub(crate) struct LockedPartition {
     pub(crate) skipped_by_eviction: bool,
     /// The blocking commands that wait for keys of this partition.
     pub(crate) waiters: Waiters,
+    /// The slots that transactions across slots have locked.
+    pub(crate) slot_locks: SlotLocks,
     rng_state: u64,
 }
 
@@ -156,7 +159,7 @@ impl LockedPartition {
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
     state: Mutex<LockedPartition>,
-    /// Wakes the requests that wait for a switchover or a long-running operation to end.
+    /// Wakes the requests that wait for a switchover, a long-running operation or a slot lock to end.
     pub(crate) released: Notify,
     /// Wakes the replies that wait until the writes they observed are committed.
     pub(crate) committed: Notify,
@@ -176,6 +179,7 @@ impl Partition {
             checkout: None,
             skipped_by_eviction: false,
             waiters: Waiters::default(),
+            slot_locks: SlotLocks::default(),
             rng_state: seed,
         };
         Partition {

@@ -205,6 +205,10 @@ impl Replicas {
 
 /// Advances a partition's switchover if every in-sync replica has all of the primary's changes.
 fn advance_if_drained(locked: &mut LockedPartition, now_us: u64) -> Vec<Todo> {
+    // A transaction that has locked slots must execute here, because its parts on other nodes may have run already.
+    if locked.slot_locks.is_any_held(now_us) && !planted::active(Bug::SwitchoverBreaksLocks) {
+        return Vec::new();
+    }
     let is_drained = locked.is_drained() || planted::active(Bug::MoveDropsLateWrites);
     match &mut locked.switchover {
         Some(switchover) if is_drained => switchover.drained(now_us, true),

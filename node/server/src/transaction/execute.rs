@@ -1,6 +1,7 @@
 //! Executes a transaction or a script: on this node's engine, or through the proxy on the node that holds its keys.
 
 use crate::{
+    Server, Session,
     commands::pubsub::subscription,
     connection::Connection,
     error::Error,
@@ -14,10 +15,11 @@ use predis_engine::{
     OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionEvent, TransactionReplies,
     WatchVersion,
 };
-use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len};
-use std::io;
+use predis_resp::{CommandId, CommandSpec, Protocol, Reply, encode_array_len};
+use std::{io, sync::Arc};
 
 /// A unit of atomic execution: the commands of a transaction, or a single script.
+#[derive(Clone)]
 pub(crate) struct Unit {
     pub(crate) location: Location,
     /// The watched keys, each with the version at which it was watched.
@@ -28,7 +30,19 @@ pub(crate) struct Unit {
     pub(crate) node_commands: Vec<NodeCommand>,
 }
 
+impl Unit {
+    pub(super) fn empty(location: Location) -> Unit {
+        Unit { location, watched: Vec::new(), commands: Vec::new(), node_commands: Vec::new() }
+    }
+
+    /// Returns true if any command of the atomic part may modify keys.
+    pub(super) fn may_write(&self) -> bool {
+        self.commands.iter().any(|command| command.spec.may_write())
+    }
+}
+
 /// A command in a transaction that needs no partition, such as PING or PUBLISH.
+#[derive(Clone)]
 pub(crate) struct NodeCommand {
     /// The number of atomic commands that were queued before this one, which decides where its reply goes.
     pub(super) position: usize,
@@ -36,13 +50,28 @@ pub(crate) struct NodeCommand {
 }
 
 /// The result of running the atomic part of a unit.
-enum Outcome {
+pub(super) enum Outcome {
     /// This node executed the commands.
     Local(TransactionReplies),
-    /// Another node executed the commands.
+    /// Other nodes executed the commands, or some of them, and have measured what they executed.
     Forwarded(TransactionReplies),
     /// The client gets this single reply instead: nil if a watched key has changed, or another node's error.
     Instead(Reply),
+}
+
+impl Outcome {
+    /// Encodes the RESP3 replies that other nodes gave to `commands`, in the client's protocol.
+    pub(super) fn forwarded(commands: &[OwnedCommand], replies: Vec<Reply>, protocol: Protocol) -> Outcome {
+        let mut encoded = TransactionReplies::default();
+        for (command, reply) in commands.iter().zip(replies) {
+            encoded.starts.push(encoded.buffer.bytes.len());
+            command
+                .spec
+                .shape(command.args.len(), reply, protocol)
+                .encode(protocol, &mut encoded.buffer.bytes);
+        }
+        Outcome::Forwarded(encoded)
+    }
 }
 
 /// Executes a unit and buffers its reply. `spec` is the command that the client sent: EXEC, PARTITION EXEC, or the unit's only
@@ -52,8 +81,22 @@ pub(crate) async fn execute_unit(
     spec: &'static CommandSpec,
     unit: Unit,
 ) -> io::Result<()> {
-    let is_exec = matches!(spec.id, CommandId::Exec | CommandId::PartitionExec);
-    let outcome = run(connection, &unit, is_exec).await;
+    let outcome = run(connection, &unit, is_exec(spec)).await;
+    complete_unit(connection, spec, unit, outcome).await
+}
+
+fn is_exec(spec: &CommandSpec) -> bool {
+    matches!(spec.id, CommandId::Exec | CommandId::PartitionExec)
+}
+
+/// Executes the node commands of a unit whose atomic part has run, and buffers the reply.
+pub(super) async fn complete_unit(
+    connection: &mut Connection,
+    spec: &'static CommandSpec,
+    unit: Unit,
+    outcome: Result<Outcome, Error>,
+) -> io::Result<()> {
+    let is_exec = is_exec(spec);
     connection.session.clear_caching_override();
     let is_local = matches!(outcome, Ok(Outcome::Local(_)));
     let TransactionReplies { mut buffer, starts } = match outcome {
@@ -147,22 +190,13 @@ async fn run_locally(
 ) -> Result<Option<TransactionReplies>, Rejection> {
     let Connection { server, session, .. } = connection;
     let caller = session.caller();
-    // Scripts are resolved before the partition is locked, because one may have to be fetched from another node.
-    let mut commands = Vec::with_capacity(unit.commands.len());
-    for call in &unit.commands {
-        let program = if call.spec.runs_script() {
-            Some(server.resolve_program(caller.tenant, call).await.map_err(Reply::error))
-        } else {
-            None
-        };
-        commands.push(TransactionCommand { call, program });
-    }
+    let commands = resolve_commands(server, session, unit).await;
     let partition = unit.location.partition;
     let observer = &|event: TransactionEvent<'_>| server.record_transaction_event(session, event);
     let transaction = Transaction { partition, watched: &unit.watched, commands: &commands, observer };
     let result = server.context.engine.executor.execute_transaction(caller, &transaction).await;
 
-    let writes = unit.commands.iter().any(|command| command.spec.may_write());
+    let writes = unit.may_write();
     if writes && matches!(result, Ok(_) | Err(Rejection::Suppressed | Rejection::Interrupted)) {
         session.record_writes(std::iter::once(partition));
     }
@@ -172,8 +206,28 @@ async fn run_locally(
     })
 }
 
+/// Finds the scripts that a unit's commands run. This happens before the partition is locked, because a script may have to be
+/// fetched from another node.
+pub(super) async fn resolve_commands<'u>(
+    server: &Arc<Server>,
+    session: &Arc<Session>,
+    unit: &'u Unit,
+) -> Vec<TransactionCommand<'u>> {
+    let mut commands = Vec::with_capacity(unit.commands.len());
+    for call in &unit.commands {
+        let program = if call.spec.runs_script() {
+            Some(server.program_for(session, call).await.map_err(Reply::error))
+        } else {
+            None
+        };
+        commands.push(TransactionCommand { call, program });
+    }
+    commands
+}
+
 /// Forwards the atomic part of a unit to the primary of its partition.
 async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -> Result<Outcome, Error> {
+    connection.record_forwarded_writes(&unit.commands);
     let Connection { server, session, .. } = connection;
     let commands = &unit.commands;
     let upstream = server.proxy.upstream(session)?;
@@ -197,16 +251,8 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
         reply => return Ok(Outcome::Instead(reply)),
     };
 
-    let mut encoded = TransactionReplies::default();
-    for (command, reply) in commands.iter().zip(replies) {
-        proxy::record_forwarded(server, command, caller.tracked_reader);
-        encoded.starts.push(encoded.buffer.bytes.len());
-        command
-            .spec
-            .shape(command.args.len(), reply, caller.protocol)
-            .encode(caller.protocol, &mut encoded.buffer.bytes);
-    }
-    Ok(Outcome::Forwarded(encoded))
+    commands.iter().for_each(|command| proxy::record_forwarded(server, command, caller.tracked_reader));
+    Ok(Outcome::forwarded(commands, replies, caller.protocol))
 }
 
 /// Watches keys of a partition that this node serves.
@@ -221,26 +267,29 @@ pub(super) async fn watch_locally(
     version.map_err(|rejection| location.error(connection, rejection))
 }
 
-/// Watches keys on the primary of their partition, through the proxy. The inner error is that node's error reply.
+/// Watches keys on the primary of their partition, through the proxy. The error is that node's error reply.
 pub(super) async fn watch_upstream(
-    connection: &mut Connection,
+    upstream: &proxy::Upstream,
     location: Location,
     keys: &[Bytes],
-) -> Result<Result<WatchVersion, Reply>, Error> {
+) -> Result<WatchVersion, Reply> {
     let mut args = vec!["PARTITION".into(), "WATCH".into(), number(location.partition.0.into())];
     args.extend_from_slice(keys);
-    let reply = connection.server.proxy.upstream(&connection.session)?.call(&args).await;
+    let reply = upstream.call(&args).await;
     let version = match &reply {
         Reply::Bulk(text) => std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()),
         _ => None,
     };
-    Ok(version.ok_or(reply))
+    version.ok_or(reply)
+}
+
+fn partition_exec_request(unit: &Unit) -> Vec<Bytes> {
+    ["PARTITION".into(), "EXEC".into()].into_iter().chain(encode_unit(unit)).collect()
 }
 
 /// Encodes the atomic part of a unit as the arguments of PARTITION EXEC.
-fn partition_exec_request(unit: &Unit) -> Vec<Bytes> {
-    let mut args = vec!["PARTITION".into(), "EXEC".into(), number(unit.location.partition.0.into())];
-    args.push(number(unit.watched.len()));
+pub(super) fn encode_unit(unit: &Unit) -> Vec<Bytes> {
+    let mut args = vec![number(unit.location.partition.0.into()), number(unit.watched.len())];
     for (key, version) in &unit.watched {
         args.extend([key.clone(), version.to_string().into()]);
     }

@@ -34,7 +34,15 @@ pub(super) async fn exec(
     spec: &'static CommandSpec,
     args: &[Bytes],
 ) -> io::Result<()> {
-    match parse_unit(connection, args) {
+    // PARTITION EXEC itself was charged to the rate limit, and that pays for the first command.
+    let charge = |unit: Unit| {
+        let identity = connection.session.identity();
+        let mut uncharged = unit.commands.iter().skip(1);
+        let error = uncharged
+            .find_map(|command| over_quota(command.spec, identity.as_deref(), connection.started_us));
+        error.map_or(Ok(unit), Err)
+    };
+    match parse_unit(connection, &args[2..]).and_then(charge) {
         Ok(unit) => execute_unit(connection, spec, unit).await,
         Err(error) => connection.reject(Some(spec), error).await,
     }
@@ -56,20 +64,22 @@ fn ensure_in_partition(connection: &Connection, partition: PartitionId, keys: &[
     if keys.iter().all(belongs) { Ok(()) } else { Err(Error::OtherPartition(partition.0)) }
 }
 
-/// Parses the arguments of PARTITION EXEC, and checks each command as if it had been sent alone.
-fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
+/// Parses a number that is not negative.
+pub(super) fn parse_count(arg: &[u8]) -> Result<usize, Error> {
+    parse_integer(arg).and_then(|number| usize::try_from(number).ok()).ok_or(Error::NotAnInteger)
+}
+
+/// Parses the arguments of PARTITION EXEC, from the partition on, and checks each command as if it had been sent alone.
+pub(super) fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
     let identity = connection.session.identity();
     let identity = identity.as_deref();
-    let location = parse_partition(connection, &args[2])?;
-    let partition = location.partition;
-    let mut rest = &args[3..];
+    let mut rest = args;
     let mut take = |count: usize| rest.split_off(..count).ok_or(Error::Syntax);
-    let number = |arg: &Bytes| {
-        parse_integer(arg).and_then(|number| usize::try_from(number).ok()).ok_or(Error::NotAnInteger)
-    };
+    let location = parse_partition(connection, &take(1)?[0])?;
+    let partition = location.partition;
 
     let mut watched = Vec::new();
-    for _ in 0..number(&take(1)?[0])? {
+    for _ in 0..parse_count(&take(1)?[0])? {
         let [key, version] = take(2)? else { return Err(Error::Syntax) };
         let version = std::str::from_utf8(version).ok().and_then(|text| text.parse().ok());
         watched.push((key.clone(), version.ok_or(Error::Syntax)?));
@@ -78,7 +88,7 @@ fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
 
     let mut commands = Vec::new();
     while let Ok([count]) = take(1) {
-        let args = take(number(count)?.max(1))?;
+        let args = take(parse_count(count)?.max(1))?;
         let spec = match plan(ListenerKind::Cluster, identity, args) {
             Plan::Keys(spec, slot) | Plan::Unbatched(spec, Some(slot))
                 if Location::of_slot(connection, slot).partition == partition =>
@@ -95,12 +105,6 @@ fn parse_unit(connection: &Connection, args: &[Bytes]) -> Result<Unit, Error> {
             Plan::Rejected { error, .. } => return Err(error),
             _ => return Err(Error::NotQueued),
         };
-        // PARTITION EXEC itself was charged to the rate limit, and that pays for the first command.
-        if !commands.is_empty()
-            && let Some(error) = over_quota(spec, identity, connection.started_us)
-        {
-            return Err(error);
-        }
         commands.push(OwnedCommand { spec, args: args.to_vec() });
     }
     Ok(Unit { location, watched, commands, node_commands: Vec::new() })

@@ -19,7 +19,7 @@ pub(super) static COMMANDS: &[CommandSpec] =
         .subcommands(SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::new(CommandId::PartitionCommit, 3, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionCommit, 2, Group::Generic, LOCKS_SINCE)
         .summary("Executes the parts of a transaction that PARTITION LOCK has prepared on this node")
         .complexity("Depends on the commands")
         .flags(&[Flag::Noscript])
@@ -53,7 +53,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast])
         .categories(&[Category::Keyspace]),
-    CommandSpec::new(CommandId::PartitionLock, -4, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionLock, -2, Group::Generic, LOCKS_SINCE)
         .summary("Locks the keys of a transaction across slots on this node")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript])
@@ -65,7 +65,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly])
         .categories(&[Category::Keyspace]),
-    CommandSpec::new(CommandId::PartitionUnlock, 3, Group::Generic, LOCKS_SINCE)
+    CommandSpec::new(CommandId::PartitionUnlock, 2, Group::Generic, LOCKS_SINCE)
         .summary("Releases the locks of a transaction without executing it")
         .complexity("O(1) for every key")
         .flags(&[Flag::Noscript, Flag::Fast])

@@ -4,7 +4,7 @@
 use super::{Batch, Outcome};
 use crate::{
     executor::{Executor, KeyCommand, Rejection, ReplyBuffer, operation::Operation},
-    partitions::{Caller, Waiters},
+    partitions::{Caller, SlotScope, Waiters},
     threads::block_in_place,
 };
 use predis_types::{Epoch, PartitionId};
@@ -19,7 +19,7 @@ impl Drop for SuspendGuard<'_> {
     fn drop(&mut self) {
         if self.batch.is_suspended() {
             // This fails only if the replica is gone, and then there is nothing left to end.
-            let _ = self.batch.run(self.partition, false, |_| Ok(()), || 0);
+            let _ = self.batch.run(self.partition, false, || SlotScope::Nothing, |_| Ok(()), || 0);
         }
     }
 }
@@ -38,9 +38,9 @@ impl Executor {
     ) -> Result<(), Rejection> {
         let mut guard =
             SuspendGuard { batch: self.batch(caller, self.partitions.clock.mono_us()), partition };
-        guard.batch.check_out(partition, false)?;
+        guard.batch.check_out(partition, false, || SlotScope::Nothing)?;
         duration.await;
-        guard.batch.run(partition, false, |_| Ok(()), || 0)
+        guard.batch.run(partition, false, || SlotScope::Nothing, |_| Ok(()), || 0)
     }
 }
 
@@ -57,7 +57,13 @@ impl Batch<'_> {
         let execute = |operation: &mut Operation<'_>| {
             Outcome::Done(operation.admit_and_execute(&caller, &command.request, replies))
         };
-        let result = self.run_unlocked(command.partition, command.writes(), execute, || command.size_bytes());
+        let result = self.run_unlocked(
+            command.partition,
+            command.writes(),
+            || command.scope(),
+            execute,
+            || command.size_bytes(),
+        );
         // The partition may have failed over while the command ran, after its reply was buffered.
         if result.is_err() {
             replies.truncate(start);
@@ -70,10 +76,11 @@ impl Batch<'_> {
         &mut self,
         id: PartitionId,
         writes: bool,
+        scope: impl FnOnce() -> SlotScope,
         body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
-        let (epoch, rng) = self.check_out(id, writes)?;
+        let (epoch, rng) = self.check_out(id, writes, scope)?;
         let tenant = self.caller.tenant;
         let outcome = self.checkout.as_deref_mut().and_then(|checkout| {
             let mut operation = Operation {
@@ -93,18 +100,24 @@ impl Batch<'_> {
         self.run_resumable(
             id,
             writes,
+            || SlotScope::Nothing,
             |_| outcome.unwrap_or(Outcome::Done(Err(Rejection::TryAgain))),
             size_bytes,
         )
     }
 
     /// Begins an operation, or resumes a paused script, and checks the shard out. Returns the epoch and a random seed.
-    fn check_out(&mut self, id: PartitionId, writes: bool) -> Result<(Epoch, u64), Rejection> {
+    fn check_out(
+        &mut self,
+        id: PartitionId,
+        writes: bool,
+        scope: impl FnOnce() -> SlotScope,
+    ) -> Result<(Epoch, u64), Rejection> {
         let partitions = &self.executor.partitions;
         let mut locked = partitions.get(id).ok_or(Rejection::ClusterDown)?.lock();
         self.refresh_tenants();
         let epoch = match self.paused.clone() {
-            None => self.begin(&locked, writes)?,
+            None => self.begin(&locked, writes, scope)?,
             Some(script) => {
                 let epoch = self.resume(&mut locked)?;
                 // The script stays registered while its command runs, so that SCRIPT KILL can find it.

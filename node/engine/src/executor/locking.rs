@@ -1,0 +1,163 @@
+//! This node's share of a transaction across slots: it locks the slots of some parts, and later executes those parts.
+//!
+//! ```text
+//! lock_parts     for each part, in ascending order of partition: lock its slots -> check watched keys and memory
+//! commit_parts   for each part: execute it as one operation -> release its slots
+//! ```
+//! In between, the locks expire unless they are renewed, so a coordinator that goes silent blocks nobody for long.
+
+use super::{
+    Executor, Rejection, Transaction, TransactionReplies, barrier::SLOT_LOCK_POLL, transaction::Steps,
+};
+use crate::{
+    partitions::{Caller, LockLease, Partitions, SlotScope},
+    replication::Replication,
+};
+use futures_util::future::join_all;
+use predis_replica::Decision;
+use predis_types::{Epoch, PartitionId, TenantId, key_slot};
+use std::{pin::pin, sync::Arc, time::Duration};
+
+/// The slot locks that one transaction holds on this node. Dropping it releases them.
+pub struct TransactionLocks {
+    lease: Arc<LockLease>,
+    /// One entry for each part, in the order of the parts.
+    parts: Vec<PartLocks>,
+}
+
+/// The locks of one part. Dropping it releases them.
+struct PartLocks {
+    partitions: Arc<Partitions>,
+    replication: Arc<Replication>,
+    lease: Arc<LockLease>,
+    partition: PartitionId,
+    /// The epoch in which the slots were locked. The locks mean nothing in a later one.
+    epoch: Epoch,
+}
+
+impl Drop for PartLocks {
+    fn drop(&mut self) {
+        let Some(partition) = self.partitions.get(self.partition) else { return };
+        let mut locked = partition.lock();
+        locked.slot_locks.release(&self.lease);
+        let in_switchover = locked.switchover.is_some();
+        drop(locked);
+        partition.released.notify_waiters();
+        if in_switchover {
+            self.replication.drained.notify_one();
+        }
+    }
+}
+
+impl Executor {
+    /// Locks the slots of all parts, and checks their watched keys and the memory budget. Returns `None` if a watched key has
+    /// changed. The locks last for `lifetime`, unless they are renewed.
+    ///
+    /// The parts must be in ascending order of partition, which prevents deadlocks.
+    ///
+    /// # Errors
+    /// [`Rejection::TryAgain`] if a slot or a partition was not free within `max_wait`. Otherwise see [`Rejection`]. No lock
+    /// is held after an error.
+    pub async fn lock_parts(
+        &self,
+        caller: Caller,
+        parts: &[Transaction<'_>],
+        max_wait: Duration,
+        lifetime: Duration,
+    ) -> Result<Option<TransactionLocks>, Rejection> {
+        let deadline_us = self.partitions.clock.mono_us() + max_wait.as_micros() as u64;
+        let mut locks = TransactionLocks { lease: Arc::new(LockLease::pinned()), parts: Vec::new() };
+        for part in parts {
+            let held = self.lock_slots(caller.tenant, part, &locks.lease, deadline_us).await?;
+            let checked = self.execute_steps(caller, part, Steps::Check(held.epoch)).await;
+            locks.parts.push(held);
+            match checked {
+                Ok(Some(_)) => {}
+                Ok(None) => return Ok(None),
+                Err(Rejection::Wait | Rejection::WouldBlock) => return Err(Rejection::TryAgain),
+                // The check changes nothing, so a reply that was suppressed leaves no doubt.
+                Err(rejection) if rejection.was_executed() => return Err(Rejection::ClusterDown),
+                Err(rejection) => return Err(rejection),
+            }
+        }
+        self.renew_locks(&locks, lifetime);
+        Ok(Some(locks))
+    }
+
+    /// Makes locks last for `lifetime` from now. Returns false if they have expired and been broken.
+    pub fn renew_locks(&self, locks: &TransactionLocks, lifetime: Duration) -> bool {
+        locks.lease.renew_until(self.partitions.clock.mono_us() + lifetime.as_micros() as u64)
+    }
+
+    /// Executes the parts that were passed to [`Executor::lock_parts`], releases their locks, and returns each one's replies.
+    ///
+    /// # Errors
+    /// [`Rejection::TryAgain`] if the locks have been broken; no part has run then. After any other rejection, some parts may
+    /// have run.
+    pub async fn commit_parts(
+        &self,
+        caller: Caller,
+        parts: &[Transaction<'_>],
+        locks: TransactionLocks,
+    ) -> Result<Vec<TransactionReplies>, Rejection> {
+        if !locks.lease.pin() {
+            return Err(Rejection::TryAgain);
+        }
+        // The parts run concurrently, so one that waits for a long command does not keep the others' slots locked.
+        let commits = parts.iter().zip(locks.parts).map(|(part, held)| async move {
+            let replies = self.execute_steps(caller, part, Steps::Commit(held.epoch)).await;
+            drop(held);
+            replies.ok().flatten().ok_or(Rejection::Interrupted)
+        });
+        join_all(commits).await.into_iter().collect()
+    }
+
+    /// Locks the slots of one part, waiting for them until `deadline_us`.
+    async fn lock_slots(
+        &self,
+        tenant: TenantId,
+        part: &Transaction<'_>,
+        lease: &Arc<LockLease>,
+        deadline_us: u64,
+    ) -> Result<PartLocks, Rejection> {
+        let partition = self.partitions.get(part.partition).ok_or(Rejection::ClusterDown)?;
+        let mut slots: Vec<_> = part.keys().map(key_slot).collect();
+        slots.sort_unstable();
+        slots.dedup();
+        let scope = SlotScope::Slots(slots.as_slice().into());
+        loop {
+            // Subscribe before checking the partition, so that a release in between is not missed.
+            let mut released = pin!(partition.released.notified());
+            released.as_mut().enable();
+            let now_us = self.partitions.clock.mono_us();
+            {
+                let mut locked = partition.lock();
+                match self.partitions.decide(&locked) {
+                    Decision::Serve { epoch } if !locked.slot_locks.blocks(tenant, &scope, now_us) => {
+                        locked.slot_locks.insert(tenant, &slots, lease);
+                        return Ok(PartLocks {
+                            partitions: self.partitions.clone(),
+                            replication: self.replication.clone(),
+                            lease: lease.clone(),
+                            partition: part.partition,
+                            epoch,
+                        });
+                    }
+                    Decision::Serve { .. } | Decision::Wait => {}
+                    decision => return Err(decision.into()),
+                }
+            }
+            if now_us >= deadline_us {
+                return Err(if self.is_busy(part.partition) { Rejection::Busy } else { Rejection::TryAgain });
+            }
+            let _ = tokio::time::timeout(SLOT_LOCK_POLL, released).await;
+        }
+    }
+
+    /// Waits until something that held the partition ends, or for a moment at most.
+    pub(super) async fn wait_for_release(&self, id: PartitionId) {
+        if let Some(partition) = self.partitions.get(id) {
+            let _ = tokio::time::timeout(SLOT_LOCK_POLL, partition.released.notified()).await;
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! One node's role in a transaction across slots: it locks the slots of its parts, and executes the parts when the coordinator
+//! commits. A coordinator on this node calls [`Prepared`] directly. One on another node sends these commands:
+//!
+//! ```text
+//! PARTITION LOCK waitms {numargs part}   replies OK, nil if a watched key has changed, or TRYAGAIN if a slot is not free
+//! PARTITION LOCK                         renews the locks; replies TRYAGAIN if they have been lost
+//! PARTITION COMMIT                       replies with an array that has each part's array of replies
+//! PARTITION UNLOCK
+//! ```
+//! A part has the arguments of PARTITION EXEC. The locks belong to the connection, so they end when it closes.
+
+use super::{Unit, execute::resolve_commands, may_span_slots, partition};
+use crate::{
+    Server, Session,
+    connection::Connection,
+    error::Error,
+    insight::{self, Executed},
+};
+use bytes::Bytes;
+use predis_engine::{
+    Caller, OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionEvent, TransactionLocks,
+    TransactionReplies,
+};
+use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len};
+use predis_router::CrossSlot;
+use std::{io, sync::Arc, time::Duration};
+
+/// How long locks last without a word from their coordinator, in addition to two round trips.
+const LOCK_LIFETIME: Duration = Duration::from_secs(1);
+
+/// The longest that one request may wait for locks. It bounds how long a silent coordinator's request holds the first ones.
+pub(super) const MAX_LOCK_WAIT: Duration = Duration::from_millis(100);
+
+/// Returns how long locks last in this cluster unless they are renewed.
+pub(super) fn lock_lifetime(server: &Server) -> Duration {
+    LOCK_LIFETIME + 2 * server.context.round_trip
+}
+
+/// Parts whose slots are locked on this node, and which have passed their checks.
+pub(super) struct Prepared {
+    caller: Caller,
+    units: Vec<Unit>,
+    locks: TransactionLocks,
+}
+
+/// The parts that a node has executed, each with its replies.
+pub(super) struct Committed {
+    pub(super) units: Vec<Unit>,
+    pub(super) replies: Vec<TransactionReplies>,
+}
+
+impl Prepared {
+    /// Locks the slots of parts that are in ascending order of partition. Returns `None` if a watched key has changed.
+    pub(super) async fn lock(
+        server: &Arc<Server>,
+        session: &Arc<Session>,
+        caller: Caller,
+        units: Vec<Unit>,
+        max_wait: Duration,
+    ) -> Result<Option<Prepared>, Error> {
+        let commands = resolve_all(server, session, &units).await;
+        let parts = transactions(&units, &commands, &|_| {});
+        let executor = &server.context.engine.executor;
+        let locks = executor.lock_parts(caller, &parts, max_wait, lock_lifetime(server)).await;
+        let locks = locks.map_err(|rejection| match rejection {
+            Rejection::Busy => Error::Busy,
+            Rejection::OutOfMemory => Error::OutOfMemory,
+            Rejection::TryAgain => Error::TryAgain,
+            _ => Error::ClusterDown,
+        })?;
+        let Some(locks) = locks else { return Ok(None) };
+
+        // The rate limit is charged only now, so that attempts which found a slot locked cost the tenant nothing.
+        if let Some(identity) = session.identity().as_deref() {
+            let now_us = server.context.clock.mono_us();
+            units
+                .iter()
+                .flat_map(|unit| &unit.commands)
+                .try_for_each(|_| identity.tenant_state.admit(now_us))?;
+        }
+        drop(parts);
+        drop(commands);
+        Ok(Some(Prepared { caller, units, locks }))
+    }
+
+    /// Extends the locks' lifetime. Fails with [`Error::TryAgain`] if they have been lost.
+    pub(super) fn renew(&self, server: &Server) -> Result<(), Error> {
+        let is_held = server.context.engine.executor.renew_locks(&self.locks, lock_lifetime(server));
+        is_held.then_some(()).ok_or(Error::TryAgain)
+    }
+
+    /// Executes the parts and releases their locks. Fails with [`Error::TryAgain`] if the locks had been lost and no part has
+    /// run, and with [`Error::Unacknowledged`] if some may have.
+    pub(super) async fn commit(
+        self,
+        server: &Arc<Server>,
+        session: &Arc<Session>,
+    ) -> Result<Committed, Error> {
+        let Prepared { caller, units, locks } = self;
+        let commands = resolve_all(server, session, &units).await;
+        let observer = &|event: TransactionEvent<'_>| server.record_transaction_event(session, event);
+        let parts = transactions(&units, &commands, observer);
+        let result = server.context.engine.executor.commit_parts(caller, &parts, locks).await;
+        session
+            .record_writes(units.iter().filter(|unit| unit.may_write()).map(|unit| unit.location.partition));
+        drop(parts);
+        drop(commands);
+        match result {
+            Ok(replies) => Ok(Committed { units, replies }),
+            Err(Rejection::TryAgain) => Err(Error::TryAgain),
+            Err(_) => Err(Error::Unacknowledged),
+        }
+    }
+}
+
+impl Committed {
+    /// Records the commands in the key samples and the slow log.
+    pub(super) fn measure(&self, connection: &Connection, took_us: u64) {
+        let executed: Vec<(&OwnedCommand, &[u8])> = (self.units.iter().zip(&self.replies))
+            .flat_map(|(unit, replies)| {
+                unit.commands.iter().zip(replies.starts.iter().map(|start| &replies.buffer.bytes[*start..]))
+            })
+            .collect();
+        insight::measure(connection, executed.len(), took_us, |index| {
+            executed.get(index).map(|(command, reply)| Executed {
+                spec: command.spec,
+                args: &command.args,
+                reply,
+            })
+        });
+    }
+}
+
+async fn resolve_all<'u>(
+    server: &Arc<Server>,
+    session: &Arc<Session>,
+    units: &'u [Unit],
+) -> Vec<Vec<TransactionCommand<'u>>> {
+    let mut commands = Vec::with_capacity(units.len());
+    for unit in units {
+        commands.push(resolve_commands(server, session, unit).await);
+    }
+    commands
+}
+
+fn transactions<'a>(
+    units: &'a [Unit],
+    commands: &'a [Vec<TransactionCommand<'a>>],
+    observer: &'a (dyn Fn(TransactionEvent<'_>) + Sync),
+) -> Vec<Transaction<'a>> {
+    let transaction = |(unit, commands): (&'a Unit, &'a Vec<TransactionCommand<'a>>)| Transaction {
+        partition: unit.location.partition,
+        watched: &unit.watched,
+        commands,
+        observer,
+    };
+    units.iter().zip(commands).map(transaction).collect()
+}
+
+/// Executes PARTITION LOCK, COMMIT or UNLOCK, and buffers its reply.
+pub(super) async fn execute(
+    connection: &mut Connection,
+    spec: &'static CommandSpec,
+    args: &[Bytes],
+) -> io::Result<()> {
+    let prepared = connection.transaction.prepared.take();
+    let result = match (spec.id, prepared) {
+        (CommandId::PartitionUnlock, _) => Ok(Reply::ok()),
+        (CommandId::PartitionLock, prepared) if args.len() > 2 => {
+            drop(prepared);
+            lock(connection, &args[2..]).await
+        }
+        (CommandId::PartitionLock, Some(prepared)) => prepared.renew(&connection.server).map(|()| {
+            connection.transaction.prepared = Some(prepared);
+            Reply::ok()
+        }),
+        (_, Some(prepared)) => match prepared.commit(&connection.server, &connection.session).await {
+            Ok(committed) => return reply_to_commit(connection, spec, committed).await,
+            Err(error) => Err(error),
+        },
+        (_, None) => Err(Error::Message("no slots are locked on this connection")),
+    };
+    connection.complete(spec, result).await
+}
+
+async fn lock(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, Error> {
+    if !may_span_slots(connection) {
+        return Err(CrossSlot.into());
+    }
+    let max_wait = Duration::from_millis(partition::parse_count(&args[0])? as u64).min(MAX_LOCK_WAIT);
+    let mut units: Vec<Unit> = Vec::new();
+    let mut rest = &args[1..];
+    while let Some(count) = rest.split_off_first() {
+        let part = rest.split_off(..partition::parse_count(count)?).ok_or(Error::Syntax)?;
+        units.push(partition::parse_unit(connection, part)?);
+    }
+    if !units.is_sorted_by(|first, second| first.location.partition < second.location.partition) {
+        return Err(Error::Message("the parts must be in ascending order of partition"));
+    }
+    let Connection { server, session, .. } = connection;
+    let prepared = Prepared::lock(server, session, session.caller(), units, max_wait).await?;
+    connection.transaction.prepared = prepared.map(Box::new);
+    Ok(if connection.transaction.prepared.is_some() { Reply::ok() } else { Reply::NullArray })
+}
+
+async fn reply_to_commit(
+    connection: &mut Connection,
+    spec: &CommandSpec,
+    committed: Committed,
+) -> io::Result<()> {
+    let nanos = connection.lap_ns(connection.now_us());
+    committed.measure(connection, nanos / 1000);
+    connection.record_calls(spec.id, 1, nanos);
+    let count: usize = committed.units.iter().map(|unit| unit.commands.len()).sum();
+    encode_array_len(committed.units.len(), &mut connection.output.bytes);
+    for (unit, TransactionReplies { mut buffer, starts }) in committed.units.iter().zip(committed.replies) {
+        encode_array_len(starts.len(), &mut connection.output.bytes);
+        for (command, reply) in unit.commands.iter().zip(buffer.split_replies(&starts)) {
+            connection.record_calls(command.spec.id, 1, nanos / count as u64);
+            connection.reply_encoded(command.spec, reply).await?;
+        }
+    }
+    connection.session.record_commands(spec.id, count as u64 + 1);
+    Ok(())
+}
