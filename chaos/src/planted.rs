@@ -62,6 +62,8 @@ pub const CASES: &[Case] = &[
     case(Bug::SaveErasedAtStart, "killed-after-start", &["no-needless-loss"], 2),
     case(Bug::BudgetByCount, "skewed-sizes", &["no-needless-eviction"], 1),
     case(Bug::ScriptRejectedMidway, "no-eviction", &["queue"], 1),
+    case(Bug::SlotLocksIgnored, "transfers", &["isolation"], 1),
+    case(Bug::SwitchoverBreaksLocks, "transfers", &["isolation"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

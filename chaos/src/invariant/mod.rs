@@ -11,6 +11,7 @@ mod expiry;
 mod fail_stop;
 mod failovers;
 mod isolated;
+mod isolation;
 mod lease_fences;
 mod linearizable;
 mod losses;
@@ -96,5 +97,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(needless_loss::NoNeedlessLoss::default()),
         Box::new(needless_eviction::NoNeedlessEviction::default()),
         Box::new(busy_stays_up::BusyStaysUp),
+        Box::new(isolation::Isolation::default()),
     ]
 }

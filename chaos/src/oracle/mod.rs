@@ -133,6 +133,18 @@ pub enum Observed {
         /// Their values, if there were any.
         values: [Option<String>; 2],
     },
+    /// A transfer between the accounts of a book may have been applied in part: it got AMBIGUOUS, or no reply.
+    TransferInDoubt {
+        /// The number of the book.
+        book: u64,
+    },
+    /// All accounts of a book were read in one transaction.
+    Audited {
+        /// The number of the book.
+        book: u64,
+        /// The balance of each account.
+        balances: Vec<i64>,
+    },
     /// A number was added to the queue or taken from it, and that was acknowledged.
     Queued {
         /// When it was begun.

@@ -46,11 +46,13 @@ mod slow_node;
 mod slow_then_cut;
 mod staggered_pauses;
 mod three_copies;
+mod transfers;
+mod transfers_under_faults;
 mod weights_change;
 
 use crate::{
     fault::{Action, Episode, Fault},
-    world::{CacheUse, HostSpec, Layout, World},
+    world::{CacheUse, HostSpec, Layout, Transfers, World},
 };
 use predis_types::{Rng, SplitMix64};
 use std::{ops::RangeInclusive, time::Duration};
@@ -135,6 +137,8 @@ pub const ALL: &[Scenario] = &[
     no_eviction::SCENARIO,
     blocked_threads::SCENARIO,
     async_last_holder::SCENARIO,
+    transfers::SCENARIO,
+    transfers_under_faults::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.
@@ -169,6 +173,7 @@ const fn near(count: u64) -> Nodes {
         has_control_thread: false,
         is_only_busy: false,
         is_async_only: false,
+        transfers: Transfers::None,
         settings: &[],
     };
     Nodes { count, layout }

@@ -9,11 +9,12 @@
 //!         10     cache: keys written once, evicted     tenant c, quorum    durable
 //!         11, 12 pairs: keys written in transactions   tenant q, quorum    transactions
 //!         13, 14 queue: one adds, one waits and takes  tenant q, quorum    queue
+//!         15..19 transfers: transactions across slots  default tenant, async     isolation
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
-//! Clients 2, 5, 12 and 14 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
+//! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
-//! quorum tenants has the first three clients only.
+//! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers.
 
 mod copies;
 mod deadlines;
@@ -27,14 +28,16 @@ mod registers;
 mod session;
 mod settings;
 mod tenant;
+mod transfers;
 
 pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
 pub use queue::QUEUE;
 pub(crate) use tenant::CACHE_NAME;
+pub(crate) use transfers::BOOK_PERIOD;
 
 use crate::{
     oracle::Oracle,
-    world::{CacheUse, Layout, Names, PROXY_PORT, RESP_PORT},
+    world::{CacheUse, Layout, Names, PROXY_PORT, RESP_PORT, Transfers},
 };
 use predis_types::{lock, mix64};
 use session::Session;
@@ -46,10 +49,12 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 15 };
+    let count = if layout.is_async_only { 3 } else { 19 };
+    let has_transfers = layout.transfers != Transfers::None;
     (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
         10 => has_cache,
+        15.. => has_transfers,
         _ => true,
     })
 }
@@ -79,10 +84,10 @@ pub(crate) async fn client(
     oracle: Arc<Mutex<Oracle>>,
 ) {
     let who = 1000 + client;
-    let proxied = matches!(client, 2 | 5 | 12 | 14);
+    let proxied = matches!(client, 2 | 5 | 12 | 14..);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
-        0..3 => None,
+        0..3 | 15.. => None,
         10 => Some(tenant::CACHE),
         13 | 14 if cache_use == CacheUse::Jobs => Some(tenant::CACHE),
         _ => Some(tenant::QUORUM),
@@ -99,6 +104,7 @@ pub(crate) async fn client(
         13 => queue::add(who, session, seed, oracle).await,
         14 => queue::take(who, session, cache_use == CacheUse::Jobs, oracle).await,
         11 | 12 => pairs::pairs(who, session, seed, oracle).await,
+        15.. => transfers::transfers(who, session, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

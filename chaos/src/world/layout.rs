@@ -35,6 +35,8 @@ pub struct Layout {
     pub is_only_busy: bool,
     /// Whether all tenants are async, so that a partition waits for its last holder only for `lost-after`.
     pub is_async_only: bool,
+    /// Whether clients transfer amounts between accounts in different slots.
+    pub transfers: Transfers,
     /// The settings that an operator makes once the cluster is there.
     pub settings: &'static [(&'static str, &'static str)],
 }
@@ -49,6 +51,18 @@ pub enum CacheUse {
     Skewed,
     /// It is skewed, never evicts, and also holds the queue.
     Jobs,
+}
+
+/// Whether there are transactions across slots, and what they must guarantee.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Transfers {
+    /// There are none.
+    #[default]
+    None,
+    /// No node fails, so every transaction must be atomic.
+    WithoutFailures,
+    /// Nodes fail, which may leave a transaction partly applied.
+    WithFailures,
 }
 
 /// A layout with all that it left open decided.

@@ -27,7 +27,7 @@ pub use clock::{SimClock, WorldTime};
 pub use courier::Odds;
 pub(crate) use host::DAMPING;
 pub use host::{Fate, Host, HostSpec};
-pub use layout::{CacheUse, Layout};
+pub use layout::{CacheUse, Layout, Transfers};
 pub(crate) use links::Cut;
 pub use task_ids::alone;
 

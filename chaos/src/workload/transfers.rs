@@ -1,0 +1,100 @@
+//! Clients that transfer amounts between accounts in different slots, and audit them, in transactions at the proxy endpoint.
+//!
+//! The accounts of a *book* start absent, so their balances always add up to zero. A new book begins regularly, so that a
+//! transaction which a failure has torn spoils only one book.
+
+use super::session::{Ending, Session};
+use crate::oracle::{Observed, Oracle};
+use predis_resp::{Reply, parse_integer};
+use predis_types::{Rng, SplitMix64, lock};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// How long clients use one book.
+pub(crate) const BOOK_PERIOD: Duration = Duration::from_millis(500);
+
+const ACCOUNTS: u64 = 6;
+
+struct Client {
+    who: u64,
+    session: Session,
+    rng: SplitMix64,
+    oracle: Arc<Mutex<Oracle>>,
+}
+
+/// Runs until the run is told to be quiet.
+pub(super) async fn transfers(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
+    let mut client = Client { who, session, rng: SplitMix64::new(seed), oracle };
+    while !lock(&client.oracle).is_quiet() {
+        tokio::time::sleep(Duration::from_millis(1 + client.rng.below(12))).await;
+        let book = (lock(&client.oracle).now().as_millis() / BOOK_PERIOD.as_millis()) as u64;
+        match client.rng.below(10) {
+            0..5 => client.transfer(book).await,
+            5..7 => client.transfer_with_watch(book).await,
+            _ => client.audit(book).await,
+        }
+    }
+}
+
+fn account(book: u64, number: u64) -> String {
+    format!("book-{book}:account-{number}")
+}
+
+/// Returns the balances in the reply to an MGET.
+fn balances(reply: &Reply) -> Option<Vec<i64>> {
+    let Reply::Array(values) = reply else { return None };
+    let balance = |value: &Reply| if let Reply::Bulk(text) = value { parse_integer(text) } else { Some(0) };
+    values.iter().map(balance).collect()
+}
+
+impl Client {
+    fn two_accounts(&mut self, book: u64) -> [String; 2] {
+        let from = self.rng.below(ACCOUNTS);
+        let to = (from + 1 + self.rng.below(ACCOUNTS - 1)) % ACCOUNTS;
+        [account(book, from), account(book, to)]
+    }
+
+    async fn transfer(&mut self, book: u64) {
+        let [from, to] = self.two_accounts(book);
+        let amount = (1 + self.rng.below(1_000)).to_string();
+        let commands: [&[&str]; 4] =
+            [&["MULTI"], &["DECRBY", &from, &amount], &["INCRBY", &to, &amount], &["EXEC"]];
+        let ending = self.session.together(&from, &commands, true).await;
+        self.record(book, &ending);
+    }
+
+    /// Transfers by overwriting both balances, which loses other clients' transfers unless WATCH works.
+    async fn transfer_with_watch(&mut self, book: u64) {
+        let [from, to] = self.two_accounts(book);
+        let read = self.session.together(&from, &[&["WATCH", &from, &to], &["MGET", &from, &to]], true).await;
+        let Ending::Answer(reply) = read else { return };
+        let Some(&[from_balance, to_balance]) = balances(&reply).as_deref() else { return };
+        let amount = 1 + self.rng.below(1_000) as i64;
+        let (from_balance, to_balance) =
+            ((from_balance - amount).to_string(), (to_balance + amount).to_string());
+        let commands: [&[&str]; 3] =
+            [&["MULTI"], &["MSET", &from, &from_balance, &to, &to_balance], &["EXEC"]];
+        // The session sends this on the connection that has just replied, which is the one that watches the keys.
+        let ending = self.session.together(&from, &commands, false).await;
+        self.record(book, &ending);
+    }
+
+    fn record(&self, book: u64, ending: &Ending) {
+        if matches!(ending, Ending::Unknown) {
+            lock(&self.oracle).observe(self.who, Observed::TransferInDoubt { book });
+        }
+    }
+
+    async fn audit(&mut self, book: u64) {
+        let accounts: Vec<String> = (0..ACCOUNTS).map(|number| account(book, number)).collect();
+        let mget: Vec<&str> = std::iter::once("MGET").chain(accounts.iter().map(String::as_str)).collect();
+        let ending = self.session.together(&accounts[0], &[&["MULTI"], &mget, &["EXEC"]], true).await;
+        if let Ending::Answer(Reply::Array(replies)) = ending
+            && let Some(balances) = replies.first().and_then(balances)
+        {
+            lock(&self.oracle).observe(self.who, Observed::Audited { book, balances });
+        }
+    }
+}
