@@ -1,7 +1,10 @@
 //! Scripts and functions. A tab stands where Lua needs a space within one argument.
 
 use super::routing::partition_of;
+use super::tenants::{shared, user};
 use super::*;
+use predis_proto::replica::Topic;
+use predis_server::cluster_bus::bus_message;
 
 #[tokio::test]
 async fn a_script_is_one_change_within_the_slot_of_its_keys() {
@@ -12,7 +15,7 @@ async fn a_script_is_one_change_within_the_slot_of_its_keys() {
     let (script, before) = ("redis.call('incr',KEYS[1])return(redis.call('incr',ARGV[1]))", last());
     assert_eq!(client.call(&format!("EVAL {script} 1 k {{k}}other")).await, Reply::Integer(1));
     assert_eq!(last(), before + 1);
-    assert!(client.error(&format!("EVAL {script} 1 k other")).await.contains("same slot"));
+    assert!(client.error(&format!("EVAL {script} 1 k other")).await.contains("same slot as its KEYS. Give"));
     assert!(client.error(&format!("EVAL_RO {script} 1 k k")).await.contains("read-only scripts"));
 }
 
@@ -103,4 +106,161 @@ async fn a_pause_of_writes_lets_scripts_that_read_pass_and_keys_stay() {
     assert_eq!(client.call("EVAL #!lua\tflags=no-writes\nreturn(1) 0").await, Reply::Integer(1));
     client.call("CLIENT UNPAUSE").await;
     assert_eq!(rig.serving.engine.memory.expire(9).removed, 1);
+}
+
+/// Returns a script of almost 1 MiB that returns `number`.
+fn large_script(number: usize) -> String {
+    format!("return({number})--{}", "x".repeat(1_000_000))
+}
+
+#[tokio::test]
+async fn loaded_scripts_outlast_any_number_of_evals() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    let loaded_here = client.text("SCRIPT LOAD return(1)").await;
+    rig.server.handle_bus_message(&bus_message(TenantId(0), Topic::LoadScript, &["return(2)".into()])).await;
+    let loaded_elsewhere = predis_script::sha1(b"return(2)");
+    client.call("EVAL return(3) 0").await;
+    let evaluated = predis_script::sha1(b"return(3)");
+
+    for number in 0..36 {
+        client.call(&format!("EVAL {} 0", large_script(number))).await;
+    }
+    let exists = format!("SCRIPT EXISTS {loaded_here} {loaded_elsewhere} {evaluated}");
+    assert_eq!(items(client.call(&exists).await), [1, 1, 0].map(Reply::Integer));
+    client.call("SCRIPT FLUSH").await;
+    assert_eq!(items(client.call(&exists).await), [0, 0, 0].map(Reply::Integer));
+}
+
+#[tokio::test]
+async fn script_load_fails_at_the_limit_of_its_own_tenant() {
+    let rig = shared().await;
+    for number in 0..67 {
+        let message = bus_message(TenantId(1), Topic::LoadScript, &[large_script(number).into()]);
+        rig.server.handle_bus_message(&message).await;
+    }
+    let mut acme = user(&rig, 1).await;
+    let load = format!("SCRIPT LOAD {}", large_script(67));
+    assert!(acme.error(&load).await.starts_with("ERR the loaded scripts would exceed the limit of 64 MiB"));
+    let first = acme.text(&format!("SCRIPT LOAD {}", large_script(0))).await;
+    assert_eq!(acme.call(&format!("EVALSHA {first} 0")).await, Reply::Integer(0));
+    assert!(!user(&rig, 2).await.call(&load).await.is_error());
+    acme.call("SCRIPT FLUSH").await;
+    assert!(!acme.call(&load).await.is_error());
+}
+
+#[tokio::test]
+async fn a_script_calls_info_between_its_writes_and_stays_one_change() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    let changes =
+        || rig.serving.engine.replication.last_change(PartitionId(partition_of("k"))).unwrap().sequence.0;
+    let script =
+        "redis.call('set','k',1)local\tinfo=redis.call('info','everything')redis.call('del','k')return(info)";
+    let before = changes();
+    let info = client.text(&format!("EVAL {script} 1 k")).await;
+    assert!(info.contains("redis_version:") && info.contains("db0:keys=1,"), "{info}");
+    assert_eq!(changes(), before + 1);
+    assert!(client.text("INFO commandstats").await.contains("cmdstat_info:calls=1,"));
+
+    client.call("MULTI").await;
+    client.call(&format!("EVAL {script} 1 k")).await;
+    client.call("EXISTS k").await;
+    let replies = items(client.call("EXEC").await);
+    assert!(text_of(&replies[0]).contains("db0:keys=1,"));
+    assert_eq!(replies[1], Reply::Integer(0));
+}
+
+#[tokio::test]
+async fn a_script_gets_the_same_replies_about_the_node_as_its_client() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    let mut subscriber = rig.client();
+    for command in ["SUBSCRIBE news", "PSUBSCRIBE n*", "SSUBSCRIBE orders"] {
+        subscriber.call(command).await;
+    }
+    for command in [
+        "PUBSUB CHANNELS",
+        "PUBSUB CHANNELS x*",
+        "PUBSUB NUMSUB news other",
+        "PUBSUB NUMPAT",
+        "PUBSUB SHARDCHANNELS",
+        "PUBSUB SHARDNUMSUB orders",
+        "PUBSUB HELP",
+        "COMMAND COUNT",
+        "COMMAND GETKEYS MSET a 1 b 2",
+        "CLUSTER KEYSLOT news",
+        "CLUSTER MYID",
+        "LASTSAVE",
+        "SLOWLOG LEN",
+        "OBJECT HELP",
+    ] {
+        let direct = client.call(command).await;
+        assert!(!direct.is_error(), "{command}: {direct:?}");
+        assert_eq!(
+            client.call(&format!("EVAL return(redis.call(unpack(ARGV))) 0 {command}")).await,
+            direct,
+            "{command}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_script_may_call_what_redis_allows_and_nothing_else() {
+    use predis_resp::{Flag, commands};
+    // Redis allows these too, but they would have to wait for partitions, or belong to a client's connection.
+    let exceptions = ["cluster|countkeysinslot", "cluster|getkeysinslot", "partition|", "predis."];
+    let rig = shared().await;
+    let mut client = user(&rig, 2).await;
+    let leaves = commands().flat_map(|spec| {
+        if spec.subcommands.is_empty() { std::slice::from_ref(spec) } else { spec.subcommands }
+    });
+    for spec in leaves.filter(|spec| !spec.has_keys()) {
+        let mut words: Vec<&str> = spec.name.split('|').collect();
+        words.resize(spec.arity.unsigned_abs() as usize, "0");
+        let reply =
+            client.call(&format!("EVAL return(redis.pcall(unpack(ARGV))) 0 {}", words.join(" "))).await;
+        let is_rejected = matches!(&reply, Reply::Error(line) if line.contains("not allowed from script"));
+        let is_exception =
+            exceptions.iter().any(|name| spec.name.starts_with(name)) && spec.short_name() != "help";
+        // WAIT is flagged, but Redis 8 lets it reply at once.
+        let is_forbidden = spec.flags.contains(Flag::Noscript) && spec.name != "wait";
+        assert_eq!(is_rejected, is_forbidden || is_exception, "{}: {reply:?}", spec.name);
+    }
+}
+
+#[tokio::test]
+async fn a_script_sees_only_its_tenant_through_node_commands() {
+    let rig = shared().await;
+    let mut subscriber = user(&rig, 1).await;
+    subscriber.call("SUBSCRIBE news").await;
+    let mut beta = user(&rig, 2).await;
+    assert_eq!(beta.call("EVAL return(redis.call('pubsub','channels')) 0").await, Reply::Array(Vec::new()));
+    assert_eq!(beta.call("EVAL return(redis.call('info','commandstats')) 0").await, bulk(""));
+}
+
+#[tokio::test]
+async fn json_settings_last_until_script_flush_and_within_their_tenant() {
+    let rig = shared().await;
+    let mut acme = user(&rig, 1).await;
+    let mut beta = user(&rig, 2).await;
+    let encode_pi = "EVAL return(cjson.encode(math.pi)) 0";
+    acme.call("EVAL cjson.encode_number_precision(3) 0").await;
+    assert_eq!(acme.text(encode_pi).await, "3.14");
+    assert_eq!(beta.text(encode_pi).await, "3.1415926535898");
+    acme.call("SCRIPT FLUSH").await;
+    assert_eq!(acme.text(encode_pi).await, "3.1415926535898");
+}
+
+#[tokio::test]
+async fn a_new_server_takes_over_the_loaded_scripts_of_each_tenant() {
+    let rig = shared().await;
+    let mut acme = user(&rig, 1).await;
+    acme.call("SCRIPT LOAD return(1)").await;
+    acme.call("EVAL return(2) 0").await;
+    let next = rig.serving.new_server();
+    next.restore_loaded_scripts(rig.server.loaded_scripts());
+    let restored = next.loaded_scripts();
+    assert_eq!(restored[&TenantId(1)], ["return(1)"]);
+    assert_eq!(restored.values().flatten().count(), 1);
 }
