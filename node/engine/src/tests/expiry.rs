@@ -55,3 +55,76 @@ fn a_wall_clock_that_jumps_changes_no_time_to_live() {
         assert_eq!(rig.call("EXISTS before meanwhile at after"), there(0), "{jump}");
     }
 }
+
+/// Writes `keys` keys to each of the first `partitions` partitions, and lets them expire.
+fn rig_with_expired_keys(partitions: u16, keys: usize) -> Rig {
+    let rig = Rig::new(256);
+    for partition in 0..partitions {
+        (0..keys).for_each(|key| drop(rig.ask(partition, commands(&[&format!("SET k{key} v PX 50")]))));
+    }
+    rig.clock.advance_ms(51);
+    rig
+}
+
+#[test]
+fn a_cycle_removes_about_as_many_keys_from_one_partition_as_from_many() {
+    for (partitions, keys) in [(1, 6_000), (8, 750), (100, 60)] {
+        let rig = rig_with_expired_keys(partitions, keys);
+        let first = finished(rig.engine.memory.run_expiry_cycle());
+        assert!((2_000..=4_000).contains(&first.removed), "{partitions} partitions: {first:?}");
+        assert!(first.next_due_ms.is_some_and(|due_ms| due_ms <= START_MS + 50), "work remains");
+        let later: Vec<_> = (0..2).map(|_| finished(rig.engine.memory.run_expiry_cycle())).collect();
+        assert_eq!((rig.engine.memory.stats(TENANT).keys, later[1].next_due_ms), (0, None));
+    }
+}
+
+#[test]
+fn a_cycle_releases_the_partition_after_a_few_hundred_keys() {
+    let rig = rig_with_expired_keys(1, 2_000);
+    let mut cycle = Box::pin(rig.engine.memory.run_expiry_cycle());
+    let mut keys = vec![2_000];
+    while (&mut cycle).now_or_never().is_none() {
+        keys.push(rig.engine.memory.stats(TENANT).keys);
+    }
+    assert!(keys.len() > 7 && keys.windows(2).all(|pair| pair[0] - pair[1] <= 256), "{keys:?}");
+}
+
+#[test]
+fn an_idle_cycle_is_one_step_and_nothing_expires_without_a_lease() {
+    let rig = rig_with_expired_keys(1, 100);
+    rig.lease.set(0);
+    assert_eq!(rig.engine.memory.run_expiry_cycle().now_or_never(), Some(ExpiryOutcome::default()));
+    rig.lease.set(FOREVER);
+    assert_eq!(finished(rig.engine.memory.run_expiry_cycle()).removed, 100);
+    assert_eq!(rig.engine.memory.run_expiry_cycle().now_or_never(), Some(ExpiryOutcome::default()));
+}
+
+#[test]
+fn hash_fields_expire_as_fast_as_keys() {
+    let rig = Rig::new(1);
+    for hash in 0..400 {
+        rig.call(&format!("HSET h{hash} a 1 b 2 c 3 d 4 e 5"));
+        rig.call(&format!("HPEXPIRE h{hash} 50 FIELDS 5 a b c d e"));
+    }
+    rig.clock.advance_ms(51);
+    finished(rig.engine.memory.run_expiry_cycle());
+    assert_eq!(rig.engine.memory.stats(TENANT).keys, 0);
+}
+
+#[test]
+fn extended_expiry_times_cost_a_step_only_bounded_work() {
+    let rig = Rig::new(1);
+    // The keys fill about 125 blocks, each of which still announces the first expiry time.
+    for key in 0..2_000 {
+        rig.call(&format!("SET k{key} {:01000} PX 50", 0));
+        rig.call(&format!("PEXPIRE k{key} 5000"));
+    }
+    rig.clock.advance_ms(51);
+    let is_behind = |outcome: ExpiryOutcome| outcome.next_due_ms == Some(START_MS + 50);
+    let steps = (0..100).take_while(|_| is_behind(rig.engine.memory.expire(20))).count();
+    assert!((2..10).contains(&steps), "{steps} steps");
+    assert_eq!(
+        rig.engine.memory.expire(20),
+        ExpiryOutcome { removed: 0, next_due_ms: Some(START_MS + 5000) }
+    );
+}
