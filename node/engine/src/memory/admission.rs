@@ -2,7 +2,6 @@
 //! its tenants, in addition to the syncs that are already in progress.
 
 use super::{Memory, table::TenantTable};
-use predis_policy::PolicyKind;
 use predis_shard::Shard;
 use predis_types::{PartitionId, TenantId, lock};
 use std::collections::BTreeMap;
@@ -17,6 +16,14 @@ const BLOCKED_RESET_US: u64 = 2_000_000;
 
 /// A tenant counts as a full cache if one of its writes has caused an eviction within this time, in microseconds.
 const RECENT_EVICTION_US: u64 = 300_000_000;
+
+/// A tenant's only replica on a node may exceed the budget by the budget divided by this number. A full partition is slightly
+/// over its budget, by the last write that was admitted, and could otherwise never get a new replica.
+const OVERSHOOT_DIVISOR: u64 = 50;
+
+/// The same for a tenant that never evicts. Its partition can stay further over the budget, after a large value or a script,
+/// and admitting it costs no keys.
+const NOEVICTION_OVERSHOOT_DIVISOR: u64 = 8;
 
 /// Controls whether keys may be evicted to free memory for a replica that moves to this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,8 +76,7 @@ impl SyncAdmission {
 
     /// Returns true if a tenant's keys may be evicted for a sync, given that syncs have been blocked for `blocked_for_us`.
     fn may_evict(&self, table: &TenantTable, tenant: TenantId, blocked_for_us: u64, now_us: u64) -> bool {
-        let can_evict =
-            table.tenants.get(&tenant).is_some_and(|tenant| tenant.policy != PolicyKind::Noeviction);
+        let can_evict = table.can_evict(tenant);
         let is_full = table.last_eviction_us(tenant) > now_us.saturating_sub(RECENT_EVICTION_US);
         match self.eviction {
             MoveEviction::Never => false,
@@ -106,7 +112,10 @@ impl Memory {
             let used = (split.primaries + split.replicas + admission.outstanding_bytes(tenant))
                 .saturating_sub(replaced_bytes(tenant));
             let free = split.total.saturating_sub(used);
-            if bytes <= free {
+            let divisor =
+                if table.can_evict(tenant) { OVERSHOOT_DIVISOR } else { NOEVICTION_OVERSHOOT_DIVISOR };
+            let overshoot = if used == 0 { split.total / divisor } else { 0 };
+            if bytes <= free.saturating_add(overshoot) {
                 continue;
             }
             admission.blocked = Some(BlockedPeriod { since_us, last_us: now_us });

@@ -91,10 +91,16 @@ impl Memory {
         // `record_replica_utilization` has just set.
         let update_guard = self.tenants.lock_for_update();
         let highest = highest_utilization(lock(&self.utilization_reports).values());
+        let table = self.tenants.load();
         self.tenants.update_primary_caps(|id, PrimaryUsage { cap, used }| {
             let utilization = highest.get(&id).copied().unwrap_or(REPORT_THRESHOLD);
-            // A reduction starts from the actual usage, because lowering a cap that is not reached would free nothing.
-            let base = if utilization > HIGH_WATERMARK { cap.min(used) } else { cap };
+            // A reduction starts from the actual usage, because lowering a cap that is not reached would free nothing. Without
+            // eviction the usage does not follow the cap, so reductions must not accumulate.
+            let base = match utilization > HIGH_WATERMARK {
+                true if table.can_evict(id) => cap.min(used),
+                true => used,
+                false => cap,
+            };
             next_cap(base, utilization)
         });
         drop(update_guard);

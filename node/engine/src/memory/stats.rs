@@ -4,7 +4,7 @@
 //! lock cannot be taken in time. Reading statistics does not require a lease.
 
 use super::Memory;
-use predis_shard::{Counters, Stats};
+use predis_shard::{Counters, DatabaseStats, Stats};
 use predis_types::{Database, PartitionId, TenantId, lock};
 
 impl Memory {
@@ -29,16 +29,16 @@ impl Memory {
         sum
     }
 
-    /// Returns the number of keys in each of a tenant's databases, indexed by database number, over all partitions of which
-    /// this node is the primary.
-    pub fn database_sizes(&self, tenant: TenantId) -> [usize; Database::COUNT] {
-        let mut sizes = [0; Database::COUNT];
+    /// Returns the statistics of each of a tenant's databases, indexed by database number, over all partitions of which this
+    /// node is the primary.
+    pub fn database_stats(&self, tenant: TenantId) -> [DatabaseStats; Database::COUNT] {
+        let mut sums = [DatabaseStats::default(); Database::COUNT];
         for partition in self.partitions.all() {
             if let Some(locked) = partition.lock_unless_busy().filter(|locked| locked.primary().is_some()) {
-                sizes.iter_mut().zip(locked.database_sizes(tenant)).for_each(|(sum, size)| *sum += size);
+                sums.iter_mut().zip(locked.database_stats(tenant)).for_each(|(sum, stats)| *sum += stats);
             }
         }
-        sizes
+        sums
     }
 
     /// Returns the counters of each partition that this node stores, summed over all tenants.

@@ -14,6 +14,9 @@ use std::{
 /// 100 %, in thousandths.
 pub(super) const FULL_PERMILLE: u32 = 1_000;
 
+/// The highest usage that is reported, in thousandths of a limit.
+pub(super) const MAX_PERMILLE: u32 = 100_000;
+
 /// The budget of a pool that has no limit.
 pub(super) const UNLIMITED: u64 = u64::MAX;
 
@@ -103,12 +106,17 @@ impl TenantTable {
         self.tenants.get(&tenant).is_some_and(|tenant| tenant.quorum)
     }
 
+    /// Returns true if the tenant exists and its policy allows eviction.
+    pub(super) fn can_evict(&self, tenant: TenantId) -> bool {
+        self.tenants.get(&tenant).is_some_and(|tenant| tenant.policy != PolicyKind::Noeviction)
+    }
+
     /// Returns the memory that the tenant's replicas use, in thousandths of their limit and capped at 100 times the limit.
     /// Returns 0 if the budget is unlimited.
     pub(super) fn replica_utilization(&self, tenant: TenantId) -> u32 {
         let Some(split) = self.budget_split(tenant) else { return 0 };
         let utilization = u128::from(split.replicas) * 1_000 / u128::from(split.replica_limit().max(1));
-        u32::try_from(utilization).unwrap_or(u32::MAX).min(100_000)
+        u32::try_from(utilization).unwrap_or(u32::MAX).min(MAX_PERMILLE)
     }
 
     /// Returns how the tenant's budget is currently used, or `None` if the budget is unlimited or the tenant does not exist.
@@ -137,6 +145,7 @@ impl TenantTable {
         let tenant = self.tenants.get(&tenant)?;
         Some(Budget {
             policy: tenant.policy,
+            total_bytes: Some(tenant.total_bytes).filter(|bytes| *bytes != UNLIMITED),
             limit_bytes: Some(tenant.primary_pool.budget()).filter(|bytes| *bytes != UNLIMITED),
             used_bytes: tenant.primary_pool.used(),
             replica_bytes: tenant.replica_pool.used(),
@@ -188,6 +197,8 @@ fn fraction_of(budget: u64, numerator: u32, denominator: u32) -> u64 {
 pub struct Budget {
     /// The configured eviction policy, even while a fallback policy replaces it.
     pub policy: PolicyKind,
+    /// The tenant's share of the node's memory, for primaries and replicas together, in bytes, or `None` if there is no limit.
+    pub total_bytes: Option<u64>,
     /// The most memory that the tenant's keys in this node's primaries may use, in bytes, or `None` if there is no limit.
     pub limit_bytes: Option<u64>,
     /// The memory that the tenant's keys in this node's primaries use, in bytes.

@@ -6,7 +6,7 @@
 use super::{
     budget_split::BudgetSplit,
     models::Models,
-    table::{FULL_PERMILLE, PartitionCounts, Tenant, TenantTable},
+    table::{FULL_PERMILLE, MAX_PERMILLE, PartitionCounts, Tenant, TenantTable},
 };
 use arc_swap::{ArcSwap, Guard};
 use predis_policy::{PolicyKind, Pool};
@@ -36,7 +36,7 @@ pub(super) enum TenantChange {
 pub(super) struct PrimaryUsage {
     /// The current cap.
     pub(super) cap: u32,
-    /// The memory that the primaries use.
+    /// The memory that the primaries use, which can exceed the budget.
     pub(super) used: u32,
 }
 
@@ -249,7 +249,7 @@ impl TenantRegistry {
         for (id, tenant) in &mut table.tenants {
             let Some(BudgetSplit { total, primaries, .. }) = tenant.budget_split() else { continue };
             let used =
-                (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(FULL_PERMILLE.into());
+                (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(MAX_PERMILLE.into());
             let cap = next_cap(*id, PrimaryUsage { cap: tenant.primary_cap, used: used as u32 });
             changed |= cap != tenant.primary_cap;
             tenant.primary_cap = cap;

@@ -64,3 +64,57 @@ fn both_keep_to_their_memory_while_both_are_written_to() {
     }
     assert!(least_used > LITTLE * 8 / 10, "what there is is used: {least_used}");
 }
+
+#[test]
+fn one_partition_may_use_the_whole_budget_on_both_nodes() {
+    for policy in [PolicyKind::Lru, PolicyKind::Noeviction] {
+        let (primary, replica) = (node(ME, LITTLE), node(OTHER, LITTLE));
+        for rig in [&primary, &replica] {
+            rig.engine.memory.configure_tenant(TENANT, policy, None, false);
+        }
+        for key in 0..1_500 {
+            primary.ask(0, commands(&[&format!("SET {key} {:0200}", 0)]));
+            if key % 50 == 49 {
+                tell(0, (&primary, ME), (&replica, OTHER));
+                primary.engine.memory.adjust_primary_caps();
+            }
+        }
+        for rig in [&primary, &replica] {
+            assert!(all_used(rig).abs_diff(LITTLE) < LITTLE / 100, "{policy:?}: {}", all_used(rig));
+        }
+    }
+}
+
+#[test]
+fn without_eviction_writes_resume_soon_after_an_overfull_replica_has_shrunk() {
+    let (primary, replica) = (node(ME, LITTLE), node(OTHER, LITTLE));
+    for rig in [&primary, &replica] {
+        rig.engine.memory.configure_tenant(TENANT, PolicyKind::Noeviction, None, false);
+    }
+    let run = |line: &str| {
+        let reply = primary.ask(0, commands(&[line])).remove(0);
+        for _ in 0..20 {
+            tell(0, (&primary, ME), (&replica, OTHER));
+            primary.engine.memory.adjust_primary_caps();
+        }
+        reply
+    };
+    for key in (0..).take_while(|_| all_used(&primary) < LITTLE * 91 / 100) {
+        assert_eq!(primary.ask(0, commands(&[&format!("SET {key} {:0500}", 0)])), [ok()]);
+    }
+    assert_eq!(run(&format!("SET b {}", "v".repeat(30_000))), ok());
+    assert_eq!(run("SET c v"), Came::Refused(Rejection::OutOfMemory));
+    assert_eq!(run("DEL b"), number(1));
+    assert_eq!(run("SET c v"), ok(), "{} bytes are used", all_used(&primary));
+}
+
+#[test]
+fn a_tenants_total_budget_is_its_share_of_the_node() {
+    let rig = Rig::with_memory(1, 1_000_000);
+    let total_bytes = || rig.engine.memory.budget(TENANT).unwrap().total_bytes;
+    assert_eq!(total_bytes(), Some(1_000_000));
+    rig.engine.memory.configure_tenant(TenantId(1), PolicyKind::Lru, None, false);
+    assert_eq!(total_bytes(), Some(500_000));
+    rig.engine.memory.configure_tenant(TENANT, PolicyKind::Lru, Some(3_000_000), false);
+    assert_eq!(total_bytes(), Some(1_000_000), "a reservation cannot exceed the node's memory");
+}

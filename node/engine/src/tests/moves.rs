@@ -43,3 +43,13 @@ fn a_replica_that_is_larger_than_the_budget_never_fits() {
     write(&rig, 80);
     assert!(!fits(&rig, 0, 100_001) && fits(&rig, 0, 90_000));
 }
+
+#[test]
+fn a_partition_that_fills_a_whole_node_fits_on_an_empty_one() {
+    for (policy, largest_bytes) in [(PolicyKind::Lru, 102_000), (PolicyKind::Noeviction, 112_500)] {
+        let rig = Rig::with_memory(4, 100_000);
+        rig.engine.memory.configure_tenant(TENANT, policy, None, false);
+        assert!(!fits(&rig, 0, largest_bytes + 1) && fits(&rig, 0, largest_bytes), "{policy:?}");
+        assert!(!fits(&rig, 1, 1), "only the tenant's first replica may exceed the budget");
+    }
+}
