@@ -1,28 +1,32 @@
-//! Reads a partition for a backup while clients keep writing to it.
+//! Reads a partition for a backup or a snapshot while clients keep writing to it.
 //!
 //! ```text
-//! start buffering changes --> read pages, locking once per page --> with the last page, stop buffering: this is the cut
-//!                         --> wait until the cut is committed --> return the buffered changes --> return the cut
+//! start capturing changes --> read pages, locking once per page, and return captured changes in between
+//!                         --> with the last page, stop capturing: this is the cut
+//!                         --> wait until the cut is committed --> return the remaining changes --> return the cut
 //! ```
 //! Effects are absolute, so applying the pages and then the changes yields the partition as of the cut, no matter when each
-//! page was read. A read fails if the partition's epoch changes. The caller decides where the data is sent.
+//! page was read. Changes get only a share of the output, so a read ends however fast clients write; writers that outrun the
+//! reader are delayed (`replication/flow_control.rs`). A read fails if the partition's epoch changes. The caller decides where
+//! the data is sent.
 
 use super::{
-    partitions::{CAPTURE_LIMIT_BYTES, ChangeCapture, LockedPartition, Partitions},
-    replication::Replication,
+    partitions::{CAPTURE_LIMIT_BYTES, ChangeCapture, LockedPartition, Partitions, ReaderKind},
+    replication::{Replication, page_size_bytes},
 };
 use bytes::Bytes;
-use predis_changes::{Changes, joined, later, of_page, page};
-use predis_replica::{Cursor, Decision, may_reply};
-use predis_shard::{Effect, Unread};
+use predis_changes::{Changes, PageAssembler, later, of_page, page};
+use predis_replica::{Cursor, Decision, Row, may_reply};
+use predis_shard::Unread;
 use predis_types::{Epoch, NodeId, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
-/// The approximate size of one chunk of buffered changes, in bytes.
+/// The approximate size of one chunk of changes, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The limit on the changes that are buffered while the pages are read, in bytes.
-const MAX_BUFFER_BYTES: usize = CAPTURE_LIMIT_BYTES;
+/// Before the cut, a reader returns at most this many bytes of changes for each byte of keys that it has read. This bounds
+/// the size of a backup by the size of the partition.
+const CHANGE_BYTES_PER_PAGE_BYTE: usize = 2;
 
 /// How long a reader waits for its cut to be committed. This is longer than an unresponsive replica stays in the in-sync
 /// set.
@@ -37,7 +41,7 @@ pub struct Cut {
     pub sequence: Sequence,
 }
 
-/// One chunk of a partition's backup. A reader returns all pages, then the changes, then the cut.
+/// One chunk of a partition's backup. The cut comes last, and the other chunks are worthless without it.
 #[derive(Debug)]
 pub enum BackupChunk {
     /// A page of keys in hash order, encoded as one change that sets them.
@@ -69,8 +73,8 @@ pub enum ReadError {
     /// The partition's primary or epoch changed during the read.
     #[error("the primary changed while the partition was being read")]
     PrimaryChanged,
-    /// The changes that were made during the read did not fit into the buffer.
-    #[error("more than {MAX_BUFFER_BYTES} bytes of changes were made while the partition was being read")]
+    /// The changes that the caller had not consumed yet did not fit into the buffer.
+    #[error("the reader fell more than {CAPTURE_LIMIT_BYTES} bytes behind the changes made to the partition")]
     BufferOverflow,
     /// The in-sync replicas did not acknowledge the cut in time.
     #[error("the in-sync replicas did not acknowledge the data that was read within {COMMIT_TIMEOUT:?}")]
@@ -101,18 +105,38 @@ impl Backup {
         Backup { partitions, page_bytes: replication.config.page_bytes }
     }
 
-    /// Starts reading a partition of which this node is the primary. A partition has at most one reader at a time.
+    /// Starts reading a partition for a backup, with changes between the pages. To rebuild the partition, apply all pages
+    /// first and then all changes.
     ///
     /// # Errors
-    /// Fails if this node does not serve the partition, or if the partition already has a reader.
-    pub fn read_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
-        self.read_with_buffer_limit(id, MAX_BUFFER_BYTES)
+    /// Fails if this node does not serve the partition, or if another backup is reading it.
+    pub fn stream_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
+        self.start_reader(id, ReaderKind::StreamedBackup, CAPTURE_LIMIT_BYTES)
     }
 
-    /// Works like [`Backup::read_partition`], but buffers at most `buffer_bytes` of concurrent changes.
-    pub(super) fn read_with_buffer_limit(
+    /// Works like [`Backup::stream_partition`], but returns no change before the last page. All changes are buffered until
+    /// then, so the read fails under heavy writes.
+    ///
+    /// # Errors
+    /// See [`Backup::stream_partition`].
+    pub fn read_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
+        self.start_reader(id, ReaderKind::BufferedBackup, CAPTURE_LIMIT_BYTES)
+    }
+
+    /// Starts reading a partition for a snapshot. To rebuild the partition, apply the chunks in the order in which they are
+    /// returned. Large collections come in pieces, so a page may also edit keys.
+    ///
+    /// # Errors
+    /// Fails if this node does not serve the partition, or if another snapshot is reading it.
+    pub fn snapshot_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
+        self.start_reader(id, ReaderKind::Snapshot, CAPTURE_LIMIT_BYTES)
+    }
+
+    /// Starts a reader that fails if it falls more than `buffer_bytes` behind the partition's changes.
+    pub(super) fn start_reader(
         &self,
         id: PartitionId,
+        kind: ReaderKind,
         buffer_bytes: usize,
     ) -> Result<PartitionReader, ReadError> {
         let partition =
@@ -127,18 +151,22 @@ impl Backup {
             Decision::Wait | Decision::TryAgain => return Err(ReadError::Moving),
         };
         let primary = locked.primary_in_epoch(epoch).ok_or(ReadError::Moving)?;
-        if primary.capture.is_some() {
+        if primary.captures.iter().any(|capture| capture.kind.excludes(kind)) {
             return Err(ReadError::AlreadyReading);
         }
-        primary.capture = Some(ChangeCapture::new(buffer_bytes));
+        primary.captures.push(ChangeCapture::new(kind, buffer_bytes));
         Ok(PartitionReader {
             partitions: self.partitions.clone(),
             page_bytes: self.page_bytes,
             id,
             epoch,
+            kind,
             stage: Stage::Pages(Cursor::default()),
-            partial_page: Vec::new(),
+            assembler: PageAssembler::default(),
             unread: Vec::new(),
+            held: Changes::default(),
+            page_bytes_read: 0,
+            change_bytes_returned: 0,
         })
     }
 
@@ -164,9 +192,9 @@ impl Backup {
 
 /// The progress of a [`PartitionReader`].
 enum Stage {
-    /// The next page starts at this cursor. The primary is buffering its changes for the reader.
+    /// The next page starts at this cursor. The primary is capturing its changes for the reader.
     Pages(Cursor),
-    /// All pages have been read. The buffered changes are held back until the cut is committed.
+    /// All pages have been read. The remaining changes are held back until the cut is committed.
     AwaitingCommit { changes: Changes, cut: Cut },
     /// The cut is committed, and the remaining changes are being returned.
     Changes { changes: Changes, cut: Cut },
@@ -180,17 +208,29 @@ pub struct PartitionReader {
     page_bytes: u64,
     id: PartitionId,
     epoch: Epoch,
+    kind: ReaderKind,
     stage: Stage,
-    /// The effects read so far for a page whose large collections take several reads.
-    partial_page: Vec<Effect>,
+    /// Joins the pieces of the large collections in a backup's page, which take several reads.
+    assembler: PageAssembler,
     /// The parts of those collections that remain to be read.
     unread: Vec<Unread>,
+    /// The changes that were taken out of the capture and have not been returned yet.
+    held: Changes,
+    /// The size of the keys and values read so far.
+    page_bytes_read: usize,
+    /// The size of the changes returned so far.
+    change_bytes_returned: usize,
 }
 
 impl PartitionReader {
     /// Returns the next chunk, or `None` once the cut or an error has been returned.
     pub async fn next(&mut self) -> Option<Result<BackupChunk, ReadError>> {
         loop {
+            if self.may_return_held_changes() {
+                let chunk = self.held.take(CHUNK_BYTES);
+                self.change_bytes_returned += chunk.iter().map(Bytes::len).sum::<usize>();
+                return Some(Ok(self.chunk_of_changes(chunk)));
+            }
             // The stage remains `Finished` unless an arm sets another one, so every error ends the read.
             match std::mem::replace(&mut self.stage, Stage::Finished) {
                 Stage::Pages(from) => match self.read_page(from) {
@@ -215,12 +255,25 @@ impl PartitionReader {
                         return Some(Ok(BackupChunk::Cut(cut)));
                     }
                     self.stage = Stage::Changes { changes, cut };
-                    let chunk = chunk.into_iter().map(|change| self.with_wall_clock_expiry(change)).collect();
-                    return Some(Ok(BackupChunk::Changes(chunk)));
+                    return Some(Ok(self.chunk_of_changes(chunk)));
                 }
                 Stage::Finished => return None,
             }
         }
+    }
+
+    /// Returns true if the next chunk should consist of held changes.
+    fn may_return_held_changes(&self) -> bool {
+        let is_their_turn = match self.stage {
+            Stage::Pages(_) => self.change_bytes_returned < self.page_bytes_read * CHANGE_BYTES_PER_PAGE_BYTE,
+            Stage::Changes { .. } => true,
+            Stage::AwaitingCommit { .. } | Stage::Finished => false,
+        };
+        is_their_turn && !self.held.is_empty()
+    }
+
+    fn chunk_of_changes(&self, changes: Vec<Bytes>) -> BackupChunk {
+        BackupChunk::Changes(changes.into_iter().map(|change| self.with_wall_clock_expiry(change)).collect())
     }
 
     /// Yields to other tasks, and then waits for the script or long command that occupies the partition, if there is one.
@@ -272,9 +325,10 @@ impl PartitionReader {
             return Ok(Bytes::new());
         }
         let primary = locked.primary_in_epoch(self.epoch).ok_or(ReadError::PrimaryChanged)?;
-        // The change buffer is put back only if more pages follow, so an error also stops the buffering.
-        let buffer = primary.capture.take().ok_or(ReadError::PrimaryChanged)?;
-        if buffer.has_overflowed() {
+        // The capture is put back only if more pages follow, so an error also stops the capturing.
+        let position = primary.captures.iter().position(|capture| capture.kind == self.kind);
+        let mut capture = primary.captures.remove(position.ok_or(ReadError::PrimaryChanged)?);
+        if capture.has_overflowed() {
             return Err(ReadError::BufferOverflow);
         }
         let replica = locked.replica.as_mut().ok_or(ReadError::PrimaryChanged)?;
@@ -284,33 +338,38 @@ impl PartitionReader {
         let primary = replica.as_primary_mut().ok_or(ReadError::PrimaryChanged)?;
         self.stage = match next {
             Some(next) => {
-                primary.capture = Some(buffer);
+                if self.kind.streams_changes() {
+                    capture.refill(&mut self.held);
+                }
+                primary.captures.push(capture);
                 Stage::Pages(next)
             }
-            // The cut is taken under the same lock as the last page, so the buffer ends exactly at the cut.
+            // The cut is taken under the same lock as the last page, so the changes end exactly at the cut.
             None => {
                 let cut = Cut { epoch: self.epoch, sequence: primary.stream.last() };
-                Stage::AwaitingCommit { changes: buffer.into_changes(), cut }
+                Stage::AwaitingCommit { changes: capture.into_changes(), cut }
             }
         };
         drop(locked);
-        self.partial_page.extend(effects);
-        if !self.unread.is_empty() {
-            return Ok(Bytes::new());
-        }
+        self.page_bytes_read += page_size_bytes(&effects);
+        let effects = if self.kind == ReaderKind::Snapshot {
+            effects
+        } else {
+            self.assembler.add(effects, &self.unread)
+        };
         // The values share their bytes with the shard. Encoding copies them, so it runs after the lock is released.
-        Ok(of_page(tenant, at_ms, &joined(&std::mem::take(&mut self.partial_page))))
+        Ok(of_page(tenant, at_ms, &effects))
     }
 }
 
 impl Drop for PartitionReader {
-    /// Stops the primary from buffering changes if the read is cancelled before the last page.
+    /// Stops the primary from capturing changes if the read is cancelled before the last page.
     fn drop(&mut self) {
         if let Stage::Pages(_) = self.stage
             && let Some(partition) = self.partitions.get(self.id)
             && let Some(primary) = partition.lock().primary_in_epoch(self.epoch)
         {
-            primary.capture = None;
+            primary.captures.retain(|capture| capture.kind != self.kind);
         }
     }
 }

@@ -24,6 +24,6 @@ pub use partition::{
     may_reply, reading, replica_transition,
 };
 pub use stream::{
-    Ack, Cursor, Entries, EpochEnd, Follow, Freshness, Lead, Members, PageHead, Part, Received, Row, Run,
-    SetChange, StreamConfig,
+    Ack, Cursor, Entries, EpochEnd, Follow, Freshness, Lead, Members, PageHead, Part, Received,
+    ResponsiveLag, Row, Run, SetChange, StreamConfig,
 };

@@ -1,6 +1,10 @@
 //! How much goes into one message to a replica. Does not know what is in it.
 
-use super::{FAR_ROOM_BYTES, LEAST_ROOM_BYTES};
+use super::{FAR_ROOM_BYTES, LEAST_ROOM_BYTES, ROOM_BYTES};
+use std::time::Duration;
+
+/// Messages to a nearby replica grow only while their replies come within this time, far below the replica's timeout.
+const QUICK_REPLY: Duration = Duration::from_millis(100);
 
 /// The room in a message: half of it after each one that was not answered, and twice as much after each that was and had
 /// filled it, as a new connection carries more with every round trip. Smaller ones, as the question that follows a failure,
@@ -31,10 +35,50 @@ impl Room {
     }
 }
 
+/// The size limit of messages to a replica in the same region. Small messages keep latency low, but only one is in flight, so
+/// they have to grow when clients write more than one message's worth in a round trip.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NearbyLimit(usize);
+
+impl Default for NearbyLimit {
+    fn default() -> Self {
+        Self(ROOM_BYTES)
+    }
+}
+
+impl NearbyLimit {
+    /// Returns the current limit.
+    pub(super) fn bytes(self) -> usize {
+        self.0
+    }
+
+    /// Adjusts the limit after a message with `change_bytes` of changes, not counting pages, took `elapsed`.
+    pub(super) fn record(&mut self, change_bytes: usize, elapsed: Duration) {
+        if elapsed >= QUICK_REPLY || change_bytes < self.0 / 8 {
+            self.0 = (self.0 / 2).max(ROOM_BYTES);
+        } else if change_bytes >= self.0 / 2 {
+            self.0 = (self.0 * 2).min(FAR_ROOM_BYTES);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replication::ROOM_BYTES;
+
+    #[test]
+    fn messages_grow_only_while_changes_fill_them_and_replies_are_quick() {
+        let quick = Duration::from_millis(5);
+        let mut limit = NearbyLimit::default();
+        limit.record(1_000, quick);
+        assert_eq!(limit.bytes(), ROOM_BYTES);
+        (0..10).for_each(|_| limit.record(limit.bytes(), quick));
+        assert_eq!(limit.bytes(), FAR_ROOM_BYTES);
+        limit.record(FAR_ROOM_BYTES, QUICK_REPLY);
+        assert_eq!(limit.bytes(), FAR_ROOM_BYTES / 2);
+        (0..10).for_each(|_| limit.record(1_000, quick));
+        assert_eq!(limit.bytes(), ROOM_BYTES);
+    }
 
     #[test]
     fn what_did_not_arrive_is_not_sent_again_because_something_small_did() {

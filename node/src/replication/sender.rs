@@ -1,6 +1,12 @@
 //! One task a replica: tells it what is new, one message after the other, and takes its answers to the shards.
 
-use super::{FAR_ROOM_BYTES, LARGE_BYTES, ROOM_BYTES, agenda::Agenda, exchange::Exchange, room::Room, wire};
+use super::{
+    FAR_ROOM_BYTES, LARGE_BYTES,
+    agenda::Agenda,
+    exchange::Exchange,
+    room::{NearbyLimit, Room},
+    wire,
+};
 use crate::state::NodeState;
 use predis_engine::{PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
@@ -46,6 +52,7 @@ pub async fn send(serving: Arc<NodeState>) -> String {
                 answered_us: 0,
                 is_heard: false,
                 room: Room::default(),
+                nearby_limit: NearbyLimit::default(),
             };
             running.insert(life, senders.spawn(sender.run()));
         }
@@ -72,6 +79,7 @@ struct Sender {
     is_heard: bool,
     /// How much arrives, by what did.
     room: Room,
+    nearby_limit: NearbyLimit,
 }
 
 impl Sender {
@@ -93,12 +101,16 @@ impl Sender {
             }
             let sent: Vec<(PartitionId, Epoch, bool)> =
                 outgoing.iter().map(|told| (told.partition, told.part.epoch, told.is_heartbeat)).collect();
-            let copies = outgoing.iter().any(|told| told.page.is_some());
+            let change_bytes: usize = outgoing.iter().map(|told| told.part.entries.row().size_bytes()).sum();
+            let page_bytes: usize =
+                outgoing.iter().flat_map(|told| &told.page).map(|page| page.change.len()).sum();
             let began = tokio::time::Instant::now();
             let answered = self.ask(outgoing).await;
             let shards = &self.serving.engine;
-            // Over a long link it is not the nodes that take long.
-            if copies && self.is_near() {
+            self.nearby_limit.record(change_bytes, began.elapsed());
+            // Over a long link it is not the nodes that take long. Nor would pausing the pages speed up a message that consists
+            // mostly of changes.
+            if page_bytes > change_bytes && self.is_near() {
                 shards
                     .replication
                     .record_full_sync_latency(began.elapsed().saturating_sub(self.serving.round_trip));
@@ -130,7 +142,7 @@ impl Sender {
 
     /// How much goes into one message at most: over a long link there are few.
     fn most(&self) -> usize {
-        if self.is_near() { ROOM_BYTES } else { FAR_ROOM_BYTES }
+        if self.is_near() { self.nearby_limit.bytes() } else { FAR_ROOM_BYTES }
     }
 
     /// Whether the replica is in this node's region.

@@ -69,7 +69,7 @@ async fn write_served(
     lost: u64,
 ) -> io::Result<()> {
     let failed = |error| io::Error::other(format!("partition {id}: {error}"));
-    let mut reading = serving.engine.backup.read_partition(id).map_err(failed)?;
+    let mut reading = serving.engine.backup.snapshot_partition(id).map_err(failed)?;
     let mut tenants = BTreeSet::new();
     while let Some(piece) = reading.next().await {
         let changes = match piece.map_err(failed)? {

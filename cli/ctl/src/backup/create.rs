@@ -1,6 +1,6 @@
 //! `predis ctl backup create`: streams each partition from its primary into a file, then writes the index.
 //!
-//! A partition is retried a few times if its primary changes, or if it receives more writes than the node can buffer.
+//! A partition is retried a few times if its primary changes, or if this command falls too far behind its changes.
 
 use super::{
     CONCURRENCY, bar,
@@ -189,7 +189,7 @@ impl Making<'_> {
     ) -> Result<Written, CallFailure> {
         let id = u32::from(partition);
         let (mut primary, asked) = self.members.primary(id).await?;
-        let request = ReadBackupRequest { partition: id, token: self.token };
+        let request = ReadBackupRequest { partition: id, token: self.token, interleave_changes: true };
         let refused = |status| self.members.refused(&asked, &status);
         let mut parts = primary.read(request).await.map_err(refused)?.into_inner();
         *begun += 1;

@@ -3,7 +3,7 @@
 //!
 //! This file only holds state. The replication protocol's decisions are made in `predis_replica`.
 
-use super::{capture::ChangeCapture, queue::ReplicationQueue, timestamp::Timestamp};
+use super::{capture::ChangeCapture, queue::ReplicationQueue, throttle::WriteThrottle, timestamp::Timestamp};
 use predis_changes::Changes;
 use predis_policy::Pool;
 use predis_replica::{Cursor, Follow, Freshness, Lead};
@@ -48,8 +48,10 @@ pub(crate) struct PrimaryState {
     pub(crate) stream: Lead<Changes>,
     /// One queue per replica. The partition is marked in each queue when it has something to send.
     pub(crate) queues: Vec<Arc<ReplicationQueue>>,
-    /// Collects the partition's changes while a backup reads it. This is `None` most of the time.
-    pub(crate) capture: Option<ChangeCapture>,
+    /// Collects the partition's changes for the backup and the snapshot that are reading it. This is empty most of the time.
+    pub(crate) captures: Vec<ChangeCapture>,
+    /// Delays writers while one of those readers, or a replica, is far behind.
+    pub(crate) throttle: WriteThrottle,
     /// When the in-sync set is next checked, in microseconds of the monotonic clock. `None` means that no check is
     /// scheduled; the next write, reply or metadata update schedules one if necessary.
     pub(crate) next_check_us: Option<u64>,
@@ -68,7 +70,8 @@ impl PrimaryState {
         PrimaryState {
             stream,
             queues: Vec::new(),
-            capture: None,
+            captures: Vec::new(),
+            throttle: WriteThrottle::default(),
             next_check_us: None,
             page_remainders: BTreeMap::new(),
             backlog_until_us: None,
@@ -87,7 +90,7 @@ impl PrimaryState {
 
     /// Returns whether changes must be encoded, for a replica, the backlog or a backup.
     pub(crate) fn records_changes(&self) -> bool {
-        self.capture.is_some() || self.stream.records_changes()
+        !self.captures.is_empty() || self.stream.records_changes()
     }
 
     /// Returns the replicas that could take over the partition: those that are in sync and have not reported that they are

@@ -1,5 +1,8 @@
 //! The replication backlog: changes that a primary keeps for a while after a replica has dropped out, so that the replica can
 //! catch up without a full sync.
+//!
+//! The backlogs have one budget for the whole node, all of which a single busy partition may use. The part of it that is unused
+//! also lets logs grow for replicas that are behind but have not dropped out yet.
 
 use super::primary::Replication;
 use crate::partitions::{LocalReplica, Partition, PrimaryState};
@@ -17,17 +20,26 @@ const MIN_TOTAL_BYTES: u64 = 4 << 20;
 /// The most that a node's backlogs may use together. This is also the limit on a node without a memory budget.
 const MAX_TOTAL_BYTES: u64 = 256 << 20;
 
+/// The node's unused backlog budget lets a log grow to at most this multiple of its configured limit.
+const MAX_LOG_GROWTH: usize = 4;
+
 /// Determines when backlogs are kept, and how large they may be.
 pub(super) struct BacklogLimits {
     /// A partition with fewer in-sync replicas than this, including its primary, is missing a replica.
     replication_factor: AtomicUsize,
     /// The size limit for the backlogs of all partitions together.
     total_bytes: AtomicUsize,
+    /// The part of `total_bytes` that no partition's log used when they were last measured.
+    unused_bytes: AtomicUsize,
 }
 
 impl Default for BacklogLimits {
     fn default() -> BacklogLimits {
-        BacklogLimits { replication_factor: 1.into(), total_bytes: (MIN_TOTAL_BYTES as usize).into() }
+        BacklogLimits {
+            replication_factor: 1.into(),
+            total_bytes: (MIN_TOTAL_BYTES as usize).into(),
+            unused_bytes: 0.into(),
+        }
     }
 }
 
@@ -36,15 +48,6 @@ struct Backlog<'a> {
     partition: &'a Partition,
     bytes: usize,
     until_us: u64,
-}
-
-impl Backlog<'_> {
-    /// Measures a partition's backlog. Returns `None` if the partition has none or stays locked.
-    fn measure(partition: &Partition) -> Option<Backlog<'_>> {
-        let locked = partition.lock_unless_busy()?;
-        let primary = locked.primary()?;
-        Some(Backlog { partition, bytes: primary.stream.log_bytes(), until_us: primary.backlog_until_us? })
-    }
 }
 
 impl Replication {
@@ -61,7 +64,16 @@ impl Replication {
         }
         // A single partition may use the whole limit. `trim_backlogs` enforces the limit across partitions.
         let limit_bytes = primary.backlog_until_us.map_or(0, |_| self.backlog.total_bytes.load(Relaxed));
+        self.allow_log_growth(primary);
         primary.stream.keep_backlog(limit_bytes, now_us);
+    }
+
+    /// Lets a partition's log grow by the unused part of the node's budget.
+    fn allow_log_growth(&self, primary: &mut PrimaryState) {
+        let bytes = primary.stream.log_bytes() + self.backlog.unused_bytes.load(Relaxed);
+        let limit_bytes =
+            self.backlog.total_bytes.load(Relaxed).min(self.config.most_bytes.saturating_mul(MAX_LOG_GROWTH));
+        primary.stream.allow_log_bytes(bytes.min(limit_bytes));
     }
 
     /// Releases expired backlogs, and releases the largest backlogs until the rest fit into their share of `memory_bytes`,
@@ -71,7 +83,19 @@ impl Replication {
         let limit_bytes = memory_bytes.map_or(MAX_TOTAL_BYTES, share) as usize;
         self.backlog.total_bytes.store(limit_bytes, Relaxed);
         let now_us = self.partitions.clock.mono_us();
-        let mut backlogs: Vec<_> = self.partitions.all().iter().filter_map(Backlog::measure).collect();
+        let mut backlogs = Vec::new();
+        let mut all_logs_bytes = 0;
+        for partition in self.partitions.all() {
+            let Some(mut locked) = partition.lock_unless_busy() else { continue };
+            let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut) else {
+                continue;
+            };
+            self.allow_log_growth(primary);
+            let bytes = primary.stream.log_bytes();
+            all_logs_bytes += bytes;
+            backlogs.extend(primary.backlog_until_us.map(|until_us| Backlog { partition, bytes, until_us }));
+        }
+        self.backlog.unused_bytes.store(limit_bytes.saturating_sub(all_logs_bytes), Relaxed);
         backlogs.sort_by_key(|backlog| Reverse(backlog.bytes));
         let mut total_bytes: usize = backlogs.iter().map(|backlog| backlog.bytes).sum();
         for Backlog { partition, bytes, until_us } in backlogs {

@@ -8,6 +8,7 @@ use crate::partitions::{PageId, Partition, ReplicationQueue};
 use bytes::Bytes;
 use predis_changes::{Changes, of_page, page};
 use predis_replica::{Ack, Cursor, Decision, Part, Row, decide};
+use predis_shard::{DeviceFailed, Effect, Effects, Shard, Unread};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -23,6 +24,12 @@ const MAX_COUNTED_EXCESS: Duration = Duration::from_millis(250);
 
 /// The approximate encoded size of a part without its log entries and page, in bytes.
 const PART_OVERHEAD_BYTES: usize = 64;
+
+/// The largest size to which a page grows to keep pace with concurrent changes, in bytes.
+const MAX_PAGE_BYTES: u64 = 2 << 20;
+
+/// A page that has grown stops at about this many keys, because its partition is locked while it is read.
+const MAX_PAGE_KEYS: usize = 2_048;
 
 /// One partition's part of a replication message.
 pub struct PartitionUpdate {
@@ -68,6 +75,50 @@ pub enum ReplicaReply {
     OtherEpoch(Epoch),
     /// The replica ignored the part, because it does not have enough free memory for a full sync.
     OutOfMemory,
+}
+
+/// A page of a full sync to which more keys can be added while the partition stays locked.
+struct GrowingPage<'a> {
+    tenant: TenantId,
+    effects: &'a mut Effects,
+    /// Where the keys after the page begin.
+    next: &'a mut Option<Cursor>,
+    /// The remainders of the page's large collections, which must be sent before any further key.
+    unread: &'a mut Vec<Unread>,
+}
+
+impl GrowingPage<'_> {
+    /// Adds the tenant's next keys until the page has half of `page_bytes` or [`MAX_PAGE_KEYS`] keys.
+    fn fill(self, shard: &Shard, page_bytes: u64) -> Result<(), DeviceFailed> {
+        let mut size_bytes = page_size_bytes(self.effects) as u64;
+        while let Some(from) = self.next.filter(|from| from.tenant == self.tenant)
+            && self.unread.is_empty()
+            && self.effects.len() < MAX_PAGE_KEYS
+            && size_bytes < page_bytes / 2
+        {
+            let mut unread = Vec::new();
+            let (tenant, effects, next) = page(shard, from, &mut unread, page_bytes - size_bytes)?;
+            // A page has the keys of one tenant.
+            if tenant != self.tenant {
+                break;
+            }
+            size_bytes += page_size_bytes(&effects) as u64;
+            effects.into_iter().for_each(|effect| self.effects.push(effect));
+            *self.next = next;
+            *self.unread = unread;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the size of the keys and values in a page, in bytes.
+pub(crate) fn page_size_bytes(page: &Effects) -> usize {
+    let size = |effect: &Effect| match effect {
+        Effect::Set { key, value, .. } => key.len() + value.size_bytes(),
+        Effect::Edit { key, fields, .. } => key.len() + fields.len(),
+        _ => 0,
+    };
+    page.as_slice().iter().map(size).sum()
 }
 
 impl Replication {
@@ -162,9 +213,18 @@ impl Replication {
         let saved_remainders = &mut replica.as_primary_mut()?.page_remainders;
         saved_remainders.retain(|saved_id, _| saved_id.replica != target || *saved_id == page_id);
         let mut remainders = saved_remainders.get(&page_id).cloned().unwrap_or_default();
+        // There is one page in a message, so pages grow with the changes beside them. Otherwise a sync under heavy writes would
+        // transfer the partition many times over as changes.
+        let change_bytes = update.part.entries.row().size_bytes() as u64;
+        let page_bytes = self.config.bytes_of_page(head.index).max((change_bytes / 2).min(MAX_PAGE_BYTES));
         // Reading fails only if the device has failed, and then the node is about to exit.
-        let (tenant, effects, next) =
-            page(&replica.shard, head.from, &mut remainders, self.config.bytes_of_page(head.index)).ok()?;
+        let (tenant, mut effects, mut next) =
+            page(&replica.shard, head.from, &mut remainders, page_bytes).ok()?;
+        if page_bytes > self.config.page_bytes {
+            let page =
+                GrowingPage { tenant, effects: &mut effects, next: &mut next, unread: &mut remainders };
+            page.fill(&replica.shard, page_bytes).ok()?;
+        }
         if !remainders.is_empty() {
             let next_page_id = PageId { index: head.index + 1, ..page_id };
             replica.as_primary_mut()?.page_remainders.insert(next_page_id, remainders);

@@ -2,16 +2,18 @@
 //! progress, and to the sink that serves client-side caching and keyspace notifications.
 //!
 //! ```text
-//! effects.rs    an operation records its effects in an EffectBuffer
-//! primary.rs    Replication::deliver appends them to the log as one change, and marks each replica's queue
-//! messages.rs   a sender task builds the next message for its replica, and passes the replica's reply back
-//! in_sync.rs    replies and timeouts determine which replicas should be in the in-sync set
+//! effects.rs        an operation records its effects in an EffectBuffer
+//! primary.rs        Replication::deliver appends them to the log as one change, and marks each replica's queue
+//! flow_control.rs   the writer waits if a backup, a snapshot or a replica is far behind
+//! messages.rs       a sender task builds the next message for its replica, and passes the replica's reply back
+//! in_sync.rs        replies and timeouts determine which replicas should be in the in-sync set
 //! ```
 //! This module drives the state machines of `predis_replica` under the partitions' locks. The node provides the transport,
 //! and the `replicas` module is the receiving side.
 
 mod backlog;
 mod effects;
+mod flow_control;
 mod in_sync;
 mod messages;
 mod primary;
@@ -25,3 +27,5 @@ pub use primary::{
 };
 
 pub(super) use effects::{ChangeOrigin, EffectBuffer, EffectForms};
+pub(super) use flow_control::WriteDelay;
+pub(super) use messages::page_size_bytes;

@@ -6,6 +6,7 @@
 use super::{
     backlog::BacklogLimits,
     effects::{ChangeOrigin, EffectBuffer, EffectCounts, EffectForms, EffectSink},
+    flow_control::{WriteDelay, needs_flow_control},
     in_sync::CheckSchedule,
     rate_limit::RateLimiter,
 };
@@ -178,27 +179,31 @@ impl Replication {
 
     /// Counts the effects of one operation. On a primary, also passes them as one change to the log, a backup in progress
     /// and the sink. Call it before the partition is unlocked, so that changes stay in order.
+    ///
+    /// Returns the delay that a client must wait for after the partition is unlocked, if a consumer is far behind. Background
+    /// work ignores it.
     pub(crate) fn deliver(
         &self,
         id: PartitionId,
         replica: &mut LocalReplica,
         origin: ChangeOrigin,
         effects: &EffectBuffer,
-    ) {
+    ) -> Option<WriteDelay> {
         if effects.is_empty() {
-            return;
+            return None;
         }
         effects.add_counts_to(&self.effect_counts);
         let ChangeOrigin { tenant, is_quorum, at_us } = origin;
         let at_ms = replica.shard.time_ms();
-        let Some(primary) = replica.as_primary_mut() else { return };
+        let primary = replica.as_primary_mut()?;
 
         // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
         static EMPTY_DRAFT: Draft = Draft::new();
         let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).of(tenant, at_ms);
         primary.stream.append(at_us, |changes| changes.push(&change()));
-        if let Some(capture) = &mut primary.capture {
-            capture.add(&change());
+        let mut delay = None;
+        if needs_flow_control(primary) {
+            delay = self.capture_and_charge(id, primary, &change(), at_us);
         }
         // Without quorum, clients see the change before it is committed. The primary must not step aside until it is, or an
         // acknowledged write would be lost.
@@ -218,6 +223,7 @@ impl Replication {
         if primary.next_check_us.is_none() && primary.stream.has_followers() {
             self.schedule_in_sync_check(id, primary, at_us);
         }
+        delay
     }
 
     /// Attaches a partition to the queues of its current replicas, marks it in each queue, and schedules a check of its

@@ -1,7 +1,7 @@
 //! Reading a partition for a backup: what comes out is the partition at the cut, whatever happened meanwhile.
 
 use super::*;
-use crate::{BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
+use crate::{BackupChunk, Cut, KeyCount, PartitionReader, ReadError, partitions::ReaderKind};
 use predis_policy::Pool;
 use predis_shard::{Context, HashPosition, KeyHasher, PageEntry, Shard, Value};
 use predis_types::{Rng, Sequence};
@@ -180,7 +180,7 @@ async fn one_reads_at_a_time_and_whoever_stops_leaves_no_tap() {
 async fn more_changes_than_are_kept_end_it() {
     let rig = Rig::new(1);
     (0..500).for_each(|key| rig.write(TENANT, &format!("SET k{key} v")));
-    let mut reading = rig.engine.backup.read_with_buffer_limit(PARTITION, 1000).unwrap();
+    let mut reading = rig.engine.backup.start_reader(PARTITION, ReaderKind::BufferedBackup, 1000).unwrap();
     assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
     (0..100).for_each(|key| rig.write(TENANT, &format!("SET k{key} w")));
     assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::BufferOverflow);
@@ -311,4 +311,144 @@ async fn a_large_collection_is_read_in_steps_and_given_out_whole() {
         assert!(steps > 9 && rebuilt.pages <= 4, "seed {seed}: {steps} steps");
         assert!(collections::sorted(&rebuilt.shard) == rig.sorted(), "seed {seed}");
     }
+}
+
+/// What [`read_while`] observed.
+struct Observed {
+    rebuilt: Rebuilt,
+    /// The number of chunks of changes that came before a page.
+    interleaved_chunks: usize,
+}
+
+/// Reads the partition with a streaming reader, and calls `write` between all steps before the cut. The chunks are applied in
+/// the order that the reader's kind prescribes.
+fn read_while(rig: &Rig, kind: ReaderKind, buffer_bytes: usize, mut write: impl FnMut()) -> Observed {
+    let mut reader = rig.engine.backup.start_reader(PARTITION, kind, buffer_bytes).unwrap();
+    let is_capturing = || {
+        let locked = rig.engine.partitions.get(PARTITION).unwrap().lock();
+        !locked.primary().unwrap().captures.is_empty()
+    };
+    let mut chunks = Vec::new();
+    loop {
+        if is_capturing() {
+            write();
+        }
+        match reader.next().now_or_never() {
+            Some(Some(chunk)) => chunks.push(chunk.unwrap()),
+            Some(None) => break,
+            None => {}
+        }
+    }
+    let is_page = |chunk: &BackupChunk| matches!(chunk, BackupChunk::Page(_));
+    let last_page = chunks.iter().rposition(is_page).unwrap_or(0);
+    let interleaved_chunks = chunks[..last_page].iter().filter(|chunk| !is_page(chunk)).count();
+    if kind != ReaderKind::Snapshot {
+        chunks.sort_by_key(|chunk| !is_page(chunk));
+    }
+    let mut rebuilt = Rebuilt::new();
+    let cuts: Vec<Cut> = chunks.into_iter().filter_map(|chunk| rebuilt.take(chunk)).collect();
+    let last = rig.engine.replication.last_change(PARTITION).unwrap();
+    assert_eq!(cuts, [Cut { epoch: last.epoch, sequence: last.sequence }]);
+    Observed { rebuilt, interleaved_chunks }
+}
+
+#[tokio::test]
+async fn interleaved_changes_yield_the_partition_at_the_cut() {
+    let mut interleaved_chunks = 0;
+    for seed in 0..20 {
+        let kind = if seed % 2 == 0 { ReaderKind::Snapshot } else { ReaderKind::StreamedBackup };
+        let rig = Rig::new(1);
+        rig.engine.memory.configure_tenant(SECOND, PolicyKind::Lru, None, false);
+        let mut rng = SplitMix64::new(seed);
+        (0..3000).for_each(|_| disturb(&rig, &mut rng));
+        // With the higher rates the changes fall behind, so they are applied after pages that already show later ones.
+        let observed =
+            read_while(&rig, kind, usize::MAX, || (0..seed * 16).for_each(|_| disturb(&rig, &mut rng)));
+        assert_eq!(content(&observed.rebuilt.shard), rig.content(), "seed {seed}");
+        interleaved_chunks += observed.interleaved_chunks;
+    }
+    assert!(interleaved_chunks > 20, "{interleaved_chunks}");
+}
+
+#[tokio::test]
+async fn changes_may_come_between_the_pieces_of_a_large_collection() {
+    for seed in 0..12 {
+        let kind = if seed % 2 == 0 { ReaderKind::Snapshot } else { ReaderKind::StreamedBackup };
+        let rig = Rig::new(1);
+        let mut rng = SplitMix64::new(seed);
+        collections::fill_large(&rig);
+        let churn = || collections::churn(&rig, rng.below(100), rng.below(1500));
+        let observed = read_while(&rig, kind, usize::MAX, churn);
+        assert!(collections::sorted(&observed.rebuilt.shard) == rig.sorted(), "seed {seed}");
+        assert!(kind != ReaderKind::Snapshot || observed.interleaved_chunks > 3, "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn a_streaming_reader_survives_many_times_more_changes_than_its_buffer_holds() {
+    const BUFFER_BYTES: usize = 20_000;
+    let rig = Rig::new(1);
+    (0..10_000).for_each(|key| rig.write(TENANT, &format!("SET k{key} {:0100}", 0)));
+    let mut writes = 0;
+    let observed = read_while(&rig, ReaderKind::StreamedBackup, BUFFER_BYTES, || {
+        for _ in 0..40 {
+            writes += 1;
+            rig.write(TENANT, &format!("SET k{} {writes:0100}", writes * 7 % 10_000));
+        }
+    });
+    assert!(writes * 100 > 20 * BUFFER_BYTES, "{writes} writes");
+    assert_eq!(content(&observed.rebuilt.shard), rig.content());
+}
+
+#[tokio::test]
+async fn pages_get_their_share_however_fast_clients_write() {
+    let rig = Rig::new(1);
+    (0..2_000).for_each(|key| rig.write(TENANT, &format!("SET k{key} {:01000}", 0)));
+    let write = || rig.write(TENANT, &format!("SET k0 {}", "v".repeat(200_000)));
+    let observed = read_while(&rig, ReaderKind::Snapshot, usize::MAX, write);
+    // The keys take 2.2 MB, which leaves twice as much for changes.
+    assert!((15..=23).contains(&observed.interleaved_chunks), "{}", observed.interleaved_chunks);
+}
+
+#[tokio::test]
+async fn a_snapshot_and_a_backup_read_side_by_side() {
+    let rig = Rig::new(1);
+    (0..500).for_each(|key| rig.write(TENANT, &format!("SET k{key} v")));
+    let backup = &rig.engine.backup;
+    let mut readers = [backup.snapshot_partition(PARTITION).unwrap(), rig.read()];
+    assert_eq!(backup.snapshot_partition(PARTITION).err(), Some(ReadError::AlreadyReading));
+    assert_eq!(backup.stream_partition(PARTITION).err(), Some(ReadError::AlreadyReading));
+    let mut copies = [Rebuilt::new(), Rebuilt::new()];
+    for (reader, copy) in readers.iter_mut().zip(&mut copies) {
+        copy.take(reader.next().await.unwrap().unwrap());
+    }
+    (0..500).for_each(|key| rig.write(TENANT, &format!("APPEND k{key} w")));
+    for (mut reader, mut copy) in readers.into_iter().zip(copies) {
+        while copy.take(reader.next().await.unwrap().unwrap()).is_none() {}
+        assert_eq!(content(&copy.shard), rig.content());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_wait_only_while_a_reader_is_far_behind() {
+    let rig = Rig::new(2);
+    let line = format!("SET k {}", "v".repeat(1 << 20));
+    let set = |partition| rig.submit(partition, TENANT, commands(&[&line]));
+    let reader = rig.engine.backup.snapshot_partition(PARTITION).unwrap();
+    (0..15).for_each(|_| assert_eq!(ready(set(0)), [ok()]));
+    let started = tokio::time::Instant::now();
+    for _ in 0..5 {
+        assert_eq!(set(0).answers().await, [ok()]);
+    }
+    assert!(started.elapsed() >= Duration::from_millis(50), "{:?}", started.elapsed());
+    assert_eq!(ready(set(1)), [ok()], "other partitions are not delayed");
+    assert_eq!(rig.ask(0, commands(&["STRLEN k"])), [number(1 << 20)], "nor are reads");
+
+    let delayed = set(0);
+    assert!(matches!(delayed, Submitted::Waiting(_)));
+    drop(reader);
+    let started = tokio::time::Instant::now();
+    assert_eq!(delayed.answers().await, [ok()]);
+    assert!(started.elapsed() <= Duration::from_millis(11), "the wait ends with the read");
+    assert_eq!(ready(set(0)), [ok()]);
 }

@@ -296,3 +296,76 @@ fn large_collections_are_copied_in_pieces_while_they_change_and_calls_are_lost()
         assert!(pair.second.sorted() == pair.first.sorted(), "seed {seed}");
     }
 }
+
+#[test]
+fn one_partition_may_use_the_nodes_whole_backlog_budget() {
+    // An eighth of the node's memory is 128 MiB or 32 MiB, and the replica misses 80 MiB.
+    for (memory_bytes, needs_full_sync) in [(1 << 30, false), (256 << 20, true)] {
+        let pair = Pair::new();
+        let replication = &pair.first.engine.replication;
+        replication.set_replication_factor(2);
+        pair.tell(|| false);
+        pair.agree(ME, 2, members(2, &[ME, OTHER]));
+        (0..2).for_each(|_| replication.trim_backlogs(Some(memory_bytes)));
+        let write = commands(&[&format!("SET k {}", "v".repeat(512 << 10))]);
+        pair.first.ask(0, commands(&["SET first 1"]));
+        pair.first.clock.advance_ms(2_000);
+        // The replica misses more than a log's own limit while it is still in sync, and more after it has dropped out.
+        (0..140).for_each(|_| drop(pair.first.ask(0, write.clone())));
+        pair.agree(ME, 2, members(3, &[ME]));
+        (0..20).for_each(|_| drop(pair.first.ask(0, write.clone())));
+        replication.trim_backlogs(Some(memory_bytes));
+        assert!(replication.progress().log_bytes as u64 <= memory_bytes / 8);
+        pair.tell(|| false);
+        assert_eq!(replication.counts().pages.load(Relaxed) > 0, needs_full_sync, "{memory_bytes} bytes");
+        pair.fail_over();
+        assert_eq!(pair.second.ask(0, commands(&["EXISTS first k"])), [number(2)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_wait_for_a_replica_that_is_far_behind_only_while_it_responds() {
+    let pair = Pair::new();
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(2, &[ME, OTHER]));
+    let write = commands(&[&format!("SET k {}", "v".repeat(512 << 10))]);
+    let is_delayed = || matches!(pair.first.submit(0, TENANT, write.clone()), Submitted::Waiting(_));
+    let undelayed = (0..100).take_while(|_| !is_delayed()).count();
+    assert!((63..=66).contains(&undelayed), "{undelayed} writes of 512 KiB");
+    pair.tell(|| false);
+    assert!(!is_delayed(), "the replica has caught up");
+    assert!((0..70).any(|_| is_delayed()));
+    pair.first.clock.advance_ms(250);
+    assert!(!is_delayed(), "the replica has stopped responding");
+
+    pair.tell(|| false);
+    pair.agree(ME, 2, members(3, &[ME]));
+    let undelayed = (0..100).take_while(|_| !is_delayed()).count();
+    assert!((3..=5).contains(&undelayed), "a joining replica may lack only {undelayed} writes");
+}
+
+#[test]
+fn pages_grow_during_a_long_full_sync_and_with_concurrent_changes() {
+    let pages_of_sync = |change_bytes: usize| {
+        let pair = Pair::new();
+        let replication = &pair.first.engine.replication;
+        pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+        (0..20_000).for_each(|key| drop(pair.first.ask(0, commands(&[&format!("SET {key} {key}")]))));
+        pair.agree(ME, 2, members(2, &[ME]));
+        let write = commands(&[&format!("SET busy {}", "v".repeat(change_bytes))]);
+        while replication.counts().pages.load(Relaxed) == 0 || replication.progress().full_syncs > 0 {
+            pair.first.ask(0, write.clone());
+            let update = replication.build_message(&pair.queue(), &[(PARTITION, false)], 4 << 20).0.remove(0);
+            let epoch = update.part.epoch;
+            let reply = pair.second.engine.replicas.receive(ME, [update], None)[0];
+            replication.handle_replies(&pair.queue(), [(PARTITION, epoch, reply)]);
+        }
+        pair.fail_over();
+        assert_eq!(pair.second.engine.memory.stats(TENANT).keys, 20_001);
+        assert_eq!(pair.second.used(), pair.first.used());
+        replication.counts().pages.load(Relaxed)
+    };
+    // Pages of 128 keys would be 157.
+    assert!((33..70).contains(&pages_of_sync(1)), "{}", pages_of_sync(1));
+    assert!((5..15).contains(&pages_of_sync(900_000)), "{}", pages_of_sync(900_000));
+}

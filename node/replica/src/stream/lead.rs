@@ -6,6 +6,7 @@ mod backlog;
 mod progress;
 mod sets;
 
+pub use progress::ResponsiveLag;
 pub use sets::SetChange;
 
 use super::{
@@ -38,6 +39,8 @@ pub struct Lead<R> {
     sessions: u64,
     /// How many bytes of entries are kept for a replica that is absent; 0: none.
     backlog_bytes: usize,
+    /// The size to which the log may grow if that is more than `config.most_bytes`.
+    allowed_bytes: usize,
 }
 
 impl<R: Row> Lead<R> {
@@ -82,6 +85,7 @@ impl<R: Row> Lead<R> {
             copies: 0,
             sessions: 0,
             backlog_bytes: 0,
+            allowed_bytes: 0,
         };
         lead.observed(members, now);
         lead
@@ -91,7 +95,7 @@ impl<R: Row> Lead<R> {
     #[must_use]
     pub fn again(self, epoch: Epoch, members: Members, now: u64) -> Lead<R> {
         let lead = Lead::with(self.me, epoch, (self.log, self.committed), members, now, self.config);
-        Lead { backlog_bytes: self.backlog_bytes, ..lead }
+        Lead { backlog_bytes: self.backlog_bytes, allowed_bytes: self.allowed_bytes, ..lead }
     }
 
     /// Turns it into a replica that has applied every entry. Unless all of them were committed, it may follow another
@@ -346,7 +350,7 @@ impl<R: Row> Lead<R> {
         // Where clients wait for what is not committed, that is bounded by what they have under way, and without it the
         // replicas that they wait for could not go on.
         let most_bytes = self.config.most_bytes.saturating_add(self.log.largest_bytes());
-        self.log.trim(self.committed.max(self.told), most_bytes);
+        self.log.trim(self.committed.max(self.told), most_bytes.max(self.allowed_bytes));
         // But clients may have given up, and others have come.
         self.log.trim(self.log.last(), most_bytes.saturating_mul(self.config.waited_for));
     }

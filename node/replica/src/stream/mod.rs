@@ -29,7 +29,7 @@ mod tests;
 pub use entries::{Entries, Run};
 pub use follow::{Follow, Received};
 pub use freshness::Freshness;
-pub use lead::{Lead, SetChange};
+pub use lead::{Lead, ResponsiveLag, SetChange};
 pub use row::Row;
 
 use predis_types::{Epoch, Replica, Sequence, TenantId};

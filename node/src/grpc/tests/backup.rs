@@ -93,7 +93,7 @@ async fn a_right_that_ran_out_is_of_no_use_beside_one_of_the_other_kind() {
     // Nor can it be renewed when the other has run out as well.
     rig.clock.advance_ms(31_000);
     assert_eq!(begin(&rig, true, restore).await.unwrap_err().code(), Code::FailedPrecondition);
-    let read = by("admin", ReadBackupRequest { partition: 0, token: backup });
+    let read = by("admin", ReadBackupRequest { token: backup, ..ReadBackupRequest::default() });
     assert_eq!(rig.backup().read(read).await.err().unwrap().code(), Code::Unavailable, "nobody else came");
     assert_eq!(begin(&rig, false, backup).await.unwrap(), backup);
 }
@@ -102,7 +102,7 @@ async fn a_right_that_ran_out_is_of_no_use_beside_one_of_the_other_kind() {
 async fn without_the_right_nothing_is_read_or_written() {
     let rig = Rig::with_users().await;
     let token = begin(&rig, false, 0).await.unwrap();
-    let read = |token| by("admin", ReadBackupRequest { partition: 0, token });
+    let read = |token| by("admin", ReadBackupRequest { token, ..ReadBackupRequest::default() });
     let write = |token| by("admin", WriteBackupRequest { token, ..WriteBackupRequest::default() });
     for wrong in [0, token + 1] {
         let refused = rig.backup().read(read(wrong)).await.err().unwrap();

@@ -10,6 +10,11 @@ impl<R: Row> Lead<R> {
         self.trim(now);
     }
 
+    /// Lets the log grow to `bytes` for replicas that are behind or absent, if that is more than the configured `most_bytes`.
+    pub fn allow_log_bytes(&mut self, bytes: usize) {
+        self.allowed_bytes = bytes;
+    }
+
     /// Whether [`Lead::append`] stores the content of a change, for a replica or for the backlog.
     pub fn records_changes(&self) -> bool {
         self.has_followers() || self.backlog_bytes > 0
