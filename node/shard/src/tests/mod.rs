@@ -4,6 +4,7 @@ mod budget;
 mod collections;
 mod defragment;
 mod generate;
+mod large;
 mod leaves;
 mod long;
 mod model;

@@ -58,9 +58,11 @@ pub(super) fn kind_of(store: &mut Store<'_>, key: Key<'_>) -> Kind {
     if !store.keyspace.may_have_due_fields() {
         return Kind::HASH;
     }
-    remove_due_of(store, key, usize::MAX);
-    let expires = store.lookup_fields(key, Kind::EXPIRING_HASH).is_ok_and(|fields| !fields.is_empty());
-    if expires { Kind::EXPIRING_HASH } else { Kind::HASH }
+    // This fails if too many fields are due. They are then left to background expiry, and the command fails likewise.
+    if store.lookup_fields(key, Kind::EXPIRING_HASH).is_ok() {
+        remove_due_of(store, key, usize::MAX);
+    }
+    if store.expiring_fields(key).is_some() { Kind::EXPIRING_HASH } else { Kind::HASH }
 }
 
 /// Whether a key has fields whose time has come.
@@ -68,15 +70,14 @@ pub(crate) fn has_due(store: &mut Store<'_>, key: &[u8]) -> bool {
     let (kind, now_ms) = (Kind::EXPIRING_HASH, store.wall_ms());
     store.keyspace.may_have_due_fields()
         && store
-            .lookup_fields(store.key(key), kind)
-            .ok()
+            .expiring_fields(store.key(key))
             .and_then(|fields| split(kind, fields.at(0)?.1).0)
             .is_some_and(|at_ms| at_ms < now_ms)
 }
 
 fn remove_due_of(store: &mut Store<'_>, key: Key<'_>, limit: usize) -> usize {
     let (kind, now_ms, limit) = (Kind::EXPIRING_HASH, store.wall_ms(), if store.frozen { 0 } else { limit });
-    let Ok(fields) = store.lookup_fields(key, kind) else { return 0 };
+    let Some(fields) = store.expiring_fields(key) else { return 0 };
     let due = fields
         .range(0..limit)
         .take_while(|(_, value)| split(kind, value).0.is_some_and(|at_ms| at_ms < now_ms));
@@ -124,6 +125,7 @@ pub(super) fn write_fields(store: &mut Store<'_>, key: Key<'_>, fields: &[u8]) -
     if let Some(entry) = store.lookup(key).map(|at| store.entry(at))
         && let Ok(plain) = entry.fields(Kind::HASH)
     {
+        store.limits().change(Kind::EXPIRING_HASH).ensure_whole(plain)?;
         let converted = pack(plain.iter().map(|(name, value)| (name, None, value)));
         store.set_fields(key, Kind::EXPIRING_HASH, &converted, entry.expire_at_ms())?;
     }
