@@ -37,8 +37,8 @@ pub const CASES: &[Case] = &[
     case(Bug::EvictionUntold, "full-memory", &["durable"], 3),
     case(Bug::ShrinkWithoutCommit, "one-way-partition", &["linearizable", "durable"], 15),
     case(Bug::SnapshotWithoutTail, "drain-under-faults", &["no-lost-data"], 1),
-    case(Bug::MoveDropsLateWrites, "weights-change", &["no-lost-data"], 32),
-    case(Bug::ExpiryRebased, "leader-crash", &["expiry"], 4),
+    case(Bug::MoveDropsLateWrites, "drain-over-slow-link", &["no-lost-data"], 2),
+    case(Bug::ExpiryRebased, "late-replica-promoted", &["expiry"], 1),
     case(Bug::AgeForgotten, "region-cut-off", &["staleness"], 1),
     case(Bug::StaleReadsAnswered, "region-cut-off", &["staleness"], 1),
     case(Bug::UncommittedShown, "home-torn", &["committed-copies"], 2),
@@ -63,7 +63,7 @@ pub const CASES: &[Case] = &[
     case(Bug::BudgetByCount, "skewed-sizes", &["no-needless-eviction"], 1),
     case(Bug::ScriptRejectedMidway, "no-eviction", &["queue"], 1),
     case(Bug::SlotLocksIgnored, "transfers", &["isolation"], 1),
-    case(Bug::SwitchoverBreaksLocks, "transfers", &["isolation"], 1),
+    case(Bug::SwitchoverBreaksLocks, "transfers", &["isolation"], 3),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

@@ -11,6 +11,7 @@ mod clock_jumps;
 mod clocks_far_off;
 mod device_faults;
 mod disk_faults;
+mod drain_over_slow_link;
 mod drain_under_faults;
 mod duplicated_calls;
 mod everything;
@@ -23,6 +24,7 @@ mod home_torn;
 mod join_and_leave_under_faults;
 mod join_during_failure;
 mod killed_after_start;
+mod late_replica_promoted;
 mod leader_crash;
 mod leader_cut_off;
 mod long_commands;
@@ -139,6 +141,8 @@ pub const ALL: &[Scenario] = &[
     async_last_holder::SCENARIO,
     transfers::SCENARIO,
     transfers_under_faults::SCENARIO,
+    drain_over_slow_link::SCENARIO,
+    late_replica_promoted::SCENARIO,
 ];
 
 /// How many nodes most scenarios start with.

@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
-/// How many keys are looked at: the last ones.
-const LOOKED_AT: usize = 24;
+/// How many of the latest keys are read. They span several seconds, so that most are still read well after they expire.
+const LOOKED_AT: usize = 64;
 
 /// Runs until told to be quiet.
 pub(super) async fn deadlines(who: u64, mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
@@ -23,7 +23,7 @@ pub(super) async fn deadlines(who: u64, mut session: Session, seed: u64, oracle:
         let started = turmoil::sim_elapsed().unwrap_or_default();
         if rng.below(4) == 0 {
             count += 1;
-            let (key, ttl_ms) = (format!("deadline-{who}-{count}"), 50 + rng.below(1_500));
+            let (key, ttl_ms) = (format!("deadline-{who}-{count}"), 50 + rng.below(3_000));
             let set = ["SET", &key, "x", "PX", &ttl_ms.to_string()];
             if let Ending::Answer(Reply::Simple(_)) = session.request(&key, &set).await {
                 keys.push_back(key.clone());

@@ -176,6 +176,7 @@ fn config(spec: &HostSpec, map: &Map, profile: Profile, first: bool) -> NodeConf
         timeout_s: 0,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
+        standalone: None,
         proxy_listen: Some(format!("0.0.0.0:{PROXY_PORT}")),
         profile,
     }
