@@ -13,15 +13,16 @@ mod ports;
 
 pub use error::BootError;
 
-use crate::config::{NodeConfig, Profile, Start};
+use crate::config::{NodeConfig, Profile, Standalone, Start};
 use crate::grpc;
 use crate::http;
 use crate::identity::Identity;
-use crate::io::{Io, Listener};
+use crate::io::{Io, Listener, SharedListener};
 use crate::life::{Lives, announcer};
 use crate::links;
 use crate::node::{Node, Status};
 use crate::planes::Planes;
+use crate::standalone::delay_then_reject;
 use crate::supervisor::{Desk, Supervisor, steer};
 use crate::tls::Tls;
 use ports::Ports;
@@ -30,7 +31,7 @@ use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
 use predis_raft::{MetaRaft, Options};
 use predis_rollout::Labels;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
 /// What of a node ends with an error when it cannot go on.
@@ -49,12 +50,12 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     }
     let control = io.control.take();
     let planes = Planes::new(control.as_ref());
-    let Ports { resp, proxy, grpc, metrics, addrs, inner_resp } =
+    let Ports { resp, proxy, user_sockets, grpc, metrics, addrs, inner_resp } =
         Ports::bind(&config, &io, &planes, tls.as_ref()).await?;
     // Until the node belongs to a cluster, clients are told so instead of waiting.
     let mut identity = tokio::select! {
         identity = joining::identify(&config, &addrs, &io) => identity?,
-        never = predis_server::reject_all_commands(&resp, proxy.as_ref()) => match never {},
+        never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
     };
     config.profile = config.profile.over(Duration::from_millis(identity.round_trip_ms.into()));
     let incarnation = identity.boot(io.disk.as_ref()).await?;
@@ -67,7 +68,11 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     );
     let time = Arc::new(SteadyTime::new(io.clock.clone()));
     let (stop, stopped) = watch::channel(false);
-    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, config.tunables()));
+    let tunables = config.tunables();
+    let standalone = config.standalone.clone().zip(user_sockets);
+    let standalone =
+        standalone.map(|(config, sockets)| Arc::new(Standalone::new(config, sockets, &tunables)));
+    let status = Arc::new(Status::new(meta.clone(), desk.clone(), tls, tunables).with_standalone(standalone));
     let announcer = announcer(identity.node, io.random());
     let shared = grpc::Shared {
         node: identity.node,
@@ -87,7 +92,11 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let mut tasks = spawn_tasks(shared, [grpc, metrics], config.profile, &io, &planes, &stopped);
     let device = io.device.clone();
     let lives = Lives {
-        labels: Labels { group: config.group.clone(), inner_resp },
+        labels: Labels {
+            group: config.group.clone(),
+            inner_resp,
+            internal_token_digest: status.standalone().map(|standalone| standalone.internal_token_digest()),
+        },
         config,
         announcer,
         identity,
@@ -102,10 +111,27 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         status: status.clone(),
         stop: stopped,
         planes,
+        loaded_scripts: BTreeMap::new(),
     };
     let living = JoinSet::from_iter([lives.run(incarnation)]);
     tasks.spawn(fail_with(meta.clone(), device));
     Ok(Node::new(addrs, meta, status, stop, living, tasks, control))
+}
+
+/// Replies LOADING on the RESP ports until it is dropped.
+async fn reject_clients(
+    config: &NodeConfig,
+    resp: &SharedListener,
+    proxy: Option<&SharedListener>,
+) -> Infallible {
+    let proxy = Vec::from_iter(proxy.cloned());
+    let reject_at_proxy = async {
+        match config.standalone {
+            Some(_) => delay_then_reject(proxy).await,
+            None => predis_server::reject_all_commands(proxy).await,
+        }
+    };
+    tokio::join!(predis_server::reject_all_commands(vec![resp.clone()]), reject_at_proxy).0
 }
 
 /// Starts what outlives incarnations.

@@ -4,9 +4,13 @@
 //! not here but in the cluster's metadata.
 
 pub use crate::links::MOST_ROUND_TRIP_MS;
-pub use predis_meta::{Ack, limits::MAX_WEIGHT};
+pub use predis_meta::{Ack, TenantPlacement, limits::MAX_WEIGHT};
 
-pub use predis_server::tunables::{DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES};
+pub use predis_server::standalone::{
+    BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, Standalone, StandaloneConfig,
+    TlsAuthClients, TlsSettings,
+};
+pub use predis_server::tunables::{DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES, parse_memory_size};
 
 use crate::{links, supervisor::Damping, tls::TlsConfig};
 use predis_meta::ClusterState;
@@ -57,6 +61,8 @@ pub struct Founding {
     pub policy: String,
     /// When the default tenant's replies are given.
     pub ack: Ack,
+    /// Whether the default tenant's keys are spread over all partitions or colocated in one.
+    pub placement: TenantPlacement,
     /// The longest round trip between members that is to be taken for granted, in milliseconds, up to
     /// [`MOST_ROUND_TRIP_MS`]; 0 for members near each other. By it members judge who is gone.
     pub round_trip_ms: u32,
@@ -72,6 +78,7 @@ impl Default for Founding {
             copies: 2,
             policy: "learned".to_owned(),
             ack: Ack::Async,
+            placement: TenantPlacement::Spread,
             round_trip_ms: 0,
             admin: None,
         }
@@ -88,6 +95,7 @@ impl Founding {
             copies: info.copies,
             policy: tenant.settings.policy.clone(),
             ack: tenant.settings.ack,
+            placement: tenant.placement,
             round_trip_ms: links::agreed_ms(state),
             admin: None,
         })
@@ -95,7 +103,7 @@ impl Founding {
 }
 
 /// Everything a node is told.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// Its name, unique among the members that are up.
     pub name: String,
@@ -131,6 +139,9 @@ pub struct NodeConfig {
     pub query_buffer_bytes: usize,
     /// Whether it can be reached from beyond this machine and was not told that this is fine without authentication.
     pub exposed: bool,
+    /// The configuration of standalone mode, if the node runs in it. The user's port then takes the place of `proxy_listen`,
+    /// and `listen` is the internal port through which members forward commands.
+    pub standalone: Option<StandaloneConfig>,
     /// How fast leaders and leases are judged.
     pub profile: Profile,
 }

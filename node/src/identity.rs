@@ -3,7 +3,7 @@
 //! Written durably before anything is done in its name. The boot counter is the node's incarnation: it is on
 //! disk before it is proposed, so no two boots can ever share one.
 
-use crate::config::{Ack, Founding};
+use crate::config::{Ack, Founding, TenantPlacement};
 use predis_raft::Disk;
 use predis_types::{
     ClusterId, Incarnation, NodeId, PartitionCount,
@@ -53,6 +53,9 @@ pub struct Founded {
     /// When the default tenant's replies are given.
     #[serde(default = "asynchronous", skip_serializing_if = "is_asynchronous")]
     pub ack: Ack,
+    /// Whether the default tenant is spread or colocated. It is omitted if spread, so that older releases can read the file.
+    #[serde(default = "spread", skip_serializing_if = "is_spread")]
+    pub placement: TenantPlacement,
     /// The key of the hash that orders keys.
     pub hash_key: [u64; 2],
     /// The digest of the token of the user `admin`, if the cluster was founded to require authentication.
@@ -69,6 +72,14 @@ fn is_asynchronous(ack: &Ack) -> bool {
     *ack == Ack::Async
 }
 
+fn spread() -> TenantPlacement {
+    TenantPlacement::Spread
+}
+
+fn is_spread(placement: &TenantPlacement) -> bool {
+    *placement == TenantPlacement::Spread
+}
+
 fn is_zero(ms: &u32) -> bool {
     *ms == 0
 }
@@ -81,6 +92,7 @@ impl Identity {
             copies: founding.copies,
             policy: founding.policy.clone(),
             ack: founding.ack,
+            placement: founding.placement,
             hash_key,
             admin: founding.admin.clone(),
         };
@@ -230,10 +242,17 @@ mod tests {
     #[tokio::test]
     async fn what_is_not_as_in_most_clusters_is_kept() {
         let disk = MemoryDisk::new();
-        let founding = Founding { round_trip_ms: 200, ack: Ack::Quorum, ..Founding::default() };
+        let founding = Founding {
+            round_trip_ms: 200,
+            ack: Ack::Quorum,
+            placement: TenantPlacement::Colocated,
+            ..Founding::default()
+        };
         Identity::founder(ClusterId(9), &founding, [1, 2]).boot(&disk).await.unwrap();
         let loaded = Identity::load(&disk).unwrap().unwrap();
-        assert_eq!((loaded.round_trip_ms, loaded.founded.unwrap().ack), (200, Ack::Quorum));
+        let founded = loaded.founded.unwrap();
+        assert_eq!((loaded.round_trip_ms, founded.ack), (200, Ack::Quorum));
+        assert_eq!(founded.placement, TenantPlacement::Colocated);
     }
 
     #[tokio::test]

@@ -24,6 +24,14 @@ pub trait Binder: Send + Sync + 'static {
     /// # Errors
     /// When the address is in use or not this machine's.
     fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>>;
+
+    /// Like [`Binder::bind`], but an IPv6 address does not also accept IPv4, so that both wildcards can share a port.
+    ///
+    /// # Errors
+    /// As [`Binder::bind`].
+    fn bind_one_family<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
+        self.bind(addr)
+    }
 }
 
 /// Does long calculations apart from everything else: what a task works out on a thread of the node holds up whoever is

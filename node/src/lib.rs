@@ -26,6 +26,7 @@ mod readiness;
 mod regions;
 mod replication;
 mod saving;
+mod standalone;
 mod state;
 mod supervisor;
 pub mod system;

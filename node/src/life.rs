@@ -20,19 +20,21 @@ use crate::replication;
 use crate::saving::{self, Saves};
 use crate::state::NodeState;
 use crate::supervisor::Desk;
+use bytes::Bytes;
 use predis_access::{self as access, Access};
 use predis_engine::Lease;
 use predis_engine::steady::SteadyTime;
 use predis_engine::{Engine, EngineConfig};
 use predis_meta::{Action, Addresses, MetaCommand};
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
+use predis_server::standalone::Standalone;
 use predis_server::topology;
 use predis_server::{Channels, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_types::{
-    Incarnation, NodeId, Replica, Rng, SplitMix64,
+    Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId,
     planted::{self, Bug},
 };
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -78,6 +80,8 @@ pub struct Lives {
     pub stop: watch::Receiver<bool>,
     /// Where its tasks run.
     pub planes: Planes,
+    /// The scripts of SCRIPT LOAD that the last incarnation left for the next one.
+    pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
 }
 
 /// How a node's lives ended.
@@ -147,13 +151,17 @@ impl Lives {
             self.found(&founded, incarnation).await?;
         }
         self.status.doing("registering with the cluster");
-        let Some(published) = self.announce(incarnation).await? else { return Ok(None) };
+        let Some(mut published) = self.announce(incarnation).await? else { return Ok(None) };
+        let previous = self.status.latest.load_full();
+        if let Some(standalone) = self.status.standalone().filter(|_| previous.is_none()) {
+            self.status.doing("applying the configuration");
+            published = self.apply_startup_settings(standalone).await?;
+        }
         self.access.update(&published);
         if self.config.exposed && !access::requires_auth(&published.state) {
             return Err(OPEN.to_owned());
         }
         let identity = Replica { node: self.identity.node, incarnation };
-        let previous = self.status.latest.load_full();
         let saves = match &previous {
             Some(previous) => previous.saves.clone(),
             None => {
@@ -171,10 +179,26 @@ impl Lives {
         Ok(Some(serving))
     }
 
+    /// Commits those settings of standalone mode that are part of the cluster metadata, and returns metadata that has them.
+    async fn apply_startup_settings(&self, standalone: &Standalone) -> Result<Published, String> {
+        loop {
+            let published = self.meta.published();
+            let Some(action) = standalone.next_startup_action(&published.state) else { return Ok(published) };
+            match self.propose(&self.announcer, action).await {
+                Ok(()) => {}
+                Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {
+                    return Err(format!("the cluster rejected this node's configuration: {rejected}"));
+                }
+                Err(_) => self.pause().await,
+            }
+        }
+    }
+
     /// One life; returns when it is over, with whether the node stops.
     async fn live(&mut self, serving: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = serving.identity.incarnation;
         let server = serving.new_server();
+        server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.agents(&serving);
         let (over, life) = watch::channel(false);
         let mut accepting = JoinSet::new();
@@ -186,7 +210,7 @@ impl Lives {
         for proxy in self.proxy.iter().chain(&self.io.unixsocket) {
             accepting.spawn(server.clone().serve(ListenerKind::Proxy, Box::new(proxy.clone()), life.clone()));
         }
-        self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), server })));
+        self.status.set_running(Some(Arc::new(Running { serving: serving.clone(), server: server.clone() })));
         tracing::info!(%incarnation, "serving");
 
         let mut stop = self.stop.clone();
@@ -214,6 +238,7 @@ impl Lives {
         // Clients get the replies that are under way, then they are disconnected.
         over.send_replace(true);
         while accepting.join_next().await.is_some() {}
+        self.loaded_scripts = server.loaded_scripts();
         agents.shutdown().await;
         agent::retain_replicas(&serving).await;
         match ended {
@@ -303,6 +328,7 @@ impl Lives {
                 meta: self.meta.clone(),
                 access: self.access.clone(),
                 tunables: self.status.tunables().clone(),
+                standalone: self.status.standalone().cloned(),
                 propose_limit: self.config.profile.propose,
                 round_trip: self.config.profile.round_trip,
                 resp_addr: self.addrs.resp.clone(),

@@ -13,6 +13,7 @@ use arc_swap::ArcSwapOption;
 use predis_meta::Addresses;
 use predis_raft::MetaRaft;
 use predis_server::Server;
+use predis_server::standalone::Standalone;
 use predis_server::tunables::Tunables;
 use predis_types::{NodeId, lock};
 use std::{
@@ -48,6 +49,7 @@ pub struct Status {
     desk: Arc<Desk>,
     tls: Option<Arc<Tls>>,
     tunables: Arc<Tunables>,
+    standalone: Option<Arc<Standalone>>,
     running: ArcSwapOption<Running>,
     /// The latest incarnation, even if it has ended. It has the replicas that the next one inherits, or that a stop saves.
     pub(crate) latest: ArcSwapOption<NodeState>,
@@ -64,12 +66,23 @@ impl Status {
             desk,
             tls,
             tunables: Arc::new(tunables),
+            standalone: None,
             running: ArcSwapOption::empty(),
             latest: ArcSwapOption::empty(),
             startup: Mutex::default(),
             doing: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
+    }
+
+    /// Sets the state of standalone mode.
+    pub(crate) fn with_standalone(self, standalone: Option<Arc<Standalone>>) -> Status {
+        Status { standalone, ..self }
+    }
+
+    /// Returns the state of standalone mode, if the node runs in it.
+    pub fn standalone(&self) -> Option<&Arc<Standalone>> {
+        self.standalone.as_ref()
     }
 
     /// Says what the node is waiting for.
@@ -207,6 +220,18 @@ impl Node {
         self.status.tunables()
     }
 
+    /// Returns the state of standalone mode, if the node runs in it.
+    pub fn standalone(&self) -> Option<&Arc<Standalone>> {
+        self.status.standalone()
+    }
+
+    /// Lets the user's port serve keys, if the node was started in standalone mode as loading.
+    pub fn finish_loading(&self) {
+        if let Some(standalone) = self.standalone() {
+            standalone.finish_loading();
+        }
+    }
+
     /// `Ok` when clients may be sent here, else what is missing.
     ///
     /// # Errors
@@ -293,6 +318,10 @@ impl Node {
         let Some(serving) = self.status.latest.swap(None) else { return Ok(()) };
         serving.lease.release_permanently();
         agent::retain_replicas(&serving).await;
+        // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does.
+        if serving.standalone.as_ref().is_some_and(|standalone| !standalone.saves_at_stop()) {
+            return Ok(());
+        }
         crate::saving::at_stop(&serving).await
     }
 }

@@ -192,6 +192,9 @@ impl Clock for SystemClock {
 const KEEPALIVE: Duration = Duration::from_secs(300);
 const ASKED: u32 = 3;
 
+/// The longest silence that Linux accepts for TCP keepalive.
+const MAX_KEEPALIVE: Duration = Duration::from_secs(32_767);
+
 /// How many connections may wait to be accepted; the system may allow fewer. Of those beyond it the first packet is lost, and
 /// sent again after a second.
 const BACKLOG: u32 = 4096;
@@ -214,21 +217,39 @@ impl Listener for Accepting {
             Ok(Incoming::plain(Box::new(stream), peer))
         })
     }
+
+    fn set_keepalive(&self, idle: Option<Duration>) -> io::Result<()> {
+        // Accepted connections inherit these options from the listener.
+        sockopt::set_socket_keepalive(&self.0, idle.is_some())?;
+        if let Some(idle) = idle.map(|idle| idle.min(MAX_KEEPALIVE)) {
+            sockopt::set_tcp_keepidle(&self.0, idle)?;
+            sockopt::set_tcp_keepintvl(&self.0, (idle / ASKED).max(Duration::from_secs(1)))?;
+            sockopt::set_tcp_keepcnt(&self.0, ASKED)?;
+        }
+        Ok(())
+    }
 }
 
-/// Listens on the first of the addresses of `host:port` that it can.
-async fn listen(addr: &str) -> io::Result<TcpListener> {
+/// Listens on the first of the addresses of `host:port` that it can. With `is_one_family`, an IPv6 socket does not accept IPv4.
+async fn listen(addr: &str, is_one_family: bool) -> io::Result<Box<dyn Listener>> {
     let mut failed = io::ErrorKind::AddrNotAvailable.into();
     for addr in tokio::net::lookup_host(addr).await? {
         let bound = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
         let bound = bound.and_then(|socket| {
             // A restart need not wait until the kernel has forgotten the connections of the process before.
             socket.set_reuseaddr(true)?;
+            if is_one_family && addr.is_ipv6() {
+                sockopt::set_ipv6_v6only(&socket, true)?;
+            }
             socket.bind(addr)?;
             socket.listen(BACKLOG)
         });
         match bound {
-            Ok(listener) => return Ok(listener),
+            Ok(listener) => {
+                let listener = Accepting(listener);
+                listener.set_keepalive(Some(KEEPALIVE))?;
+                return Ok(Box::new(listener));
+            }
             Err(error) => failed = error,
         }
     }
@@ -237,15 +258,11 @@ async fn listen(addr: &str) -> io::Result<TcpListener> {
 
 impl Binder for Tcp {
     fn bind<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
-        Box::pin(async move {
-            let listener = listen(addr).await?;
-            // Connections that are accepted have what the listener has.
-            sockopt::set_socket_keepalive(&listener, true)?;
-            sockopt::set_tcp_keepidle(&listener, KEEPALIVE)?;
-            sockopt::set_tcp_keepintvl(&listener, KEEPALIVE / ASKED)?;
-            sockopt::set_tcp_keepcnt(&listener, ASKED)?;
-            Ok(Box::new(Accepting(listener)) as Box<dyn Listener>)
-        })
+        Box::pin(listen(addr, false))
+    }
+
+    fn bind_one_family<'a>(&'a self, addr: &'a str) -> Pending<'a, io::Result<Box<dyn Listener>>> {
+        Box::pin(listen(addr, true))
     }
 }
 
@@ -300,6 +317,18 @@ mod tests {
         assert!(check_ours(directory.path()).is_ok());
         std::fs::write(directory.path().join("holiday.jpg"), "x").unwrap();
         assert!(check_ours(directory.path()).is_err());
+    }
+
+    #[tokio::test]
+    async fn accepted_connections_have_the_keepalive_of_their_listener() {
+        let listener = Accepting(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        for (idle_s, expected_s) in [(Some(1), Some(1)), (None, None), (Some(1 << 30), Some(32_767))] {
+            listener.set_keepalive(idle_s.map(Duration::from_secs)).unwrap();
+            let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (accepted, _) = listener.0.accept().await.unwrap();
+            let is_on = sockopt::socket_keepalive(&accepted).unwrap();
+            assert_eq!(is_on.then(|| sockopt::tcp_keepidle(&accepted).unwrap().as_secs()), expected_s);
+        }
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub(super) struct Directory {
     pub(super) required: bool,
     /// The identity of unauthenticated clients, or `None` if authentication is required.
     pub(super) anonymous: Option<Arc<Identity>>,
+    /// The identity of clients that have presented the password of standalone mode.
+    pub(super) default_user: Option<Arc<Identity>>,
     pub(super) tenants: BTreeMap<TenantId, Arc<TenantState>>,
     users: BTreeMap<String, UserEntry>,
 }
@@ -48,6 +50,7 @@ impl Default for Directory {
             index: 0,
             required: true,
             anonymous: None,
+            default_user: None,
             tenants: BTreeMap::new(),
             users: BTreeMap::new(),
         }
@@ -78,13 +81,14 @@ impl Directory {
         }
         let user_entry =
             |user: &User| Some((user.name.clone(), UserEntry::new(user, tenants.get(&user.tenant)?)));
-        let anonymous =
-            (!required).then(|| tenants.get(&TenantId::default())).flatten().map(|tenant_state| {
-                // If the cluster does not require authentication, every client is an admin.
-                Arc::new(Identity::new(Arc::from(DEFAULT_USER), tenant_state.clone(), Role::Admin))
-            });
+        let default = tenants
+            .get(&TenantId::default())
+            .map(|tenant_state| Identity::new(Arc::from(DEFAULT_USER), tenant_state.clone(), Role::Admin));
+        let default_user = default.as_ref().map(|default| Arc::new(default.with_password()));
+        // If the cluster does not require authentication, every client is an admin.
+        let anonymous = default.filter(|_| !required).map(Arc::new);
         let users = state.users().values().filter_map(user_entry).collect();
-        Directory { index, required, anonymous, tenants, users }
+        Directory { index, required, anonymous, default_user, tenants, users }
     }
 
     /// Returns the identity of the enabled user who has this unexpired token. If `user` is given, only that user's

@@ -19,23 +19,43 @@ pub struct Identity {
     /// When the token expires, in milliseconds since the Unix epoch. With `None`, the identity is valid until the
     /// metadata changes.
     pub expires_at_ms: Option<u64>,
-    token: Option<TokenDigest>,
+    proof: Proof,
+}
+
+/// How a client proved an [`Identity`], which decides how long the identity stays valid.
+#[derive(Clone, Copy)]
+pub(super) enum Proof {
+    /// The client proved nothing. The identity is valid while the cluster does not require authentication.
+    None,
+    /// The client presented the token with this digest.
+    Token(TokenDigest),
+    /// The RESP server verified a password of the default user. The cluster metadata cannot revoke it.
+    Password,
 }
 
 impl Identity {
     /// Creates an identity that is not tied to a token.
     pub fn new(user: Arc<str>, gate: Arc<TenantState>, role: Role) -> Identity {
-        Identity { user, tenant: gate.id, role, tenant_state: gate, expires_at_ms: None, token: None }
+        Identity { user, tenant: gate.id, role, tenant_state: gate, expires_at_ms: None, proof: Proof::None }
     }
 
     /// Returns a copy of this identity that is tied to the token that authenticated it.
     pub(super) fn with_token(&self, token: TokenDigest, until_ms: Option<u64>) -> Identity {
-        Identity { token: Some(token), expires_at_ms: until_ms, ..self.clone() }
+        Identity { proof: Proof::Token(token), expires_at_ms: until_ms, ..self.clone() }
     }
 
-    /// Returns the digest of the token that authenticated this identity, or `None` if there was no token.
-    pub(super) fn token(&self) -> Option<&TokenDigest> {
-        self.token.as_ref()
+    /// Returns a copy of this identity that was authenticated by a password.
+    pub(super) fn with_password(&self) -> Identity {
+        Identity { proof: Proof::Password, ..self.clone() }
+    }
+
+    pub(super) fn proof(&self) -> &Proof {
+        &self.proof
+    }
+
+    /// Returns true if this is the identity of [`Access::default_user`](super::Access::default_user).
+    pub fn has_password(&self) -> bool {
+        matches!(self.proof, Proof::Password)
     }
 
     /// Returns true for the default user, which needs no token.

@@ -22,6 +22,7 @@ pub use tenant::{ConnectionPermit, OverQuota, TenantState};
 use arc_swap::ArcSwap;
 use denials::DenialLog;
 use directory::Directory;
+use identity::Proof;
 use predis_meta::ClusterState;
 use predis_raft::Published;
 use predis_types::{Clock, TenantId, TokenDigest, lock};
@@ -120,13 +121,20 @@ impl Access {
         self.directory.load().anonymous.clone()
     }
 
+    /// Returns the default user, for a client whose password the caller has verified. It exists even if the cluster requires
+    /// authentication, but not before the first cluster metadata is known.
+    pub fn default_user(&self) -> Option<Arc<Identity>> {
+        self.directory.load().default_user.clone()
+    }
+
     /// Checks an identity against the current metadata. Returns it with any changes to its user, or `None` if it is no
     /// longer valid.
     pub fn revalidate(&self, identity: &Identity) -> Option<Arc<Identity>> {
         let directory = self.directory.load();
-        match identity.token() {
-            Some(token) => directory.authenticate(Some(&identity.user), token, self.clock.wall_ms()),
-            None => directory.anonymous.clone(),
+        match identity.proof() {
+            Proof::Token(token) => directory.authenticate(Some(&identity.user), token, self.clock.wall_ms()),
+            Proof::Password => directory.default_user.clone(),
+            Proof::None => directory.anonymous.clone(),
         }
     }
 

@@ -19,11 +19,14 @@ pub struct Labels {
     pub group: String,
     /// Where members reach its RESP port, if clients are told another address.
     pub inner_resp: Option<String>,
+    /// In standalone mode, the digest of the token with which it forwards commands to other members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub internal_token_digest: Option<String>,
 }
 
 impl Default for Labels {
     fn default() -> Labels {
-        Labels { group: DEFAULT_GROUP.to_owned(), inner_resp: None }
+        Labels { group: DEFAULT_GROUP.to_owned(), inner_resp: None, internal_token_digest: None }
     }
 }
 

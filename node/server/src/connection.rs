@@ -14,16 +14,19 @@ use crate::{
     clients::Registration,
     collector::SamplingCountdown,
     error::Error,
+    loading::LOADING_DATASET,
     pipeline::{self, ReplyMode, Requests},
     proxy,
-    session::{Session, Signal},
-    transaction::TransactionState,
+    session::{ListenerKind, Session, Signal},
+    transaction::{self, TransactionState},
     wakeups,
 };
 use bytes::{Buf, BufMut, BytesMut, buf::Limit};
 use predis_engine::ReplyBuffer;
 use predis_raft::BoxedStream;
-use predis_resp::{CommandId, CommandSpec, Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder};
+use predis_resp::{
+    CommandId, CommandSpec, Flag, Limits, Protocol, ProtocolError, Read, Reply, RequestDecoder, lookup,
+};
 use predis_shard::LargeString;
 use predis_types::TraceParent;
 use socket::Socket;
@@ -72,6 +75,8 @@ pub(crate) struct Connection {
     pub(crate) countdown: SamplingCountdown,
     /// When the last read completed, unless a command has been timed from that moment already.
     received_us: Option<u64>,
+    /// Whether the node was still loading its keys at this connection's last request. It never becomes true again.
+    is_loading: bool,
     socket: Socket,
     input: BytesMut,
     decoder: RequestDecoder,
@@ -99,6 +104,7 @@ struct Progress {
 impl Connection {
     pub(crate) fn new(server: Arc<Server>, registration: Registration, stream: BoxedStream) -> Connection {
         Connection {
+            is_loading: registration.session.listener == ListenerKind::Proxy && server.is_loading(),
             server,
             session: registration.session.clone(),
             output: ReplyBuffer::default(),
@@ -119,6 +125,9 @@ impl Connection {
     /// Serves the connection until it ends.
     pub(crate) async fn run(mut self) {
         let end = self.serve().await;
+        if self.session.has_overflowed() {
+            self.server.client_limits.record_output_overflow(&self.session);
+        }
         self.server.context.tracking.disable(&self.session);
         self.server.context.channels.unsubscribe_all(&self.session);
         if let End::Graceful = end {
@@ -143,6 +152,10 @@ impl Connection {
             if let Some(error) = protocol_error.filter(|_| !self.session.is_closing()) {
                 self.reply_protocol_error(error);
             }
+            if self.session.has_unannounced_subscriptions.load(Relaxed) {
+                self.session.has_unannounced_subscriptions.store(false, Relaxed);
+                Box::pin(self.server.context.channels.wait_until_announced()).await;
+            }
             if self.flush_with_pushes().await.is_err() {
                 return End::Aborted;
             }
@@ -162,7 +175,7 @@ impl Connection {
         } else {
             Limits::before_authentication()
         });
-        let max_requests = if is_authenticated { MAX_PIPELINE } else { 1 };
+        let max_requests = if is_authenticated && !self.is_loading { MAX_PIPELINE } else { 1 };
 
         // The requests borrow from the buffer, so it is moved out of `self` while they execute.
         let mut input = std::mem::take(&mut self.input);
@@ -170,7 +183,7 @@ impl Connection {
         let mut progress = Progress { executed: decoded.requests.len(), protocol_error: decoded.next.err() };
         let next_is_owned = decoded.next == Ok(Read::Owned);
         let consumed = decoded.consumed;
-        if progress.executed > 0 {
+        if progress.executed > 0 && !(self.is_loading && self.reject_while_loading(&decoded.requests)) {
             pipeline::execute(self, &decoded.requests).await?;
         }
         drop(decoded);
@@ -191,7 +204,10 @@ impl Connection {
         if next_is_owned && progress.executed == 0 {
             match self.decoder.decode(&mut input) {
                 Ok(Some(args)) => {
-                    Box::pin(pipeline::execute(self, &Requests::one(&args))).await?;
+                    let requests = Requests::one(&args);
+                    if !(self.is_loading && self.reject_while_loading(&requests)) {
+                        Box::pin(pipeline::execute(self, &requests)).await?;
+                    }
                     progress.executed = 1;
                 }
                 Ok(None) => {}
@@ -200,6 +216,28 @@ impl Connection {
         }
         self.input = input;
         Ok(progress)
+    }
+
+    /// Rejects the only request in `requests` with LOADING and returns true, if the node is still loading and Redis would not
+    /// execute the command meanwhile.
+    #[cold]
+    fn reject_while_loading(&mut self, requests: &Requests<'_>) -> bool {
+        self.is_loading = self.server.is_loading();
+        let Ok(spec) = lookup(requests.get(0)) else { return false };
+        if !self.is_loading || self.session.identity().is_none() {
+            return false;
+        }
+        // A transaction is rejected as a whole, because loading may end between two of its commands.
+        let error = match (self.transaction.is_open(), spec.id) {
+            (true, CommandId::Exec) => {
+                transaction::discard(self);
+                Error::Aborted(LOADING_DATASET.to_owned())
+            }
+            (false, _) if !spec.flags.contains(Flag::Loading) => Error::Raw(LOADING_DATASET.to_owned()),
+            _ => return false,
+        };
+        self.buffer_rejection(Some(spec), error);
+        true
     }
 
     // Reading
@@ -377,6 +415,10 @@ impl Connection {
     pub(crate) fn buffer_rejection(&mut self, spec: Option<&CommandSpec>, error: Error) {
         self.trace = None;
         self.server.audit(&self.session, &error);
+        pipeline::ordered::halt_if_retried(&self.session, &error);
+        if let (Some(spec), Error::CrossSlot(_)) = (spec, &error) {
+            self.server.record_cross_slot(&self.session, spec.id);
+        }
         let reply = Reply::from(error);
         if let Reply::Error(message) = &reply {
             proxy::disconnect_on_failover_error(&self.server, &self.session, message);

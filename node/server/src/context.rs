@@ -2,7 +2,7 @@
 //!
 //! Every part is immutable, atomic, or replaced as a whole, so a request takes no lock here.
 
-use crate::{channels::Channels, tracking::Tracking, tunables::Tunables};
+use crate::{channels::Channels, standalone::Standalone, tracking::Tracking, tunables::Tunables};
 use arc_swap::ArcSwap;
 use predis_access::Access;
 use predis_device::Rings;
@@ -53,6 +53,8 @@ pub struct NodeContext {
     pub access: Arc<Access>,
     /// The node's settings that can change at run time.
     pub tunables: Arc<Tunables>,
+    /// The state of standalone mode, if the node runs in it.
+    pub standalone: Option<Arc<Standalone>>,
     /// The timeout for one attempt to change the cluster metadata.
     pub propose_limit: Duration,
     /// The longest round trip between members that timeouts allow for.
@@ -67,6 +69,11 @@ impl NodeContext {
     /// Returns the node's id.
     pub fn node(&self) -> NodeId {
         self.identity.node
+    }
+
+    /// Returns true in standalone mode, in which the proxy endpoint is the user's port and stands for one Redis.
+    pub fn is_standalone(&self) -> bool {
+        self.standalone.is_some()
     }
 
     /// Replaces the topology by which requests are routed.

@@ -1,7 +1,7 @@
 //! The interface through which connections arrive. Production, TLS and the simulator each implement it.
 
 use predis_raft::{BoxedStream, Pending};
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 /// What the transport has verified about the other end of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,6 +41,12 @@ pub trait Listener: Send + 'static {
 
     /// Waits for the next connection.
     fn accept(&mut self) -> Pending<'_, io::Result<Incoming>>;
+
+    /// Sets after how much silence future connections are probed with TCP keepalive. `None` turns the probes off. A listener
+    /// without TCP ignores it.
+    fn set_keepalive(&self, _idle: Option<Duration>) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A listener that can be cloned, so that its port stays open across successive incarnations of a node.

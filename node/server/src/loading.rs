@@ -17,6 +17,9 @@ use tokio::{
 /// The error for rejected commands. On LOADING, clients retry later or on another node, whatever the command was.
 const LOADING_ERROR: &str = "LOADING The node has not joined its cluster yet";
 
+/// The error for commands on the user's port of standalone mode while the node loads its keys.
+pub(crate) const LOADING_DATASET: &str = "LOADING Redis is loading the dataset in memory";
+
 /// The reply to CLUSTER INFO while nothing is known about the cluster.
 const EMPTY_CLUSTER_INFO: &str = "cluster_state:fail\r\ncluster_slots_assigned:0\r\ncluster_slots_ok:0\r\n\
     cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:0\r\ncluster_size:0\r\n\
@@ -25,18 +28,10 @@ const EMPTY_CLUSTER_INFO: &str = "cluster_state:fail\r\ncluster_slots_assigned:0
 /// The maximum number of open connections on each listener. Further connections wait to be accepted.
 const MAX_CONNECTIONS: usize = 1000;
 
-/// Accepts connections on both RESP listeners and rejects their commands. Dropping the future closes the connections.
-pub async fn reject_all_commands(resp: &SharedListener, proxy: Option<&SharedListener>) -> Infallible {
-    let proxy_loop = async {
-        match proxy {
-            Some(proxy) => accept_loop(proxy.clone()).await,
-            None => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        never = accept_loop(resp.clone()) => never,
-        never = proxy_loop => never,
-    }
+/// Accepts connections on RESP listeners and rejects their commands. Dropping the future closes the connections.
+pub async fn reject_all_commands(listeners: Vec<SharedListener>) -> Infallible {
+    futures_util::future::join_all(listeners.into_iter().map(accept_loop)).await;
+    std::future::pending().await
 }
 
 /// Accepts connections on one listener and serves each with [`serve_connection`].

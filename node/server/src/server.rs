@@ -2,6 +2,7 @@
 
 use crate::{
     NodeContext, cadence,
+    client_limits::ClientLimits,
     clients::Clients,
     collector::Collector,
     connection::{self, Connection},
@@ -13,9 +14,11 @@ use crate::{
     scripts::Scripts,
     session::{ListenerKind, Session},
     snapshots::Snapshots,
+    standalone::auth,
     stats::Stats,
 };
 use predis_access::{Denial, DenialReason, OverQuota};
+use predis_types::{TenantId, lock};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -54,6 +57,8 @@ pub struct Server {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) snapshots: Arc<dyn Snapshots>,
     pub(crate) clients: Arc<Clients>,
+    /// The counts of clients that were disconnected for their use of memory.
+    pub client_limits: ClientLimits,
     pub(crate) proxy: Proxy,
     pub(crate) stats: Stats,
     pub(crate) scripts: Scripts,
@@ -75,11 +80,12 @@ pub struct Server {
 impl Server {
     /// Creates a server. It accepts no connections until [`Server::serve`] is called.
     pub fn new(context: Arc<NodeContext>, snapshots: Arc<dyn Snapshots>) -> Arc<Server> {
-        Arc::new(Server {
+        let server = Arc::new(Server {
             proxy: Proxy::new(context.clone()),
             context,
             snapshots,
             clients: Arc::default(),
+            client_limits: ClientLimits::default(),
             stats: Stats::default(),
             scripts: Scripts::default(),
             pauses: Pauses::default(),
@@ -89,6 +95,23 @@ impl Server {
             insight: Insight::default(),
             listening: Default::default(),
             http_warned_us: AtomicU64::new(0),
+        });
+        if let Some(standalone) = &server.context.standalone {
+            standalone.restore_parameters(&server);
+        }
+        server
+    }
+
+    /// Returns true if the user's port of standalone mode replies LOADING: the node is importing a dump, or it is loading saved
+    /// keys that no other node serves.
+    pub fn is_loading(&self) -> bool {
+        let context = &self.context;
+        let is_served = || {
+            let partition = context.access.tenant(TenantId::default()).and_then(|tenant| tenant.colocated);
+            partition.is_some_and(|partition| context.topology.load().primary(partition).is_some())
+        };
+        context.standalone.as_ref().is_some_and(|standalone| {
+            standalone.is_importing() || self.snapshots.status().is_loading && !is_served()
         })
     }
 
@@ -129,7 +152,10 @@ impl Server {
         // A `JoinSet` aborts its tasks when it is dropped, so the background task cannot outlive this future.
         let mut background = JoinSet::new();
         match kind {
-            ListenerKind::Cluster => background.spawn(self.clone().run_housekeeping()),
+            ListenerKind::Cluster => {
+                background.spawn(self.clone().copy_loaded_scripts());
+                background.spawn(self.clone().run_housekeeping())
+            }
             ListenerKind::Proxy => background.spawn(self.clone().renew_broadcast_prefixes()),
         };
         loop {
@@ -171,16 +197,21 @@ impl Server {
         }
     }
 
-    /// Starts the task of a new connection, or rejects the client if a connection limit has been reached.
+    /// Starts the task of a new connection, or rejects the client because of protected mode or a connection limit.
     fn spawn_connection(self: &Arc<Self>, tasks: &mut JoinSet<()>, kind: ListenerKind, incoming: Incoming) {
         let Incoming { stream, addr, peer } = incoming;
+        if auth::is_denied(&self.context, kind, addr) {
+            self.stats.count_rejected_connection();
+            tasks.spawn(connection::reject_connection(stream, auth::DENIED.to_owned()));
+            return;
+        }
         let local_addr = self.listening[kind as usize].get().copied().unwrap_or(addr);
         let now_us = self.context.clock.mono_us();
         let registration = self.clients.register(kind, addr, local_addr, now_us, self.max_clients());
         let admitted = registration.ok_or_else(|| "ERR max number of clients reached".to_owned()).and_then(
             |registration| {
-                // If the cluster does not require authentication, a client starts as the default user, within that tenant's limits.
-                if let Some(anonymous) = self.context.access.anonymous() {
+                // If no authentication is required, a client starts as the default user, within that tenant's limits.
+                if let Some(anonymous) = auth::anonymous(&self.context) {
                     registration
                         .session
                         .authenticate_as(anonymous)
@@ -192,6 +223,9 @@ impl Server {
         match admitted {
             Ok(registration) => {
                 self.stats.count_connection();
+                registration
+                    .session
+                    .set_pubsub_limit(lock(&self.context.tunables.output_limits).pubsub.hard_bytes);
                 registration.session.is_local.store(peer == Peer::Local, Relaxed);
                 tasks.spawn(Connection::new(self.clone(), registration, stream).run());
             }
@@ -262,18 +296,41 @@ impl Server {
             self.expire_pauses();
             let clients = self.clients.all();
             self.revalidate_users(&clients, &mut access_version);
+            self.enforce_memory_limits(&clients, now_us);
 
             let idle_timeout_us = self.context.tunables.timeout_s().saturating_mul(1_000_000);
             let has_timed_out = |client: &&Arc<Session>| {
                 // Subscribers, monitors and consumers of a shared-memory ring are active without sending anything.
                 let is_idle = idle_timeout_us > 0
                     && client.idle_us(now_us) > idle_timeout_us
+                    && !self.is_internal(client)
                     && client.ring.load().is_none()
                     && !client.is_subscriber.load(Relaxed)
                     && !client.is_monitor.load(Relaxed);
                 is_idle || client.stalled_for_us(now_us) > STALL_TIMEOUT_US
             };
             clients.iter().filter(has_timed_out).for_each(|client| client.kill());
+        }
+    }
+
+    /// Returns true for a connection to the internal port of standalone mode. Other nodes forward the commands of many clients
+    /// through it, and apply the limits for clients themselves.
+    fn is_internal(&self, client: &Session) -> bool {
+        client.listener == ListenerKind::Cluster && self.context.is_standalone()
+    }
+
+    /// Disconnects the clients that exceed `client-output-buffer-limit` or `maxmemory-clients`.
+    fn enforce_memory_limits(&self, clients: &[Arc<Session>], now_us: u64) {
+        let tunables = &self.context.tunables;
+        let output_limits = *lock(&tunables.output_limits);
+        let memory_limit = *lock(&tunables.client_memory_limit);
+        let limited: Vec<&Arc<Session>> = clients
+            .iter()
+            .filter(|client| !self.is_internal(client) && !client.is_shared.load(Relaxed))
+            .collect();
+        limited.iter().for_each(|client| ClientLimits::enforce_output_limit(client, &output_limits, now_us));
+        if let Some(limit_bytes) = memory_limit.bytes(tunables.memory_bytes()) {
+            self.client_limits.evict_largest(&limited, limit_bytes);
         }
     }
 

@@ -4,9 +4,10 @@
 //! messages for it (Pub/Sub, CLIENT TRACKING) or end it (CLIENT KILL). This module does no socket I/O.
 
 mod client_info;
-mod pending_writes;
+pub(crate) mod pending_writes;
 
 use crate::channels::Subscriptions;
+use crate::client_limits::OutputLimits;
 use crate::proxy::{Presented, Upstream};
 use crate::tracking::TrackingMode;
 use arc_swap::{ArcSwapOption, Guard};
@@ -22,16 +23,13 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 
 /// A client is disconnected if its queued pushes exceed this size when an invalidation or a MONITOR line is added.
 const MAX_PUSH_BYTES: usize = 8 * 1024 * 1024;
-
-/// A client is disconnected if its queued pushes exceed this size when a Pub/Sub message is added, as in Redis.
-const MAX_PUBSUB_BYTES: usize = 32 * 1024 * 1024;
 
 /// The value of the `last_command` field before the first command.
 const NO_COMMAND: u64 = u64::MAX;
@@ -129,6 +127,8 @@ pub struct Session {
     pub(crate) subscriptions: Mutex<Subscriptions>,
     /// Whether the client has any subscription. This can be read without taking the lock.
     pub(crate) is_subscriber: AtomicBool,
+    /// Whether the client has changed its subscriptions, and other nodes may not know yet.
+    pub(crate) has_unannounced_subscriptions: AtomicBool,
     /// While the client is blocked, the channel through which CLIENT UNBLOCK sends the reply.
     unblock: Mutex<Option<oneshot::Sender<Reply>>>,
     readonly: AtomicBool,
@@ -137,6 +137,10 @@ pub struct Session {
     pub(crate) no_touch: AtomicBool,
     /// Whether this is a connection that another node's proxy shares between its clients. It must never block.
     pub(crate) is_shared: AtomicBool,
+    /// Whether this is a shared connection for pipelines, which halts when a command has to be retried.
+    pub(crate) is_ordered: AtomicBool,
+    /// Whether this ordered connection has halted, so that it executes no further command.
+    pub(crate) is_halted: AtomicBool,
     /// Whether CLIENT PAUSE applies to the tenant's writes during the current command.
     pub(crate) is_paused: AtomicBool,
 
@@ -158,6 +162,14 @@ pub struct Session {
     has_new_push: AtomicBool,
     /// Whether a push was ever queued. Until then, writing replies does not need to lock `pushes`.
     has_ever_pushed: AtomicBool,
+
+    // Output limits.
+    /// The client is disconnected if its queued pushes exceed this size when a Pub/Sub message is added.
+    max_pubsub_bytes: AtomicUsize,
+    /// When the client's output was first seen above its soft limit, or 0 if it is below.
+    over_soft_limit_since_us: AtomicU64,
+    /// Whether the connection was killed because its output exceeded a limit.
+    has_overflowed: AtomicBool,
 
     // Activity.
     /// When the client was last active, or `u64::MAX` while it waits for a reply.
@@ -210,11 +222,14 @@ impl Session {
             database: AtomicU8::new(0),
             subscriptions: Mutex::default(),
             is_subscriber: AtomicBool::new(false),
+            has_unannounced_subscriptions: AtomicBool::new(false),
             unblock: Mutex::default(),
             readonly: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             is_shared: AtomicBool::new(false),
+            is_ordered: AtomicBool::new(false),
+            is_halted: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             tracking: ArcSwapOption::empty(),
             tracking_id: AtomicU64::new(0),
@@ -223,6 +238,9 @@ impl Session {
             pushes: Mutex::default(),
             has_new_push: AtomicBool::new(false),
             has_ever_pushed: AtomicBool::new(false),
+            max_pubsub_bytes: AtomicUsize::new(OutputLimits::default().pubsub.hard_bytes as usize),
+            over_soft_limit_since_us: AtomicU64::new(0),
+            has_overflowed: AtomicBool::new(false),
             last_active_us: AtomicU64::new(now_us),
             stalled_since_us: AtomicU64::new(0),
             last_command: AtomicU64::new(NO_COMMAND),
@@ -389,6 +407,11 @@ impl Session {
         }
     }
 
+    /// Returns true if the commands come from a client of a proxy endpoint, either this node's or another's.
+    pub(crate) fn serves_proxy_client(&self) -> bool {
+        self.listener == ListenerKind::Proxy || self.is_shared.load(Relaxed)
+    }
+
     /// Locks and returns the client's name and library information.
     pub(crate) fn labels(&self) -> MutexGuard<'_, Labels> {
         lock(&self.labels)
@@ -429,6 +452,11 @@ impl Session {
     /// Sets the CLIENT NO-EVICT flag.
     pub(crate) fn set_no_evict(&self, no_evict: bool) {
         self.no_evict.store(no_evict, Relaxed);
+    }
+
+    /// Returns true if `maxmemory-clients` may disconnect the client.
+    pub(crate) fn is_evictable(&self) -> bool {
+        !self.no_evict.load(Relaxed)
     }
 
     /// Returns true if the client is subscribed and uses RESP2, in which replies cannot be distinguished from messages.
@@ -530,7 +558,7 @@ impl Session {
 
     /// Queues a Pub/Sub message, a subscription confirmation or a redirected invalidation.
     pub(crate) fn push_message(&self, message: &Reply) {
-        self.push_if(|| !self.is_killed(), message, MAX_PUBSUB_BYTES);
+        self.push_if(|| !self.is_killed(), message, self.max_pubsub_bytes.load(Relaxed));
     }
 
     /// Queues `message` and wakes the connection's task, or kills the connection if the queue then exceeds `max_bytes`.
@@ -545,7 +573,7 @@ impl Session {
         let is_over_limit = pushes.len() > max_bytes;
         drop(pushes);
         if is_over_limit {
-            self.kill();
+            self.kill_for_output_overflow();
         } else {
             self.has_new_push.store(true, Release);
             self.waker.wake();
@@ -559,7 +587,48 @@ impl Session {
         }
     }
 
+    // ---- Output limits ----
+
+    /// Returns the size of the replies and push messages that the client has not received yet, in bytes.
+    pub(crate) fn output_bytes(&self) -> u64 {
+        let queued = if self.has_ever_pushed.load(Relaxed) { lock(&self.pushes).len() } else { 0 };
+        self.buffered.output.load(Relaxed) + queued as u64
+    }
+
+    /// Sets the limit on queued Pub/Sub messages, in bytes. 0 is no limit.
+    pub(crate) fn set_pubsub_limit(&self, bytes: u64) {
+        let limit = usize::try_from(bytes).ok().filter(|bytes| *bytes > 0);
+        self.max_pubsub_bytes.store(limit.unwrap_or(usize::MAX), Relaxed);
+    }
+
+    /// Records whether the client's output is above its soft limit, and returns for how many microseconds it has been.
+    pub(crate) fn track_soft_limit(&self, is_above: bool, now_us: u64) -> u64 {
+        let since_us = match self.over_soft_limit_since_us.load(Relaxed) {
+            _ if !is_above => 0,
+            0 => now_us.max(1),
+            since_us => since_us,
+        };
+        self.over_soft_limit_since_us.store(since_us, Relaxed);
+        if is_above { now_us.saturating_sub(since_us) } else { 0 }
+    }
+
+    /// Kills the connection because its output has exceeded a limit.
+    pub(crate) fn kill_for_output_overflow(&self) {
+        self.has_overflowed.store(true, Relaxed);
+        self.kill();
+    }
+
+    /// Returns true if the connection was killed by [`Session::kill_for_output_overflow`].
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.has_overflowed.load(Relaxed)
+    }
+
     // ---- Writes that WAIT must cover ----
+
+    /// Locks and returns the writes that the next WAIT must cover.
+    pub(crate) fn pending_writes(&self) -> MutexGuard<'_, PendingWrites> {
+        lock(&self.pending_writes)
+    }
 
     /// Records that the client wrote to these partitions.
     pub(crate) fn record_writes(&self, partitions: impl Iterator<Item = PartitionId>) {

@@ -3,6 +3,8 @@
 //! The program that runs the node changes them through `Node::tunables`, and clients change them with CONFIG SET. Those
 //! callers validate the values; this module only stores them.
 
+use crate::client_limits::{ClientMemoryLimit, OutputLimits};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::watch;
 
@@ -20,6 +22,10 @@ pub struct Tunables {
     max_clients: AtomicUsize,
     timeout_s: AtomicU64,
     query_buffer_bytes: AtomicUsize,
+    /// `client-output-buffer-limit`.
+    pub(crate) output_limits: Mutex<OutputLimits>,
+    /// `maxmemory-clients`.
+    pub(crate) client_memory_limit: Mutex<ClientMemoryLimit>,
 }
 
 /// Redis's settings for the slow log and the latency monitor.
@@ -55,6 +61,8 @@ impl Tunables {
             max_clients: AtomicUsize::new(max_clients),
             timeout_s: AtomicU64::new(timeout_s),
             query_buffer_bytes: AtomicUsize::new(DEFAULT_QUERY_BUFFER_BYTES),
+            output_limits: Mutex::default(),
+            client_memory_limit: Mutex::new(ClientMemoryLimit::Bytes(0)),
         }
     }
 
@@ -102,4 +110,23 @@ impl Tunables {
     pub fn set_query_buffer_bytes(&self, bytes: usize) {
         self.query_buffer_bytes.store(bytes, Relaxed);
     }
+}
+
+/// Parses a size in Redis's notation: `1k` is 1000 bytes and `1kb` is 1024, and likewise for `m` and `g`. A number with
+/// the suffix `b` or without a suffix is in bytes.
+pub fn parse_memory_size(value: &str) -> Option<u64> {
+    let value = value.to_ascii_lowercase();
+    let digits = value.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, unit) = value.split_at(digits);
+    let scale: u64 = match unit {
+        "" | "b" => 1,
+        "k" => 1000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    number.parse::<u64>().ok()?.checked_mul(scale)
 }

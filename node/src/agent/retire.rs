@@ -7,7 +7,7 @@
 //! nothing any more, and nobody asks anything of a majority that is not there.
 
 use super::hand_over::carry_out;
-use crate::saving::ensure_allowed;
+use crate::saving::saves_at_stop;
 use crate::state::NodeState;
 use crate::supervisor::{Move, Replies};
 use predis_meta::{
@@ -41,7 +41,7 @@ pub async fn retire(serving: &NodeState) {
     };
     let _ = tokio::join!(announce(serving), give_away);
     // It saves the replicas that only it may have. The others may be stopping too, so it asks no more of them.
-    if ensure_allowed(&serving.meta.published().state).is_ok()
+    if saves_at_stop(serving)
         && (serving.engine.replicas.has_last_replicas() || !silent_peers(serving).await.is_empty())
     {
         return;
@@ -66,7 +66,7 @@ pub async fn hand_over_last_replicas(serving: &NodeState) {
     };
     let is_needed = || {
         let state = serving.meta.published().state;
-        ensure_allowed(&state).is_err()
+        !saves_at_stop(serving)
             && serving.lease.is_valid()
             && state.nodes().values().any(can_take)
             && serving.engine.replicas.has_last_replicas()

@@ -5,6 +5,7 @@ use crate::{
     config::NodeConfig,
     io::{Io, Listener, SharedListener},
     planes::Planes,
+    standalone::UserSockets,
     tls::{Port, Tls},
 };
 use predis_meta::Addresses;
@@ -13,7 +14,10 @@ use std::{io as stdio, sync::Arc};
 /// One listener a port, finished with TLS where there is some.
 pub(super) struct Ports {
     pub(super) resp: SharedListener,
+    /// The proxy endpoint, which in standalone mode is the user's port.
     pub(super) proxy: Option<SharedListener>,
+    /// The sockets behind `proxy` in standalone mode.
+    pub(super) user_sockets: Option<Arc<UserSockets>>,
     pub(super) grpc: Box<dyn Listener>,
     pub(super) metrics: Box<dyn Listener>,
     /// As others should dial them.
@@ -37,12 +41,19 @@ impl Ports {
                 None => bound,
             })
         };
+        let user_sockets = match &config.standalone {
+            Some(standalone) => Some(UserSockets::open(&standalone.settings.listen, io).await?),
+            None => None,
+        };
         let resp = bind("RESP", Port::Resp, &config.listen).await?;
         let grpc = planes.for_control(bind("gRPC", Port::Grpc, &config.grpc)).await?;
         let metrics = planes.for_control(bind("metrics", Port::Metrics, &config.metrics)).await?;
-        let proxy = match &config.proxy_listen {
-            Some(addr) => Some(SharedListener::new(bind("the proxy endpoint", Port::Proxy, addr).await?)),
-            None => None,
+        let proxy = match (&user_sockets, &config.proxy_listen) {
+            (Some(sockets), _) => Some(SharedListener::new(sockets.listener().await)),
+            (None, Some(addr)) => {
+                Some(SharedListener::new(bind("the proxy endpoint", Port::Proxy, addr).await?))
+            }
+            (None, None) => None,
         };
         let (told, bound) = (config.advertise.clone(), advertised(config, &config.listen, resp.as_ref())?);
         let inner_resp = (told.resp.is_some() && told.host.is_some()).then(|| bound.clone());
@@ -51,7 +62,7 @@ impl Ports {
             grpc: told.grpc.unwrap_or(advertised(config, &config.grpc, grpc.as_ref())?),
             metrics: told.metrics.unwrap_or(advertised(config, &config.metrics, metrics.as_ref())?),
         };
-        Ok(Ports { resp: SharedListener::new(resp), proxy, grpc, metrics, addrs, inner_resp })
+        Ok(Ports { resp: SharedListener::new(resp), proxy, user_sockets, grpc, metrics, addrs, inner_resp })
     }
 }
 

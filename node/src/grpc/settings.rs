@@ -106,7 +106,7 @@ pub(super) const SETTINGS: [Setting; 14] = [
         default: "no",
         rule: "yes or no",
         summary: "Whether the proxy endpoint closes the connection instead of returning an error caused by a \
-             failover.",
+             failover; in standalone mode the default is yes.",
         accepts: |value| matches!(value, "yes" | "no"),
     },
     Setting {

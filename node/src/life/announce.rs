@@ -38,6 +38,9 @@ impl Lives {
         loop {
             let published = self.meta.published();
             let (is_booted, state) = (current(&published, me) == Some(incarnation), &published.state);
+            if self.config.standalone.is_some() {
+                crate::standalone::ensure_colocated(state)?;
+            }
             if !is_booted {
                 self.ensure_alone(&published).await?;
             }

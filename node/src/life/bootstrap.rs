@@ -5,8 +5,7 @@ use crate::identity::Founded;
 use crate::links;
 use predis_access::REQUIRE_AUTH;
 use predis_meta::{
-    Action, ClusterInfo, NewMember, NewTenant, NewToken, NewUser, TenantPlacement, TenantSettings, UserRole,
-    VERSION,
+    Action, ClusterInfo, NewMember, NewTenant, NewToken, NewUser, TenantSettings, UserRole, VERSION,
 };
 use predis_types::{Incarnation, TenantId};
 use std::collections::BTreeMap;
@@ -62,7 +61,7 @@ impl Lives {
             tenant: NewTenant {
                 id: TenantId(0),
                 name: "default".to_owned(),
-                placement: TenantPlacement::Spread,
+                placement: founded.placement,
                 settings,
             },
             placement: vec![vec![self.identity.node]; usize::from(founded.partitions.get())],

@@ -18,6 +18,7 @@ mod messages;
 mod protocol;
 mod routing;
 mod scripts;
+mod standalone;
 mod tenants;
 mod tracking;
 mod transaction;
@@ -147,6 +148,7 @@ impl Rig {
                 access: Arc::new(Access::new(clock.clone(), false)),
                 meta,
                 tunables: Arc::new(Tunables::new(Some(MEMORY_BYTES), max_clients, 0)),
+                standalone: None,
                 propose_limit: LIMIT,
                 round_trip: std::time::Duration::ZERO,
                 resp_addr: "127.0.0.1:7001".to_owned(),

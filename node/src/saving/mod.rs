@@ -10,11 +10,13 @@
 mod files;
 mod load;
 mod report;
+mod rules;
 mod write;
 
 pub use load::begin_loading;
 pub use predis_server::snapshots::{SAVE, ensure_allowed, period_s};
 pub use report::report;
+pub use rules::saves_at_stop;
 pub use write::{at_stop, snapshot};
 
 use crate::state::NodeState;
@@ -167,8 +169,9 @@ pub async fn keep(serving: Arc<NodeState>) -> String {
         load::load(&serving).await;
         prune(&serving);
         let period_s = period_s(&serving.meta.published().state);
-        let is_due =
-            period_s.is_some_and(|period_s| (serving.clock.mono_us() - tried_us) / 1_000_000 >= period_s);
+        let since_attempt_s = (serving.clock.mono_us() - tried_us) / 1_000_000;
+        let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)
+            || rules::is_due(&serving, since_attempt_s);
         if serving.saves.is_wanted.swap(false, Relaxed) || is_due {
             snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
             tried_us = serving.clock.mono_us();

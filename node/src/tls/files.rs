@@ -34,17 +34,22 @@ pub(super) struct Material {
 
 /// Reads all files.
 pub(super) fn read(config: &TlsConfig) -> Result<Material, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(AUTHORITY, &config.authority)? {
-        roots.add(certificate).map_err(|error| {
-            unusable(AUTHORITY, &config.authority, format!("not a CA certificate: {error}"))
-        })?;
-    }
     Ok(Material {
-        roots: Arc::new(roots),
+        roots: roots(AUTHORITY, &config.authority)?,
         chain: certificates(CERTIFICATE, &config.certificate)?,
-        key: key(&config.key)?,
+        key: key(KEY, &config.key, SharedKey::Reject)?,
     })
+}
+
+/// Reads the certificates of CAs.
+pub(super) fn roots(field: &'static str, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(field, path)? {
+        roots
+            .add(certificate)
+            .map_err(|error| unusable(field, path, format!("not a CA certificate: {error}")))?;
+    }
+    Ok(Arc::new(roots))
 }
 
 /// An error about what one file holds.
@@ -52,7 +57,11 @@ pub(super) fn unusable(field: &'static str, path: &Path, problem: impl Into<Stri
     TlsError::Unusable { field, path: path.to_owned(), problem: problem.into() }
 }
 
-fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+/// Reads at least one certificate.
+pub(super) fn certificates(
+    field: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = content(field, path, |_| Ok(()))?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let found = parsed.map_err(|error| unusable(field, path, format!("must be PEM: {error}")))?;
@@ -62,16 +71,36 @@ fn certificates(field: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
     Ok(found)
 }
 
-fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let bytes = content(KEY, path, |file| {
+/// What happens if users other than its owner can access a private key.
+#[derive(Clone, Copy)]
+pub(super) enum SharedKey {
+    Reject,
+    Warn,
+}
+
+/// Reads a private key.
+pub(super) fn key(
+    field: &'static str,
+    path: &Path,
+    if_shared: SharedKey,
+) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let bytes = content(field, path, |file| {
         let (mode, owner) = file.metadata().map(|there| (there.mode() & 0o777, there.uid()))?;
         // Root lends a key to a node by its group, as Kubernetes does with a secret.
         let is_lent = owner == 0 && !rustix::process::geteuid().is_root();
-        if mode & if is_lent { 0o037 } else { 0o077 } == 0 { Ok(()) } else { Err(Refused::Exposed(mode)) }
+        let is_shared = mode & if is_lent { 0o037 } else { 0o077 } != 0;
+        match if_shared {
+            SharedKey::Reject if is_shared => return Err(Refused::Exposed(mode)),
+            SharedKey::Warn if is_shared => {
+                tracing::warn!(file = %path.display(), "other users can access this private key: run chmod 600 on it");
+            }
+            _ => {}
+        }
+        Ok(())
     })?;
     // What the parser says may quote the file, so it is not repeated.
     let rule = "must contain one unencrypted private key in PEM format";
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| unusable(KEY, path, rule))
+    PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| unusable(field, path, rule))
 }
 
 /// Why a file that was opened is not read.

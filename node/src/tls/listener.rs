@@ -8,6 +8,7 @@
 use super::{Outcome, Port, Tls, peer, words};
 use crate::io::{Incoming, Listener};
 use predis_raft::{BoxedStream, Pending};
+use rustls::ServerConfig;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -25,17 +26,48 @@ pub(super) const LIMIT: Duration = Duration::from_secs(5);
 const LINGER: Duration = Duration::from_millis(500);
 const LINGER_BYTES: u64 = 64 * 1024;
 
+/// The server side of one port's handshakes.
+pub(super) trait Acceptor: Send + Sync + 'static {
+    /// Returns the configuration for the next handshake.
+    fn config(&self) -> Arc<ServerConfig>;
+
+    /// Records a handshake that succeeded.
+    fn completed(&self) {}
+
+    /// Records a handshake that failed.
+    fn failed(&self, client: SocketAddr, outcome: Outcome, reason: &str);
+}
+
+/// Accepts handshakes on one of the ports that use the cluster's certificates.
+pub(super) struct ClusterAcceptor {
+    pub(super) tls: Arc<Tls>,
+    pub(super) port: Port,
+}
+
+impl Acceptor for ClusterAcceptor {
+    fn config(&self) -> Arc<ServerConfig> {
+        self.tls.current.load().server(self.port)
+    }
+
+    fn completed(&self) {
+        self.tls.handshakes.count(Some(self.port), Outcome::Completed);
+    }
+
+    fn failed(&self, client: SocketAddr, outcome: Outcome, reason: &str) {
+        self.tls.failed(self.port, client, outcome, reason);
+    }
+}
+
 /// The listener.
 pub(super) struct TlsListener {
-    tls: Arc<Tls>,
-    port: Port,
+    acceptor: Arc<dyn Acceptor>,
     inner: Box<dyn Listener>,
     under_way: JoinSet<Option<Incoming>>,
 }
 
 impl TlsListener {
-    pub(super) fn new(tls: Arc<Tls>, port: Port, inner: Box<dyn Listener>) -> TlsListener {
-        TlsListener { tls, port, inner, under_way: JoinSet::new() }
+    pub(super) fn new(acceptor: Arc<dyn Acceptor>, inner: Box<dyn Listener>) -> TlsListener {
+        TlsListener { acceptor, inner, under_way: JoinSet::new() }
     }
 }
 
@@ -55,35 +87,38 @@ impl Listener for TlsListener {
                         Err(error) => tracing::error!(%error, "a TLS handshake task failed"),
                     },
                     accepted = self.inner.accept(), if self.under_way.len() < MOST => {
-                        self.under_way.spawn(shake(self.tls.clone(), self.port, accepted?));
+                        self.under_way.spawn(shake(self.acceptor.clone(), accepted?));
                     }
                 }
             }
         })
     }
+
+    fn set_keepalive(&self, idle: Option<Duration>) -> io::Result<()> {
+        self.inner.set_keepalive(idle)
+    }
 }
 
 /// One handshake; `None` when it failed.
-async fn shake(tls: Arc<Tls>, port: Port, incoming: Incoming) -> Option<Incoming> {
+async fn shake(acceptor: Arc<dyn Acceptor>, incoming: Incoming) -> Option<Incoming> {
     let Incoming { stream, addr, .. } = incoming;
-    let config = tls.current.load().server(port);
-    let accepting = TlsAcceptor::from(config).accept(stream).into_fallible();
+    let accepting = TlsAcceptor::from(acceptor.config()).accept(stream).into_fallible();
     match tokio::time::timeout(LIMIT, accepting).await {
         Ok(Ok(stream)) => {
-            tls.handshakes.count(Some(port), Outcome::Completed);
+            acceptor.completed();
             let peer = peer::of(stream.get_ref().1.peer_certificates());
             Some(Incoming { stream: Box::new(stream), addr, peer })
         }
         Ok(Err((error, stream))) => {
             let (outcome, reason) = words::explain(&error);
-            tls.failed(port, addr, outcome, &reason);
+            acceptor.failed(addr, outcome, &reason);
             if outcome != Outcome::Closed {
                 linger(stream).await;
             }
             None
         }
         Err(_) => {
-            tls.failed(port, addr, Outcome::TimedOut, &format!("no handshake within {LIMIT:?}"));
+            acceptor.failed(addr, Outcome::TimedOut, &format!("no handshake within {LIMIT:?}"));
             None
         }
     }

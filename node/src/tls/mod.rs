@@ -20,10 +20,12 @@ mod heard;
 mod listener;
 mod peer;
 mod time;
+mod user_port;
 mod words;
 
 pub use error::TlsError;
 pub(crate) use handshakes::{Outcome, Port};
+pub(crate) use user_port::UserTls;
 
 use crate::io::Listener;
 use arc_swap::ArcSwap;
@@ -106,7 +108,8 @@ impl Tls {
 
     /// A listener whose connections have made their handshakes.
     pub(crate) fn listener(self: &Arc<Self>, port: Port, inner: Box<dyn Listener>) -> Box<dyn Listener> {
-        Box::new(listener::TlsListener::new(self.clone(), port, inner))
+        let acceptor = Arc::new(listener::ClusterAcceptor { tls: self.clone(), port });
+        Box::new(listener::TlsListener::new(acceptor, inner))
     }
 
     /// A connector to other members.

@@ -28,6 +28,7 @@ async fn founder(directory: &Path, founding: Founding) -> Node {
         exposed: false,
         tls: None,
         proxy_listen: None,
+        standalone: None,
         profile: Profile::lan(),
     };
     let node = boot(config, system::open(directory).unwrap()).await.unwrap();

@@ -107,6 +107,7 @@ fn config(directory: &Path, number: usize, start: Start) -> NodeConfig {
         timeout_s: 0,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
+        standalone: None,
         profile: Profile::lan(),
     }
 }

@@ -82,6 +82,10 @@ const SCRIPT: &[(&str, &str)] = &[
 /// What only some answer: keys of several slots meet where somebody splits the command.
 const SPLIT: &[(&str, &str)] = &[
     ("MSET a 1 b 2 c 3 d 4", "OK"),
+    ("MSETEX 2 a 0 b 2 EX 100", ":1"),
+    ("PERSIST b", ":1"),
+    ("MSETEX 2 a 9 b 9 EX 0", "-ERR invalid expire time in 'msetex' command"),
+    ("SET a 1 IFEQ 0", "OK"),
     ("MGET d c none a", "[\"4\" \"3\" nil \"1\"]"),
     ("EXISTS a b c d e", ":4"),
     ("TOUCH a e", ":1"),
@@ -160,6 +164,7 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
         timeout_s: 0,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
         exposed: false,
+        standalone: None,
         profile: Profile::lan(),
     };
     let node = boot(config, system::open(directory).unwrap()).await.unwrap();

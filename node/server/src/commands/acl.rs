@@ -6,6 +6,7 @@
 
 use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
+use crate::standalone::auth::password_digest;
 use bytes::Bytes;
 use predis_access::{Credentials, DenialEntry, Identity};
 use predis_resp::{Category, CommandId, CommandSpec, Reply, Role, commands, lookup, parse_integer};
@@ -39,7 +40,12 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
 /// Returns the users that the caller may see: all of them with cluster scope, and otherwise those of the caller's
 /// tenant.
 pub(super) fn visible_users(request: &Request<'_>) -> Vec<Arc<Identity>> {
-    let mut users = request.server.context.access.users();
+    let context = &request.server.context;
+    let mut users = context.access.users();
+    // With `requirepass`, the default user exists even if the cluster requires authentication.
+    if password_digest(context).is_some() && !users.iter().any(|user| user.is_anonymous()) {
+        users.splice(..0, context.access.default_user());
+    }
     if !request.has_cluster_scope() {
         users.retain(|user| user.tenant == request.session.tenant());
     }
@@ -48,14 +54,18 @@ pub(super) fn visible_users(request: &Request<'_>) -> Vec<Arc<Identity>> {
 
 /// Returns the user's credentials. A user who has just been removed appears disabled and without tokens.
 fn credentials(request: &Request<'_>, user: &Identity) -> Credentials {
-    request.server.context.access.credentials(&user.user).unwrap_or_default()
+    let context = &request.server.context;
+    match password_digest(context).filter(|_| user.is_anonymous()) {
+        Some(digest) => Credentials { enabled: true, digests: vec![digest] },
+        None => context.access.credentials(&user.user).unwrap_or_default(),
+    }
 }
 
 /// Formats a line of ACL LIST, such as `user NAME on #DIGEST ~* &* -@all +get ...`.
 fn describe_user(request: &Request<'_>, user: &Identity) -> String {
     let Credentials { enabled, digests } = credentials(request, user);
     let mut line = format!("user {} {}", user.user, if enabled { "on" } else { "off" });
-    if user.is_anonymous() {
+    if user.is_anonymous() && digests.is_empty() {
         line += " nopass";
     }
     for digest in digests {
@@ -92,7 +102,7 @@ fn get_user(request: &Request<'_>, name: &Bytes) -> Reply {
     };
     let Credentials { enabled, digests } = credentials(request, &user);
     let mut flags = vec![Reply::text(if enabled { "on" } else { "off" })];
-    if user.is_anonymous() {
+    if user.is_anonymous() && digests.is_empty() {
         flags.push(Reply::text("nopass"));
     }
     Reply::Map(vec![

@@ -1,17 +1,64 @@
 //! CONFIG GET, SET and RESETSTAT.
 //!
 //! CONFIG SET parses all of its values before it changes any. A cluster-wide parameter is changed through the cluster
-//! metadata, and the reply is sent once the change is committed and applied on this node.
+//! metadata, and the reply is sent once the change is committed and applied on this node. In standalone mode the nodes
+//! stand for one server, so the other parameters are sent to all of them, except those that describe a node's sockets.
 
-use super::parameters::{Change, IGNORED_PARAMETERS, PARAMETERS, find_parameter};
+use super::parameters::{
+    Change, IGNORED_PARAMETERS, IMMUTABLE, PARAMETERS, find_ignored, find_parameter, parse_ignored,
+};
 use super::{Request, is_keyword};
+use crate::Server;
+use crate::cluster_bus::bus_message;
 use crate::error::{Error, quoted};
 use crate::glob;
 use crate::notifications;
 use crate::snapshots::SAVE;
+use crate::standalone::directives::{self, DIRECTIVES, Directive, REQUIREPASS, Scope};
+use crate::standalone::{ListenError, Settings, Standalone};
+use bytes::Bytes;
 use predis_meta::{Action, Expect};
-use predis_resp::{CommandId, Reply};
-use predis_types::lock;
+use predis_proto::replica::Topic;
+use predis_resp::{CommandId, Reply, Role};
+use predis_types::{TenantId, lock};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The parameters that Redis does not let clients change, because they choose where the server writes files.
+const PROTECTED_PARAMETERS: [&str; 2] = ["dbfilename", "dir"];
+
+/// One validated `name value` pair of CONFIG SET.
+struct Assignment {
+    name: &'static str,
+    value: Bytes,
+    target: Target,
+}
+
+/// What an [`Assignment`] changes.
+enum Target {
+    /// A parameter that exists in every mode.
+    Parameter(Change),
+    /// A setting of standalone mode.
+    Directive(&'static Directive),
+}
+
+impl Assignment {
+    fn change(&self) -> Option<&Change> {
+        match &self.target {
+            Target::Parameter(change) => Some(change),
+            Target::Directive(_) => None,
+        }
+    }
+
+    /// Returns true if the value belongs to the client's tenant in the cluster metadata, whatever the mode.
+    fn is_tenant_setting(&self) -> bool {
+        matches!(self.change(), Some(Change::Policy(_) | Change::Notify(_)))
+    }
+
+    fn affects_sockets(&self) -> bool {
+        matches!(self.target, Target::Directive(directive) if directive.scope == Scope::Sockets)
+    }
+}
 
 /// Executes CONFIG GET, SET or RESETSTAT.
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
@@ -22,8 +69,10 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
             if request.has_cluster_scope() {
                 // The server's statistics cover all tenants.
                 request.server.stats.reset();
+                request.server.client_limits.reset_counts();
             }
             request.server.context.engine.memory.reset_counters(request.session.tenant());
+            super::info::reset_on_primary(request).await?;
             Ok(Reply::ok())
         }
         _ => Err(Error::Unsupported(request.spec.name)),
@@ -34,36 +83,68 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
 fn get(request: &Request<'_>) -> Reply {
     let patterns = &request.args[2..];
     let is_requested = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
-    let effective = PARAMETERS
-        .iter()
-        .filter(|parameter| is_requested(parameter.name))
-        .map(|parameter| (Reply::text(parameter.name), Reply::bulk((parameter.get)(request))));
-    let ignored = IGNORED_PARAMETERS.iter().filter(|(name, _)| is_requested(name)).map(|(name, default)| {
+    // A later entry replaces an earlier one of the same name.
+    let mut values = BTreeMap::<&str, Bytes>::new();
+    for parameter in PARAMETERS.iter().filter(|parameter| is_requested(parameter.name)) {
+        values.insert(parameter.name, (parameter.get)(request).into());
+    }
+    for (name, default) in IGNORED_PARAMETERS.iter().filter(|(name, _)| is_requested(name)) {
         let value = lock(&request.server.ignored_parameters).get(name).unwrap_or(default).to_string();
-        (Reply::text(name), Reply::bulk(value))
-    });
-    Reply::Map(effective.chain(ignored).collect())
+        values.insert(name, value.into());
+    }
+    if let Some(standalone) = &request.server.context.standalone {
+        for (name, value) in standalone.read_only.iter().filter(|(name, _)| is_requested(name)) {
+            values.insert(name, value.clone().into());
+        }
+        let settings = standalone.settings();
+        for directive in DIRECTIVES.iter().filter(|directive| is_requested(directive.name)) {
+            values.insert(directive.name, (directive.get)(&settings));
+        }
+        if !may_access_password(request) {
+            values.remove(REQUIREPASS);
+        }
+    }
+    let entry = |(name, value): (&str, Bytes)| (Reply::bulk(name.to_owned()), Reply::Bulk(value));
+    Reply::Map(values.into_iter().map(entry).collect())
+}
+
+/// Returns true if the client may read and set `requirepass`. The password grants every command on the default tenant, so a
+/// user with fewer permissions must not get it.
+fn may_access_password(request: &Request<'_>) -> bool {
+    let identity = request.session.identity();
+    identity.as_ref().is_some_and(|identity| identity.role == Role::Admin && identity.has_cluster_scope())
 }
 
 /// Executes `CONFIG SET name value [name value ...]`.
 async fn set(request: &Request<'_>) -> Result<Reply, Error> {
-    let changes = parse_changes(request)?;
+    let server = request.server;
+    let is_standalone = server.context.is_standalone();
+    let current_value =
+        |name: &str| find_parameter(name.as_bytes()).map(|parameter| (parameter.get)(request));
+    let assignments = parse_assignments(server, &request.args[2..], current_value)?;
     // A tenant's operator may choose the tenant's eviction policy and notifications. Everything else, including the
     // tenant's memory limit, affects other tenants.
-    if changes.iter().any(|change| !matches!(change, Change::Policy(_) | Change::Notify(_))) {
+    if !assignments.iter().all(Assignment::is_tenant_setting) {
         request.require_cluster_scope()?;
     }
-    update_tenant(request, &changes).await?;
+    if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) && !may_access_password(request) {
+        return Err(Error::NoPermission { user: request.session.user(), command: "config|set requirepass" });
+    }
+
+    let (for_sockets, assignments): (Vec<_>, Vec<_>) =
+        assignments.into_iter().partition(Assignment::affects_sockets);
+    // Opening a socket fails more often than anything else here, so it comes first.
+    server.update_settings(&for_sockets).await?;
+    let changes: Vec<&Change> = assignments.iter().filter_map(Assignment::change).collect();
+    let is_in_tenant = |change: &&Change| match change {
+        Change::Policy(_) => true,
+        Change::MaxMemory(_) => !is_standalone,
+        _ => false,
+    };
+    let in_tenant: Vec<&Change> = changes.iter().copied().filter(is_in_tenant).collect();
+    update_tenant(request, &in_tenant).await?;
     for change in changes {
         match change {
-            Change::MaxClients(count) => request.server.context.tunables.set_max_clients(count),
-            Change::TrackedKeys(max_keys) => request.server.context.tracking.set_max_keys(max_keys),
-            Change::Number(field, value) => {
-                field(&request.server.context).store(value, std::sync::atomic::Ordering::Relaxed)
-            }
-            Change::Timeout(seconds) => request.server.context.tunables.set_timeout_s(seconds),
-            Change::QueryBuffer(bytes) => request.server.context.tunables.set_query_buffer_bytes(bytes),
-            Change::BusyThreshold(ms) => request.server.context.engine.executor.set_busy_ms(ms),
             Change::Notify(classes) => {
                 update_cluster_setting(request, notifications::setting_name(request.session.tenant()), |_| {
                     Some(classes.text()).filter(|text| !text.is_empty())
@@ -79,49 +160,163 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
                 })
                 .await?
             }
-            Change::Ignored(name, value) => {
-                lock(&request.server.ignored_parameters).insert(name, value);
-            }
-            // `update_tenant` has applied these.
-            Change::MaxMemory(_) | Change::Policy(_) => {}
+            _ => {}
         }
+    }
+
+    let for_nodes: Vec<Assignment> =
+        assignments.into_iter().filter(|assignment| !assignment.is_tenant_setting()).collect();
+    server.assign_locally(&for_nodes).await?;
+    if is_standalone && !for_nodes.is_empty() {
+        send_to_peers(request, &for_nodes).await?;
     }
     Ok(Reply::ok())
 }
 
-/// Parses and validates the `name value` pairs of CONFIG SET.
-fn parse_changes(request: &Request<'_>) -> Result<Vec<Change>, Error> {
-    let mut seen: Vec<&str> = Vec::new();
-    let mut changes = Vec::new();
-    for pair in request.args[2..].chunks(2) {
-        let [name, value] = pair else { return Err(Error::Syntax) };
-        if let Some((name, _)) = IGNORED_PARAMETERS.iter().find(|(ignored, _)| is_keyword(name, ignored)) {
-            let number = predis_resp::parse_integer(value).ok_or(Error::InvalidParameter {
-                name,
-                reason: "argument couldn't be parsed into an integer".into(),
-            })?;
-            changes.push(Change::Ignored(name, number));
-            continue;
-        }
-        let parameter = find_parameter(name).ok_or_else(|| Error::UnknownParameter(quoted(name)))?;
-        let invalid = |reason: String| Error::InvalidParameter { name: parameter.name, reason };
-        if seen.contains(&parameter.name) {
-            return Err(invalid("duplicate parameter".to_owned()));
-        }
-        seen.push(parameter.name);
-        // Setting a read-only parameter to its current value succeeds.
-        if parameter.parse.is_none() && is_keyword(value, &(parameter.get)(request)) {
-            continue;
-        }
-        let parse = parameter.parse.ok_or_else(|| invalid("can't set immutable config".to_owned()))?;
-        changes.push(parse(&String::from_utf8_lossy(value)).map_err(invalid)?);
+/// Applies assignments on all other nodes that are up.
+async fn send_to_peers(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
+    let args: Vec<Bytes> = assignments
+        .iter()
+        .flat_map(|assignment| [assignment.name.into(), assignment.value.clone()])
+        .collect();
+    let message = bus_message(TenantId::default(), Topic::Configure, &args);
+    let replies = request.server.context.channels.bus.query(&message).await;
+    if request.server.all_peers_replied(&replies) && replies.iter().all(|reply| reply.counts == [1]) {
+        return Ok(());
     }
-    Ok(changes)
+    Err(request.failure(&"this node was changed, but another one did not reply or is not in standalone mode"))
 }
 
-/// Commits the changes to the tenant's memory limit and eviction policy, if there are any, as one proposal.
-async fn update_tenant(request: &Request<'_>, changes: &[Change]) -> Result<(), Error> {
-    if !changes.iter().any(|change| matches!(change, Change::MaxMemory(_) | Change::Policy(_))) {
+impl Server {
+    /// Applies the `name value` pairs of a CONFIG SET that another node received. Returns true if they were applied.
+    pub(crate) async fn configure_for_peer(&self, pairs: &[Bytes]) -> bool {
+        match parse_assignments(self, pairs, |_| None) {
+            Ok(assignments) if self.context.is_standalone() => {
+                self.assign_locally(&assignments).await.is_ok()
+            }
+            _ => false,
+        }
+    }
+
+    /// Applies assignments to this node. Those that belong in the cluster metadata are skipped.
+    async fn assign_locally(&self, assignments: &[Assignment]) -> Result<(), Error> {
+        self.update_settings(assignments).await?;
+        for assignment in assignments {
+            let Some(change) = assignment.change() else { continue };
+            match (&self.context.standalone, change) {
+                (Some(_), Change::MaxMemory(bytes)) => self.context.tunables.set_memory_bytes(*bytes),
+                (None, _) | (_, Change::Tunable(_)) => self.apply_locally(change),
+                (Some(standalone), _) => {
+                    self.apply_locally(change);
+                    standalone.remember(assignment.name, change.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a change of one of this node's own parameters.
+    pub(crate) fn apply_locally(&self, change: &Change) {
+        let context = &self.context;
+        match *change {
+            Change::Tunable(change) => change.apply(&context.tunables),
+            Change::TrackedKeys(max_keys) => context.tracking.set_max_keys(max_keys),
+            Change::Number(field, value) => field(context).store(value, Relaxed),
+            Change::BusyThreshold(ms) => context.engine.executor.set_busy_ms(ms),
+            Change::Ignored(name, value) => {
+                lock(&self.ignored_parameters).insert(name, value);
+            }
+            // These are in the cluster metadata.
+            Change::MaxMemory(_) | Change::Policy(_) | Change::Notify(_) | Change::Save(_) => {}
+        }
+    }
+
+    /// Applies those of `assignments` that are settings of standalone mode, either all of them or none.
+    async fn update_settings(&self, assignments: &[Assignment]) -> Result<(), Error> {
+        let assignments: Vec<&Assignment> =
+            assignments.iter().filter(|assignment| assignment.change().is_none()).collect();
+        let (Some(standalone), Some(first)) = (&self.context.standalone, assignments.first()) else {
+            return Ok(());
+        };
+        let change = |settings: &mut Settings| {
+            for assignment in &assignments {
+                if let Target::Directive(directive) = assignment.target {
+                    (directive.set)(settings, &assignment.value).expect("the value has been validated");
+                }
+            }
+        };
+        let affects_sockets = assignments.iter().any(|assignment| assignment.affects_sockets());
+        standalone.update_settings(affects_sockets, change).await.map_err(|error| {
+            let reason = match error {
+                ListenError::Tls => "Unable to update TLS configuration. Check server logs.",
+                ListenError::Bind if first.name == "bind" => "Failed to bind to specified addresses.",
+                ListenError::Bind => "Unable to listen on this port. Check server logs.",
+            };
+            Error::InvalidParameter { name: first.name, reason: reason.to_owned() }
+        })?;
+        if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) {
+            // Whether this node has a password decides which credentials it forwards with.
+            self.clients.all().iter().for_each(|client| client.set_upstream(None));
+        }
+        Ok(())
+    }
+}
+
+/// Parses and validates the `name value` pairs of CONFIG SET. `current_value` returns the value of a read-only parameter.
+fn parse_assignments(
+    server: &Server,
+    pairs: &[Bytes],
+    current_value: impl Fn(&str) -> Option<String>,
+) -> Result<Vec<Assignment>, Error> {
+    let standalone = server.context.standalone.as_deref();
+    let mut assignments: Vec<Assignment> = Vec::new();
+    for pair in pairs.chunks(2) {
+        let [name, value] = pair else { return Err(Error::Syntax) };
+        let (name, target) = if let Some(directive) = standalone.and(directives::find(name)) {
+            (directive.name, parse_directive(directive, value))
+        } else if let Some(error) = standalone.and_then(|standalone| read_only_error(standalone, name)) {
+            return Err(error);
+        } else if let Some(name) = find_ignored(name) {
+            (name, parse_ignored(name, value).map(Target::Parameter))
+        } else {
+            let parameter = find_parameter(name).ok_or_else(|| Error::UnknownParameter(quoted(name)))?;
+            let change = match parameter.parse {
+                Some(parse) => parse(&String::from_utf8_lossy(value)),
+                // Setting a read-only parameter to its current value succeeds.
+                None if current_value(parameter.name).is_some_and(|current| is_keyword(value, &current)) => {
+                    continue;
+                }
+                None => Err(IMMUTABLE.to_owned()),
+            };
+            (parameter.name, change.map(Target::Parameter))
+        };
+        let invalid = |reason: String| Error::InvalidParameter { name, reason };
+        if assignments.iter().any(|earlier| earlier.name == name) {
+            return Err(invalid("duplicate parameter".to_owned()));
+        }
+        assignments.push(Assignment { name, value: value.clone(), target: target.map_err(invalid)? });
+    }
+    Ok(assignments)
+}
+
+fn parse_directive(directive: &'static Directive, value: &[u8]) -> Result<Target, String> {
+    if directive.scope == Scope::Immutable {
+        return Err(IMMUTABLE.to_owned());
+    }
+    (directive.set)(&mut Settings::default(), value).map(|()| Target::Directive(directive))
+}
+
+/// Returns the error for setting `name`, if it is one of the read-only parameters that the node was started with.
+fn read_only_error(standalone: &Standalone, name: &Bytes) -> Option<Error> {
+    let name = standalone.read_only.keys().find(|known| is_keyword(name, known))?;
+    let reason =
+        if PROTECTED_PARAMETERS.contains(&name.as_str()) { "can't set protected config" } else { IMMUTABLE };
+    Some(Error::Raw(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")))
+}
+
+/// Commits changes to the tenant's memory limit and eviction policy, if there are any, as one proposal.
+async fn update_tenant(request: &Request<'_>, changes: &[&Change]) -> Result<(), Error> {
+    if changes.is_empty() {
         return Ok(());
     }
     let tenant = request.session.tenant();

@@ -1,16 +1,17 @@
 //! PING, ECHO, HELLO, AUTH, SELECT, QUIT and RESET.
 //!
-//! AUTH and HELLO leave the verification of tokens to [`predis_access`], and store the resulting identity in the
+//! AUTH and HELLO leave the verification of tokens to [`crate::standalone::auth`], and store the resulting identity in the
 //! session.
 
 use super::client::parse_label;
 use super::{Request, is_keyword};
 use crate::error::{Error, quoted};
 use crate::session::ListenerKind;
+use crate::standalone::auth::{anonymous, authenticate, password_digest};
 use bytes::Bytes;
 use predis_access::{DEFAULT_USER, DenialReason, Identity, OverQuota, WrongPass};
 use predis_resp::{CommandId, Protocol, Reply, parse_integer};
-use predis_types::Secret;
+use predis_types::{Secret, TokenDigest};
 use std::sync::Arc;
 
 /// Executes one of the connection commands of this module.
@@ -39,7 +40,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             let context = &request.server.context;
             context.tracking.disable(session);
             context.channels.unsubscribe_all(session);
-            let reset = session.reset(context.access.anonymous(), context.clock.mono_us());
+            let reset = session.reset(anonymous(context), context.clock.mono_us());
             reset.map_err(|error| connection_quota_error(request, DEFAULT_USER, error))?;
             Ok(Reply::simple("RESET"))
         }
@@ -64,16 +65,19 @@ fn auth(request: &Request<'_>, args: &[Bytes]) -> Result<(), Error> {
         [user, token] => (Some(user), token),
         _ => return Err(Error::Syntax),
     };
-    let access = &request.server.context.access;
+    let context = &request.server.context;
     let user_name = user.map(|user| String::from_utf8_lossy(user));
-    match access.authenticate(user_name.as_deref(), token) {
+    match authenticate(context, request.session.listener, user_name.as_deref(), token) {
         Ok(identity) => log_in(request, identity, token),
-        Err(_) if user_name.is_none() && !access.is_auth_required() => Err(Error::NoPassword),
+        Err(_) if user_name.is_none() && anonymous(context).is_some() => Err(Error::NoPassword),
         Err(error) => {
-            // If the client sent a valid token in place of the user name, keep the token out of the log.
-            let user = user_name
-                .filter(|user| access.authenticate(None, user.as_bytes()).is_err())
-                .unwrap_or_default();
+            // If the client sent a valid token or the password in place of the user name, keep it out of the log.
+            let is_secret = user.is_some_and(|user| {
+                context.access.authenticate(None, user).is_ok()
+                    || password_digest(context)
+                        .is_some_and(|password| password.matches(&TokenDigest::of(user)))
+            });
+            let user = user_name.filter(|_| !is_secret).unwrap_or_default();
             request.server.record_denial(request.session, DenialReason::Auth, request.spec.name, &user);
             Err(error.into())
         }

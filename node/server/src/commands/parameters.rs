@@ -2,58 +2,94 @@
 //!
 //! A parameter is writable only if it has an effect in Predis, or is one of [`IGNORED_PARAMETERS`]. A read-only
 //! parameter is listed if clients ask for it and Predis has a truthful value for it. The `config` module applies the
-//! changes.
+//! changes. Standalone mode has further parameters, in `standalone::directives`, which take precedence over these.
 
 use super::Request;
+use crate::client_limits::{ClientMemoryLimit, OutputLimitsUpdate};
 use crate::context::NodeContext;
 use crate::notifications::EventClasses;
 use crate::session::ListenerKind;
-use crate::tunables::MIN_QUERY_BUFFER_BYTES;
+use crate::tunables::{MIN_QUERY_BUFFER_BYTES, Tunables, parse_memory_size};
 use predis_meta::TenantSettings;
 use predis_policy::PolicyKind;
 use predis_router::Endpoint;
-use predis_types::limits::MAX_BULK_BYTES;
+use predis_types::{limits::MAX_BULK_BYTES, lock};
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
+/// The reason for which CONFIG SET rejects a read-only parameter.
+pub(crate) const IMMUTABLE: &str = "can't set immutable config";
+
 /// A writable parameter with its new, validated value.
 #[derive(Clone, Debug)]
-pub(super) enum Change {
-    /// The default tenant's memory limit on each node. With `None`, the tenant shares the node's limit. Cluster-wide.
+pub(crate) enum Change {
+    /// The tenant's memory limit on each node, which is cluster-wide; with `None`, the tenant shares the node's limit. In
+    /// standalone mode, it is the node's limit instead.
     MaxMemory(Option<u64>),
     /// The eviction policy of the client's tenant. Cluster-wide.
     Policy(PolicyKind),
-    /// The maximum number of client connections to this node.
-    MaxClients(usize),
-    /// The idle time, in seconds, after which this node closes a connection.
-    Timeout(u64),
+    /// One of this node's [`Tunables`].
+    Tunable(TunableChange),
     /// The maximum number of keys in this node's CLIENT TRACKING table.
     TrackedKeys(usize),
     /// An integer setting of this node: a function that selects the field, and the new value.
     Number(fn(&NodeContext) -> &AtomicI64, i64),
-    /// How many bytes of requests a client of this node may send ahead of the replies that it has read.
-    QueryBuffer(usize),
     /// How long a script may run, in milliseconds, before this node replies BUSY to the commands that wait for it.
     BusyThreshold(u64),
     /// The classes of keyspace notifications that the client's tenant receives. Cluster-wide.
     Notify(EventClasses),
-    /// The interval between automatic snapshots in seconds, or `None` for no periodic snapshots. Cluster-wide.
+    /// The interval between automatic snapshots in seconds, or `None` for no periodic snapshots. Cluster-wide. Standalone mode
+    /// has its own `save`.
     Save(Option<u64>),
     /// The name and new value of one of [`IGNORED_PARAMETERS`].
     Ignored(&'static str, i64),
+}
+
+/// A new value for one of the [`Tunables`], which outlast the node's incarnations.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TunableChange {
+    /// The maximum number of client connections.
+    MaxClients(usize),
+    /// The idle time, in seconds, after which a connection is closed.
+    Timeout(u64),
+    /// How many bytes of requests a client may send ahead of the replies that it has read.
+    QueryBuffer(usize),
+    /// The limits on a client's unsent replies.
+    OutputLimits(OutputLimitsUpdate),
+    /// The limit on the buffers of all clients.
+    ClientMemory(ClientMemoryLimit),
+}
+
+impl TunableChange {
+    /// Stores the value.
+    pub(crate) fn apply(self, tunables: &Tunables) {
+        match self {
+            TunableChange::MaxClients(count) => tunables.set_max_clients(count),
+            TunableChange::Timeout(seconds) => tunables.set_timeout_s(seconds),
+            TunableChange::QueryBuffer(bytes) => tunables.set_query_buffer_bytes(bytes),
+            TunableChange::OutputLimits(update) => lock(&tunables.output_limits).update(update),
+            TunableChange::ClientMemory(limit) => *lock(&tunables.client_memory_limit) = limit,
+        }
+    }
+}
+
+impl From<TunableChange> for Change {
+    fn from(change: TunableChange) -> Change {
+        Change::Tunable(change)
+    }
 }
 
 /// Parses a parameter's new value. The error says what a valid value looks like.
 type Parse = fn(&str) -> Result<Change, String>;
 
 /// A parameter of CONFIG GET and CONFIG SET.
-pub(super) struct Parameter {
+pub(crate) struct Parameter {
     /// The name, in lowercase.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// Returns the current value.
     pub(super) get: fn(&Request<'_>) -> String,
     /// Parses a new value, or is `None` if the parameter is read-only.
-    pub(super) parse: Option<Parse>,
+    pub(crate) parse: Option<Parse>,
 }
 
 impl Parameter {
@@ -105,6 +141,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     Parameter::read_only("bind", |request| listen_address(request).host),
     busy_threshold("busy-reply-threshold"),
     Parameter {
+        name: "client-output-buffer-limit",
+        get: |request| lock(&request.server.context.tunables.output_limits).to_string(),
+        parse: Some(|value| Ok(TunableChange::OutputLimits(value.parse()?).into())),
+    },
+    Parameter {
         name: "client-query-buffer-limit",
         get: |request| request.server.context.tunables.query_buffer_bytes().to_string(),
         parse: Some(parse_query_buffer),
@@ -144,7 +185,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         get: |request| max_memory(request).unwrap_or(0).to_string(),
         parse: Some(parse_max_memory),
     },
-    Parameter::read_only("maxmemory-clients", |_| "0".to_owned()),
+    Parameter {
+        name: "maxmemory-clients",
+        get: |request| lock(&request.server.context.tunables.client_memory_limit).to_string(),
+        parse: Some(|value| Ok(TunableChange::ClientMemory(value.parse()?).into())),
+    },
     Parameter { name: "maxmemory-policy", get: policy_name, parse: Some(parse_policy) },
     Parameter {
         name: "notify-keyspace-events",
@@ -166,6 +211,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         }),
     },
     Parameter::read_only("port", |request| listen_address(request).port.to_string()),
+    Parameter::read_only("predis-admin-addr", |request| {
+        let context = &request.server.context;
+        let state = context.meta.published().state;
+        state.node(context.node()).map(|member| member.addrs.grpc.clone()).unwrap_or_default()
+    }),
     Parameter::read_only("proto-max-bulk-len", |_| MAX_BULK_BYTES.to_string()),
     Parameter::read_only("replicaof", |_| String::new()),
     Parameter {
@@ -218,12 +268,36 @@ pub(super) static PARAMETERS: &[Parameter] = &[
 ];
 
 /// Returns the entry of [`PARAMETERS`] called `name`, ignoring case.
-pub(super) fn find_parameter(name: &[u8]) -> Option<&'static Parameter> {
+pub(crate) fn find_parameter(name: &[u8]) -> Option<&'static Parameter> {
     PARAMETERS.iter().find(|parameter| parameter.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Returns the name of the entry of [`IGNORED_PARAMETERS`] called `name`, ignoring case.
+pub(crate) fn find_ignored(name: &[u8]) -> Option<&'static str> {
+    IGNORED_PARAMETERS
+        .iter()
+        .map(|(ignored, _)| *ignored)
+        .find(|ignored| ignored.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Parses the value of one of [`IGNORED_PARAMETERS`].
+pub(crate) fn parse_ignored(name: &'static str, value: &[u8]) -> Result<Change, String> {
+    // Redis allows a unit in the parameters that are sizes.
+    let size = || i64::try_from(parse_memory_size(str::from_utf8(value).ok()?)?).ok();
+    let number = predis_resp::parse_integer(value).or_else(size);
+    Ok(Change::Ignored(name, number.ok_or("argument couldn't be parsed into an integer")?))
 }
 
 /// Returns the address of the listener that accepted the client, or an empty host and port 0 if it is not known.
 pub(super) fn listen_address(request: &Request<'_>) -> Endpoint {
+    if let Some(standalone) = &request.server.context.standalone
+        && request.session.listener == ListenerKind::Proxy
+    {
+        let settings = standalone.settings();
+        let listen = &settings.listen;
+        let host = listen.bind.first().map(|address| address.host.clone()).unwrap_or_default();
+        return Endpoint::new(host, if listen.port > 0 { listen.port } else { listen.tls_port });
+    }
     match request.server.listening[request.session.listener as usize].get() {
         Some(addr) => Endpoint::new(addr.ip().to_string(), addr.port()),
         None => Endpoint::new(String::new(), 0),
@@ -239,7 +313,14 @@ pub(super) fn tenant_settings(request: &Request<'_>) -> Option<TenantSettings> {
 /// Returns the memory limit of the client's tenant on this node, in bytes: its own limit, or else the node's.
 pub(super) fn max_memory(request: &Request<'_>) -> Option<u64> {
     let tenant_limit = tenant_settings(request).and_then(|settings| settings.memory_bytes);
-    tenant_limit.or_else(|| request.server.context.engine.memory.limit_bytes())
+    let context = &request.server.context;
+    // In standalone mode CONFIG SET changes the tunable, which the engine follows a moment later.
+    let node_limit = if context.is_standalone() {
+        context.tunables.memory_bytes()
+    } else {
+        context.engine.memory.limit_bytes()
+    };
+    tenant_limit.or(node_limit)
 }
 
 /// Returns the name of the tenant's eviction policy, using Redis's name if Redis has the same policy.
@@ -249,6 +330,12 @@ pub(super) fn policy_name(request: &Request<'_>) -> String {
 }
 
 fn parse_policy(value: &str) -> Result<Change, String> {
+    // Eviction does not distinguish reads from writes, so LRU stands in for Redis's "least recently modified".
+    let value = match value.to_ascii_lowercase().as_str() {
+        "allkeys-lrm" => "allkeys-lru",
+        "volatile-lrm" => "volatile-lru",
+        _ => value,
+    };
     let names = || PolicyKind::every().map(PolicyKind::redis_name).collect::<Vec<_>>().join(", ");
     let message = |_| format!("argument(s) must be one of the following: {}", names());
     value.parse().map(Change::Policy).map_err(message)
@@ -269,7 +356,7 @@ fn parse_max_memory(value: &str) -> Result<Change, String> {
 fn parse_max_clients(value: &str) -> Result<Change, String> {
     let message = "argument must be between 1 and 1000000 inclusive";
     let count = value.parse().ok().filter(|count| (1..=1_000_000).contains(count));
-    count.map(Change::MaxClients).ok_or(message.to_owned())
+    count.map(|count| TunableChange::MaxClients(count).into()).ok_or(message.to_owned())
 }
 
 /// Parses an integer within `range` as the new value of `field`.
@@ -287,7 +374,7 @@ fn parse_number(
 fn parse_timeout(value: &str) -> Result<Change, String> {
     let message = "argument must be between 0 and 2147483647 inclusive";
     let seconds = value.parse().ok().filter(|seconds| *seconds <= i32::MAX as u64);
-    seconds.map(Change::Timeout).ok_or(message.to_owned())
+    seconds.map(|seconds| TunableChange::Timeout(seconds).into()).ok_or(message.to_owned())
 }
 
 fn parse_query_buffer(value: &str) -> Result<Change, String> {
@@ -295,26 +382,7 @@ fn parse_query_buffer(value: &str) -> Result<Change, String> {
     let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes >= MIN_QUERY_BUFFER_BYTES);
     let message =
         || format!("argument must be between {MIN_QUERY_BUFFER_BYTES} and {} inclusive", usize::MAX);
-    bytes.map(Change::QueryBuffer).ok_or_else(message)
-}
-
-/// Parses a size in Redis's notation: `1k` is 1000 bytes and `1kb` is 1024, and likewise for `m` and `g`. A number with
-/// the suffix `b` or without a suffix is in bytes.
-fn parse_memory_size(value: &str) -> Option<u64> {
-    let value = value.to_ascii_lowercase();
-    let digits = value.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = value.split_at(digits);
-    let scale: u64 = match unit {
-        "" | "b" => 1,
-        "k" => 1000,
-        "kb" => 1 << 10,
-        "m" => 1_000_000,
-        "mb" => 1 << 20,
-        "g" => 1_000_000_000,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(scale)
+    bytes.map(|bytes| TunableChange::QueryBuffer(bytes).into()).ok_or_else(message)
 }
 
 #[cfg(test)]
@@ -332,6 +400,7 @@ mod tests {
             assert_eq!(parse_memory_size(text), None, "{text}");
         }
         assert!(matches!(parse_policy("allkeys-LRU"), Ok(Change::Policy(PolicyKind::Lru))));
+        assert!(matches!(parse_policy("volatile-lrm"), Ok(Change::Policy(PolicyKind::VolatileLru))));
         assert!(matches!(parse_policy("s3fifo"), Ok(Change::Policy(PolicyKind::S3fifo))));
         assert!(matches!(parse_policy("volatile-TTL"), Ok(Change::Policy(PolicyKind::VolatileTtl))));
         assert_eq!(
@@ -341,7 +410,10 @@ mod tests {
         );
         assert!(matches!(parse_max_memory("0"), Ok(Change::MaxMemory(None))));
         assert!(parse_max_clients("0").is_err() && parse_timeout("-1").is_err());
-        assert!(matches!(parse_query_buffer("1mb"), Ok(Change::QueryBuffer(1_048_576))));
+        assert!(matches!(
+            parse_query_buffer("1mb"),
+            Ok(Change::Tunable(TunableChange::QueryBuffer(1_048_576)))
+        ));
         assert!(parse_query_buffer("1048575").is_err() && parse_query_buffer("much").is_err());
     }
 

@@ -1,9 +1,10 @@
-//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, LOLWUT and MODULE LIST, and the errors for server commands that
-//! Predis does not support.
+//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, LOLWUT, MODULE LIST and SHUTDOWN, and the errors for server
+//! commands that Predis does not support.
 
 use super::{Request, is_keyword, verbatim};
 use crate::cluster_bus::bus_message;
 use crate::snapshots;
+use crate::standalone::{ShutdownMode, Standalone};
 use crate::{ListenerKind, bus_handler::sum_counts, error::Error};
 use predis_engine::time_reply;
 use predis_proto::replica::Topic;
@@ -38,9 +39,12 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Ok(verbatim(format!("Predis {}, Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"))))
         }
         (CommandId::ModuleList, _) => Ok(Reply::Array(Vec::new())),
-        (CommandId::Shutdown, _) => {
-            Err(Error::Message("SHUTDOWN is not allowed: send SIGTERM to the process to stop a node"))
-        }
+        (CommandId::Shutdown, _) => match &context.standalone {
+            Some(standalone) => shut_down(request, standalone).await,
+            None => {
+                Err(Error::Message("SHUTDOWN is not allowed: send SIGTERM to the process to stop a node"))
+            }
+        },
         (CommandId::ConfigRewrite, _) => {
             Err(Error::Message("CONFIG REWRITE is not allowed: edit the node's configuration file instead"))
         }
@@ -60,6 +64,29 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         _ => Err(Error::Syntax),
     }
+}
+
+/// Executes `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]` in standalone mode. It stops this node only. As in Redis, the client
+/// gets no reply, and sees its connection close.
+async fn shut_down(request: &Request<'_>, standalone: &Standalone) -> Result<Reply, Error> {
+    request.require_cluster_scope()?;
+    let options = &request.args[1..];
+    let mut mode = ShutdownMode::Default;
+    for option in options {
+        match &option.to_ascii_uppercase()[..] {
+            b"SAVE" if mode != ShutdownMode::NoSave => mode = ShutdownMode::Save,
+            b"NOSAVE" if mode != ShutdownMode::Save => mode = ShutdownMode::NoSave,
+            // A node never waits long for its replicas, and stops even if it cannot save.
+            b"NOW" | b"FORCE" => {}
+            b"ABORT" if options.len() == 1 => return Err(Error::Message("No shutdown in progress.")),
+            _ => return Err(Error::Syntax),
+        }
+    }
+    tracing::info!(client = %request.session.addr, "a client has requested a shutdown");
+    standalone.request_shutdown(mode);
+    request.session.wait_for_stop().await;
+    request.session.kill();
+    Ok(Reply::ok())
 }
 
 /// Executes SAVE or BGSAVE. On the cluster listener only this node saves; on the proxy listener every node does.

@@ -114,8 +114,22 @@ fn next_action(current: &User, desired: &DesiredUser) -> Option<Action> {
         .map(|token| Action::RevokeToken { user, id: token.id.clone() })
 }
 
+/// Rejects the default user of standalone mode. Tokens are valid on the admin API, so a client that knows only `requirepass` must
+/// not create or revoke them.
+fn require_token_in_standalone_mode(request: &Request<'_>) -> Result<(), Error> {
+    if request.server.context.is_standalone() && *request.session.user() == *DEFAULT_USER {
+        return Err(Error::Raw(format!(
+            "NOPERM User {DEFAULT_USER} has no permissions to run the '{}' command in standalone mode: \
+             manage users with `predis ctl users`",
+            request.spec.name
+        )));
+    }
+    Ok(())
+}
+
 /// Executes `ACL SETUSER name [rule ...]`. A new user is created in the caller's tenant.
 pub(super) async fn set(request: &Request<'_>) -> Result<Reply, Error> {
+    require_token_in_standalone_mode(request)?;
     let name = &request.args[2];
     let context = &request.server.context;
     let metadata =
@@ -152,6 +166,7 @@ pub(super) async fn set(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// Executes `ACL DELUSER name [name ...]` and replies with the number of users removed.
 pub(super) async fn delete(request: &Request<'_>) -> Result<Reply, Error> {
+    require_token_in_standalone_mode(request)?;
     let mut count = 0;
     for name in &request.args[2..] {
         let removed = request.propose(|state| {

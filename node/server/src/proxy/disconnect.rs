@@ -7,7 +7,7 @@ use crate::{
     session::{ListenerKind, Session},
 };
 
-/// The name of the cluster setting that turns this behaviour on.
+/// The name of the cluster setting that turns this behaviour on. If it is not set, only standalone mode behaves so.
 pub const PROXY_DISCONNECT: &str = "proxy-disconnect";
 
 /// The prefixes of the errors that a failover can cause.
@@ -30,7 +30,7 @@ pub(crate) fn disconnect_on_failover_error(server: &Server, session: &Session, e
             .state
             .config()
             .get(PROXY_DISCONNECT)
-            .is_some_and(|value| value == "yes")
+            .map_or(server.context.is_standalone(), |value| value == "yes")
     };
     if session.listener != ListenerKind::Proxy
         || !FAILOVER_ERRORS.iter().any(|prefix| error.starts_with(prefix))

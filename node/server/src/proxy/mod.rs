@@ -6,7 +6,7 @@
 //! ```
 //! Upstream connections authenticate with the client's own token. So the proxy adds no privileges, and permissions are checked on
 //! the node that holds the keys. Clients with the same token share their upstream connections. Routing, redirects and retries are
-//! left to `predis-client`.
+//! left to `predis-client`. In standalone mode, the default user's commands are forwarded with the node's internal token.
 
 mod disconnect;
 mod forward;
@@ -20,6 +20,7 @@ pub(crate) use upstream::Upstream;
 use super::error::Error;
 use super::session::Session;
 use crate::context::NodeContext;
+use crate::standalone::auth;
 use predis_client::{Connector, Credentials};
 use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;
@@ -44,13 +45,14 @@ impl Proxy {
             return Ok(known);
         }
         let identity = session.identity().as_ref().cloned().ok_or(Error::NotAuthenticated)?;
-        let (key, credentials) = match session.token() {
-            None => (String::new(), Credentials::None),
-            Some(token) => {
-                let key = format!("{} {}", identity.user, token.digest());
-                (key, Credentials::Token { user: Some(identity.user.to_string()), token })
-            }
-        };
+        let (key, credentials) =
+            match session.token().or_else(|| auth::forwarding_token(&self.context, &identity)) {
+                None => (String::new(), Credentials::None),
+                Some(token) => {
+                    let key = format!("{} {}", identity.user, token.digest());
+                    (key, Credentials::Token { user: Some(identity.user.to_string()), token })
+                }
+            };
         let key = (key, session.database());
         let mut upstreams = lock(&self.upstreams);
         upstreams.retain(|_, upstream| upstream.strong_count() > 0);

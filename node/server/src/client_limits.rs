@@ -1,0 +1,299 @@
+//! Limits on the memory of clients: `client-output-buffer-limit` for each client, and `maxmemory-clients` for all together.
+//!
+//! A client that exceeds a limit is disconnected. The limit on queued push messages is checked whenever one is queued; all
+//! others are checked by the server's housekeeping task, which keeps them off the path of requests.
+
+use crate::session::Session;
+use crate::tunables::parse_memory_size;
+use std::cmp::Reverse;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The limit on the unsent replies of one class of clients. A size of 0 is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OutputLimit {
+    /// The size at which a client is disconnected at once.
+    pub(crate) hard_bytes: u64,
+    /// The size at which a client is disconnected if it stays there for `soft_s`.
+    soft_bytes: u64,
+    soft_s: u64,
+}
+
+impl OutputLimit {
+    const NONE: OutputLimit = OutputLimit { hard_bytes: 0, soft_bytes: 0, soft_s: 0 };
+}
+
+impl fmt::Display for OutputLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.hard_bytes, self.soft_bytes, self.soft_s)
+    }
+}
+
+/// The value of `client-output-buffer-limit`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OutputLimits {
+    normal: OutputLimit,
+    /// Only shown by CONFIG GET, because replicas are not RESP clients.
+    replica: OutputLimit,
+    pub(crate) pubsub: OutputLimit,
+}
+
+impl Default for OutputLimits {
+    /// Returns the limits outside standalone mode. They are Redis's, without the soft limit for subscribers.
+    fn default() -> OutputLimits {
+        OutputLimits {
+            normal: OutputLimit::NONE,
+            replica: OutputLimit { hard_bytes: 256 << 20, soft_bytes: 64 << 20, soft_s: 60 },
+            pubsub: OutputLimit { hard_bytes: 32 << 20, ..OutputLimit::NONE },
+        }
+    }
+}
+
+impl OutputLimits {
+    /// Replaces the limits of the classes that `update` names.
+    pub(crate) fn update(&mut self, update: OutputLimitsUpdate) {
+        self.normal = update.normal.unwrap_or(self.normal);
+        self.replica = update.replica.unwrap_or(self.replica);
+        self.pubsub = update.pubsub.unwrap_or(self.pubsub);
+    }
+}
+
+impl fmt::Display for OutputLimits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Redis shows the class of replicas under its old name.
+        write!(f, "normal {} slave {} pubsub {}", self.normal, self.replica, self.pubsub)
+    }
+}
+
+/// New limits for some classes of clients, written as groups of `class hard soft seconds`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OutputLimitsUpdate {
+    normal: Option<OutputLimit>,
+    replica: Option<OutputLimit>,
+    pubsub: Option<OutputLimit>,
+}
+
+impl OutputLimitsUpdate {
+    /// Turns the default of [`OutputLimits`] into Redis's.
+    pub(crate) const REDIS_DEFAULTS: OutputLimitsUpdate = OutputLimitsUpdate {
+        normal: None,
+        replica: None,
+        pubsub: Some(OutputLimit { hard_bytes: 32 << 20, soft_bytes: 8 << 20, soft_s: 60 }),
+    };
+}
+
+impl FromStr for OutputLimitsUpdate {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<OutputLimitsUpdate, &'static str> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let mut update = OutputLimitsUpdate::default();
+        for group in words.chunks(4) {
+            let [class, hard, soft, seconds] = group else {
+                return Err("Wrong number of arguments in buffer limit configuration.");
+            };
+            let limit = match class.to_ascii_lowercase().as_str() {
+                "normal" => &mut update.normal,
+                "replica" | "slave" => &mut update.replica,
+                "pubsub" => &mut update.pubsub,
+                _ => return Err("Invalid client class specified in buffer limit configuration."),
+            };
+            let invalid = "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
+            *limit = Some(OutputLimit {
+                hard_bytes: parse_memory_size(hard).ok_or(invalid)?,
+                soft_bytes: parse_memory_size(soft).ok_or(invalid)?,
+                soft_s: seconds.parse().map_err(|_| invalid)?,
+            });
+        }
+        Ok(update)
+    }
+}
+
+/// The value of `maxmemory-clients`: how much memory the buffers of all clients may take. 0 is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientMemoryLimit {
+    Bytes(u64),
+    /// A percentage of `maxmemory`. Without `maxmemory`, there is no limit.
+    Percent(u64),
+}
+
+impl ClientMemoryLimit {
+    /// The smallest effective limit, as in Redis. It keeps a mistaken setting from locking out the client that corrects it.
+    const MIN_BYTES: u64 = 128 * 1024;
+
+    /// Returns the limit in bytes, or `None` if there is none.
+    pub(crate) fn bytes(self, max_memory_bytes: Option<u64>) -> Option<u64> {
+        let bytes = match self {
+            ClientMemoryLimit::Bytes(bytes) => bytes,
+            ClientMemoryLimit::Percent(percent) => max_memory_bytes?.saturating_mul(percent) / 100,
+        };
+        (bytes > 0).then_some(bytes.max(ClientMemoryLimit::MIN_BYTES))
+    }
+}
+
+impl FromStr for ClientMemoryLimit {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<ClientMemoryLimit, &'static str> {
+        let invalid = "argument must be a memory or percent value";
+        match text.strip_suffix('%').map(str::parse) {
+            None => parse_memory_size(text).map(ClientMemoryLimit::Bytes).ok_or(invalid),
+            Some(Ok(percent @ 0..=100)) => Ok(ClientMemoryLimit::Percent(percent)),
+            Some(Ok(_)) => Err("percentage argument must be less or equal to 100"),
+            Some(Err(_)) => Err(invalid),
+        }
+    }
+}
+
+impl fmt::Display for ClientMemoryLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ClientMemoryLimit::Bytes(bytes) => write!(f, "{bytes}"),
+            ClientMemoryLimit::Percent(percent) => write!(f, "{percent}%"),
+        }
+    }
+}
+
+/// Disconnects the clients that exceed a limit, and counts them.
+#[derive(Default)]
+pub struct ClientLimits {
+    evicted_clients: AtomicU64,
+    output_limit_disconnections: AtomicU64,
+}
+
+impl ClientLimits {
+    /// Returns the number of clients that were disconnected because of `maxmemory-clients`.
+    pub fn evicted_clients(&self) -> u64 {
+        self.evicted_clients.load(Relaxed)
+    }
+
+    /// Returns the number of clients that were disconnected because of `client-output-buffer-limit`.
+    pub fn output_limit_disconnections(&self) -> u64 {
+        self.output_limit_disconnections.load(Relaxed)
+    }
+
+    /// Sets both counts to 0 (CONFIG RESETSTAT).
+    pub(crate) fn reset_counts(&self) {
+        self.evicted_clients.store(0, Relaxed);
+        self.output_limit_disconnections.store(0, Relaxed);
+    }
+
+    /// Logs and counts a connection that has ended because its output exceeded a limit.
+    pub(crate) fn record_output_overflow(&self, session: &Session) {
+        tracing::warn!(client = %session.addr, "closed a client that exceeded its output buffer limit");
+        self.output_limit_disconnections.fetch_add(1, Relaxed);
+    }
+
+    /// Disconnects the client if its output has reached the hard limit, or has been at the soft limit for too long.
+    pub(crate) fn enforce_output_limit(session: &Session, limits: &OutputLimits, now_us: u64) {
+        session.set_pubsub_limit(limits.pubsub.hard_bytes);
+        let limit = if session.is_subscriber.load(Relaxed) { limits.pubsub } else { limits.normal };
+        let bytes = session.output_bytes();
+        let has_reached = |limit_bytes: u64| limit_bytes > 0 && bytes >= limit_bytes;
+        let over_soft_limit_us = session.track_soft_limit(has_reached(limit.soft_bytes), now_us);
+        if has_reached(limit.hard_bytes) || over_soft_limit_us > limit.soft_s.saturating_mul(1_000_000) {
+            session.kill_for_output_overflow();
+        }
+    }
+
+    /// Disconnects the largest clients until the buffers of the others fit into `limit_bytes`. Clients with CLIENT NO-EVICT are
+    /// neither counted nor disconnected.
+    pub(crate) fn evict_largest(&self, clients: &[&Arc<Session>], limit_bytes: u64) {
+        let mut sizes: Vec<(u64, &Session)> = clients
+            .iter()
+            .filter(|client| client.is_evictable() && !client.is_killed())
+            .map(|client| (client.buffered.query.load(Relaxed) + client.output_bytes(), &***client))
+            .collect();
+        let mut total_bytes: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
+        if total_bytes <= limit_bytes {
+            return;
+        }
+        sizes.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        for (bytes, client) in sizes {
+            if total_bytes <= limit_bytes {
+                break;
+            }
+            tracing::warn!(client = %client.addr, bytes, "evicting a client because of maxmemory-clients");
+            self.evicted_clients.fetch_add(1, Relaxed);
+            client.kill();
+            total_bytes -= bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::ListenerKind;
+
+    fn session(output_bytes: u64) -> Arc<Session> {
+        let addr = ([127, 0, 0, 1], 1).into();
+        let session = Session::new(1, ListenerKind::Proxy, addr, addr, 0);
+        session.buffered.output.store(output_bytes, Relaxed);
+        Arc::new(session)
+    }
+
+    fn limits(text: &str) -> OutputLimits {
+        let mut limits = OutputLimits::default();
+        limits.update(text.parse().unwrap());
+        limits
+    }
+
+    #[test]
+    fn an_update_changes_only_the_classes_that_it_names() {
+        assert_eq!(
+            limits("NORMAL 1mb 1k 5 replica 0 0 0").to_string(),
+            "normal 1048576 1000 5 slave 0 0 0 pubsub 33554432 0 0"
+        );
+        for (text, begins) in [
+            ("normal 1 1", "Wrong number"),
+            ("master 1 1 1", "Invalid client class"),
+            ("normal x 1 1", "Error in hard"),
+            ("normal 1 1 -1", "Error in hard"),
+        ] {
+            assert!(text.parse::<OutputLimitsUpdate>().unwrap_err().starts_with(begins), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_soft_limit_closes_only_a_client_that_stays_above_it() {
+        let limits = limits("normal 1000 100 2");
+        let client = session(100);
+        let is_killed_at = |bytes: u64, now_s: u64| {
+            client.buffered.output.store(bytes, Relaxed);
+            ClientLimits::enforce_output_limit(&client, &limits, now_s * 1_000_000);
+            client.is_killed()
+        };
+        assert!(!is_killed_at(100, 1) && !is_killed_at(999, 3));
+        assert!(!is_killed_at(99, 4), "falling below the limit restarts the time");
+        assert!(!is_killed_at(100, 5) && !is_killed_at(100, 7));
+        assert!(is_killed_at(100, 8));
+
+        let client = session(1000);
+        ClientLimits::enforce_output_limit(&client, &limits, 1);
+        assert!(client.is_killed(), "the hard limit allows no time");
+    }
+
+    #[test]
+    fn the_largest_evictable_clients_go_first() {
+        let clients = [session(300), session(500), session(400), session(9000)];
+        clients[3].set_no_evict(true);
+        let limits = ClientLimits::default();
+        limits.evict_largest(&clients.iter().collect::<Vec<_>>(), 700);
+        assert_eq!(clients.map(|client| client.is_killed()), [false, true, false, false]);
+        assert_eq!(limits.evicted_clients(), 1);
+    }
+
+    #[test]
+    fn the_memory_of_clients_is_limited_in_bytes_or_as_a_percentage() {
+        let bytes = |text: &str, max_memory| text.parse::<ClientMemoryLimit>().unwrap().bytes(max_memory);
+        assert_eq!(bytes("0", Some(1 << 30)), None);
+        assert_eq!(bytes("1mb", None), Some(1 << 20));
+        assert_eq!(bytes("1", None), Some(128 * 1024));
+        assert_eq!(bytes("5%", Some(100_000_000)), Some(5_000_000));
+        assert_eq!(bytes("5%", None), None);
+        assert!(["101%", "x", "-1%"].iter().all(|text| text.parse::<ClientMemoryLimit>().is_err()));
+    }
+}

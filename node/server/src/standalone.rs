@@ -1,0 +1,206 @@
+//! Standalone mode, in which a node looks like one Redis on the user's port.
+//!
+//! ```text
+//! client --> the user's port (a proxy endpoint) --> the colocated default tenant on this node
+//!                                              '--> the internal RESP port of its primary
+//! ```
+//! [`StandaloneConfig`] is what a node starts with. [`Standalone`] is the state that all of its incarnations share.
+
+pub(crate) mod auth;
+mod config;
+pub(crate) mod directives;
+mod settings;
+
+pub use config::StandaloneConfig;
+pub use settings::{
+    BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings,
+};
+
+use crate::commands::parameters::Change;
+use crate::tunables::Tunables;
+use crate::{Server, notifications};
+use predis_meta::{Action, ClusterState, Expect, TenantSettings};
+use predis_policy::PolicyKind;
+use predis_raft::Pending;
+use predis_types::{Secret, TenantId, lock};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+/// The sockets of the user's port. The node, which owns the network, implements it.
+pub trait UserPorts: Send + Sync + 'static {
+    /// Listens as `settings` say from now on. Open connections are not affected.
+    ///
+    /// # Errors
+    /// If a socket cannot be opened or a TLS file cannot be used. The previous settings then stay in force.
+    fn apply<'a>(&'a self, settings: &'a ListenSettings) -> Pending<'a, Result<(), ListenError>>;
+}
+
+/// Why new [`ListenSettings`] were not applied. The node logs the details.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenError {
+    /// An address cannot be listened on.
+    Bind,
+    /// A TLS file cannot be used.
+    Tls,
+}
+
+/// What a SHUTDOWN command says about saving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShutdownMode {
+    /// The node saves if it has a `save` rule.
+    Default,
+    Save,
+    NoSave,
+}
+
+/// The state of a node in standalone mode.
+pub struct Standalone {
+    settings: watch::Sender<Settings>,
+    /// Serializes changes to `settings`, which may have to wait for sockets.
+    changing: tokio::sync::Mutex<()>,
+    ports: Arc<dyn UserPorts>,
+    /// The token with which this process authenticates at the internal RESP ports of members.
+    internal_token: Secret,
+    /// The parameters that CONFIG GET shows and CONFIG SET cannot change.
+    pub(crate) read_only: BTreeMap<String, String>,
+    /// The latest value of each parameter that is stored in an incarnation, so that the next incarnation gets it too.
+    incarnation_parameters: Mutex<BTreeMap<&'static str, Change>>,
+    /// The eviction policy that the node was started with, if it was given one.
+    policy: Option<PolicyKind>,
+    /// The `notify-keyspace-events` that the node was started with, if it was given.
+    notifications: Option<notifications::EventClasses>,
+    is_importing: AtomicBool,
+    shutdown: watch::Sender<Option<ShutdownMode>>,
+}
+
+impl Standalone {
+    /// Creates the state of a node that starts with `config`, and writes the configured values into `tunables`. `ports` must
+    /// already listen as `config` says.
+    pub fn new(config: StandaloneConfig, ports: Arc<dyn UserPorts>, tunables: &Tunables) -> Standalone {
+        let mut standalone = Standalone {
+            settings: watch::Sender::new(config.settings),
+            changing: tokio::sync::Mutex::default(),
+            ports,
+            internal_token: config.internal_token,
+            read_only: config.read_only,
+            incarnation_parameters: Mutex::default(),
+            policy: None,
+            notifications: None,
+            is_importing: AtomicBool::new(config.is_loading),
+            shutdown: watch::Sender::new(None),
+        };
+        for (name, change) in config.parameters.0 {
+            match change {
+                Change::Policy(policy) => standalone.policy = Some(policy),
+                Change::Notify(classes) => standalone.notifications = Some(classes),
+                Change::Tunable(change) => change.apply(tunables),
+                Change::MaxMemory(bytes) => tunables.set_memory_bytes(bytes),
+                change => standalone.remember(name, change),
+            }
+        }
+        standalone
+    }
+
+    /// Returns a receiver of the settings, which is notified when CONFIG SET changes them.
+    pub fn watch_settings(&self) -> watch::Receiver<Settings> {
+        self.settings.subscribe()
+    }
+
+    /// Returns the current settings. Drop the guard soon, because it blocks changes.
+    pub fn settings(&self) -> watch::Ref<'_, Settings> {
+        self.settings.borrow()
+    }
+
+    /// Returns the digest of this process's internal token. The node publishes it in the cluster metadata.
+    pub fn internal_token_digest(&self) -> String {
+        self.internal_token.digest().to_string()
+    }
+
+    /// Ends the LOADING replies that [`StandaloneConfig::is_loading`] asked for.
+    pub fn finish_loading(&self) {
+        self.is_importing.store(false, Relaxed);
+    }
+
+    /// Returns true until [`Standalone::finish_loading`] is called, if the node was started as loading.
+    pub fn is_importing(&self) -> bool {
+        self.is_importing.load(Relaxed)
+    }
+
+    /// Resolves when a client has sent SHUTDOWN. The program should then stop the node.
+    pub async fn shutdown_requested(&self) {
+        // The sender is a field of `self`, so the channel cannot close.
+        let _ = self.shutdown.subscribe().wait_for(Option::is_some).await;
+    }
+
+    pub(crate) fn request_shutdown(&self, mode: ShutdownMode) {
+        self.shutdown.send_replace(Some(mode));
+    }
+
+    /// Returns true if the node saves its keys when it stops. As in Redis, it does if it has a `save` rule, unless SHUTDOWN
+    /// says otherwise.
+    pub fn saves_at_stop(&self) -> bool {
+        let mode = *self.shutdown.borrow();
+        match mode {
+            Some(ShutdownMode::Save) => true,
+            Some(ShutdownMode::NoSave) => false,
+            Some(ShutdownMode::Default) | None => !self.settings().save.is_empty(),
+        }
+    }
+
+    /// Returns the next change that gives the cluster the eviction policy and the notifications that this node was started
+    /// with, or `None` if it has them.
+    ///
+    /// If the node was not given one of them, it keeps the cluster's value, so that `--join` alone changes nothing. Only the
+    /// sole member of a cluster returns to Redis's default, as a restarted Redis does.
+    pub fn next_startup_action(&self, state: &ClusterState) -> Option<Action> {
+        let tenant = TenantId::default();
+        let is_alone = state.nodes().len() == 1;
+        let current = &state.tenants().get(&tenant)?.settings;
+        let policy = self.policy.or(is_alone.then_some(PolicyKind::Noeviction));
+        if let Some(policy) = policy.filter(|policy| current.policy.parse() != Ok(*policy)) {
+            let settings = TenantSettings { policy: policy.name().to_owned(), ..current.clone() };
+            return Some(Action::UpdateTenant { tenant, settings, expect: Some(current.clone()) });
+        }
+        let classes = self.notifications.clone().or(is_alone.then(Default::default))?;
+        let key = notifications::setting_name(tenant);
+        let value = Some(classes.text()).filter(|text| !text.is_empty());
+        (state.config().get(&key) != value.as_ref()).then_some(Action::SetConfig {
+            key,
+            value,
+            expect: Expect::Any,
+        })
+    }
+
+    /// Changes the settings with `change`, and listens anew if `is_listening_affected`.
+    ///
+    /// # Errors
+    /// As [`UserPorts::apply`]. Nothing is changed then.
+    pub(crate) async fn update_settings(
+        &self,
+        is_listening_affected: bool,
+        change: impl FnOnce(&mut Settings),
+    ) -> Result<(), ListenError> {
+        let _changing = self.changing.lock().await;
+        let mut settings = self.settings().clone();
+        change(&mut settings);
+        if is_listening_affected {
+            self.ports.apply(&settings.listen).await?;
+        }
+        self.settings.send_replace(settings);
+        Ok(())
+    }
+
+    /// Records the value of a parameter for the node's next incarnation.
+    pub(crate) fn remember(&self, name: &'static str, change: Change) {
+        lock(&self.incarnation_parameters).insert(name, change);
+    }
+
+    /// Applies the remembered parameters to the server of a new incarnation.
+    pub(crate) fn restore_parameters(&self, server: &Server) {
+        let databases = self.settings().databases;
+        server.context.engine.partitions.tuning.databases.store(databases.into(), Relaxed);
+        lock(&self.incarnation_parameters).values().for_each(|change| server.apply_locally(change));
+    }
+}

@@ -1,0 +1,111 @@
+//! Several standalone nodes that stand for one Redis.
+
+use super::*;
+use crate::{Ending, is_settled};
+
+async fn pair(first: &[&str], second: &[&str]) -> [Instance; 2] {
+    let first = Launch::new(first).run(&disk()).await;
+    let second = Launch::new(second).joining(&first).run(&disk()).await;
+    eventually("the cluster has settled", async || {
+        [&first, &second].iter().all(|instance| {
+            let state = instance.node.meta().published().state;
+            state.nodes().len() == 2
+                && is_settled(&state, &Profile::lan().damping, system::SystemClock.wall_ms())
+        })
+    })
+    .await;
+    [first, second]
+}
+
+fn is_primary(instance: &Instance) -> bool {
+    let serving = instance.serving();
+    let partition = serving.access.tenant(TenantId(0)).unwrap().colocated.unwrap();
+    serving.topology.load().primary(partition) == Some(serving.node())
+}
+
+async fn stop_both([first, second]: [Instance; 2]) {
+    tokio::join!(first.stop(), second.stop());
+}
+
+#[tokio::test]
+async fn every_node_serves_all_keys_even_while_their_passwords_differ() {
+    let nodes = pair(&["requirepass old", "maxmemory-policy allkeys-lru"], &["requirepass new"]).await;
+    let mut clients = [nodes[0].client_with("old").await, nodes[1].client_with("new").await];
+    for (index, client) in clients.iter_mut().enumerate() {
+        assert_eq!(client.call("INCR a").await, Reply::Integer(index as i64 + 1));
+        assert_eq!(client.call(&format!("MSET b{index} 1 c{index} 1")).await, Reply::ok());
+        assert_eq!(config_get(client, "maxmemory-policy").await, "allkeys-lru", "joining changes nothing");
+    }
+    stop_both(nodes).await;
+}
+
+#[tokio::test]
+async fn a_node_without_a_password_does_not_open_a_primary_that_has_one() {
+    let mut checked = 0;
+    // Either node may become the primary, so each is given the password once.
+    for (open, [first, second]) in [(0, [&[][..], &["requirepass p"]]), (1, [&["requirepass p"], &[]])] {
+        let nodes = pair(first, second).await;
+        if !is_primary(&nodes[open]) {
+            assert_eq!(nodes[1 - open].client_with("p").await.call("SET a 1").await, Reply::ok());
+            let mut client = nodes[open].client();
+            client.send("GET a").await;
+            let mut received = Vec::new();
+            tokio::time::timeout(TIMEOUT, client.stream.read_buf(&mut received)).await.unwrap().unwrap();
+            assert!(matches!(received.first(), None | Some(b'-')), "{}", received.escape_ascii());
+            checked += 1;
+        }
+        stop_both(nodes).await;
+    }
+    assert!(checked > 0);
+}
+
+#[tokio::test]
+async fn config_set_reaches_every_node_except_for_sockets() {
+    let nodes = pair(&[], &[]).await;
+    let mut clients = [nodes[0].client(), nodes[1].client()];
+    for client in &mut clients {
+        client.call("INCR a").await;
+    }
+    assert_eq!(
+        clients[0].call("CONFIG SET requirepass p maxmemory 1gb timeout 900 port 7000").await,
+        Reply::ok()
+    );
+    assert_eq!(nodes[1].client().error("GET a").await, NOAUTH);
+    assert_eq!(nodes[1].internal_client().await.error("GET a").await, NOAUTH);
+    for (name, value) in [("maxmemory", "1073741824"), ("timeout", "900"), ("port", "6379")] {
+        assert_eq!(config_get(&mut clients[1], name).await, value, "{name}");
+    }
+    for client in &mut clients {
+        assert_eq!(client.call("GET a").await, bulk("2"), "connected clients continue");
+    }
+    stop_both(nodes).await;
+}
+
+#[tokio::test]
+async fn a_failover_error_closes_the_connections_of_clients() {
+    let [first, second] = pair(&[], &[]).await;
+    let (primary, replica) = if is_primary(&first) { (first, second) } else { (second, first) };
+    let (mut writer, mut idle) = (replica.client(), replica.client());
+    assert_eq!(writer.call("SET a 1").await, Reply::ok());
+    assert_eq!(idle.text("PING").await, "PONG");
+
+    // A cluster of two cannot fail over, so the command ends in an error, which the client must not see.
+    primary.node.shutdown().await.unwrap();
+    writer.send("INCR a").await;
+    let mut received = Vec::new();
+    tokio::time::timeout(TIMEOUT, writer.stream.read_to_end(&mut received)).await.unwrap().unwrap();
+    assert_eq!(received.escape_ascii().to_string(), "");
+    assert!(idle.is_closed().await);
+    replica.node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_sharded_cluster_is_rejected() {
+    let disk = disk();
+    let mut launch = Launch::new(&[]);
+    launch.start = Start::Bootstrap(Founding { placement: TenantPlacement::Spread, ..founding() });
+    let mut instance = launch.boot(&disk).await.unwrap();
+    let Ending::Failed(reason) = instance.node.ended().await else { panic!("the node did not fail") };
+    assert!(reason.contains("this one is sharded"), "{reason}");
+    instance.node.shutdown().await.unwrap();
+}

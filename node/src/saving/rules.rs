@@ -1,0 +1,61 @@
+//! When a node saves in standalone mode: Redis's `save` rules, and at a stop if there is any rule.
+
+use super::ensure_allowed;
+use crate::state::NodeState;
+use predis_server::snapshots::Snapshots;
+use predis_server::standalone::SaveRule;
+
+/// How long the rules wait after a failed snapshot, in seconds, as in Redis.
+const RETRY_DELAY_S: u64 = 5;
+
+/// Returns true if a `save` rule asks for a snapshot now. `since_attempt_s` is the time since the last attempt.
+pub(super) fn is_due(serving: &NodeState, since_attempt_s: u64) -> bool {
+    let Some(standalone) = &serving.standalone else { return false };
+    let status = serving.status();
+    let may_save = !standalone.is_importing()
+        && serving.lease.is_valid()
+        && ensure_allowed(&serving.meta.published().state).is_ok()
+        && (!status.has_failed || since_attempt_s >= RETRY_DELAY_S);
+    let effects = serving.engine.replication.effect_counts().total();
+    // A new incarnation counts from 0 again.
+    let changes = effects.checked_sub(status.effects_at_last_save).unwrap_or(effects);
+    let since_save_s = (serving.clock.wall_ms() / 1000).saturating_sub(status.last_save_s);
+    may_save && is_any_met(&standalone.settings().save, since_save_s, changes)
+}
+
+fn is_any_met(rules: &[SaveRule], since_save_s: u64, changes: u64) -> bool {
+    rules.iter().any(|rule| since_save_s >= rule.seconds && changes >= rule.changes)
+}
+
+/// Returns true if the node will save the replicas that only it may have when it stops.
+pub fn saves_at_stop(serving: &NodeState) -> bool {
+    ensure_allowed(&serving.meta.published().state).is_ok()
+        && serving.standalone.as_ref().is_none_or(|standalone| standalone.saves_at_stop())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_server::standalone::Settings;
+
+    #[test]
+    fn a_rule_needs_both_its_time_and_its_changes() {
+        let rules = Settings::default().save;
+        for (since_save_s, changes, is_met) in [
+            (59, 1_000_000, false),
+            (60, 9_999, false),
+            (60, 10_000, true),
+            (300, 99, false),
+            (300, 100, true),
+            (3600, 1, true),
+            (1_000_000, 0, false),
+        ] {
+            assert_eq!(
+                is_any_met(&rules, since_save_s, changes),
+                is_met,
+                "{since_save_s} s, {changes} changes"
+            );
+        }
+        assert!(!is_any_met(&[], u64::MAX, u64::MAX));
+    }
+}
