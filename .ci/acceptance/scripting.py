@@ -3,6 +3,7 @@
 - PUBLISH and PUBSUB in a script count the subscribers of all nodes, and do not wait for a node that hangs.
 - INFO in a script works on every node, although the script occupies one of the node's partitions.
 - Scripts of SCRIPT LOAD survive any number of EVALs, and the loss of every node that was there when they were loaded.
+  At the size limit, SCRIPT LOAD fails instead.
 - With --redis-server, cjson and the library tables give the same replies and errors as in Redis 8.
 """
 
@@ -182,6 +183,20 @@ def check_loaded_scripts(checks: lab.Checks, predis: str, nodes: list[lab.Server
         expect(checks, "EVALSHA", {client.call("EVALSHA", digest, 1, key) for key in KEYS}, {b"loaded"})
 
 
+def check_load_limit(checks: lab.Checks, nodes: list[lab.Server]) -> None:
+    """SCRIPT LOAD fails at the tenant's limit, whichever node gets it, and loses none of the loaded scripts."""
+    scripts = [f"return {number} --" + "x" * 1_000_000 for number in range(68)]
+    with lab.Resp(nodes[0].proxy, timeout_s=20) as first, lab.Resp(nodes[1].proxy, timeout_s=20) as second:
+        first.call("SCRIPT", "FLUSH")
+        digests = [first.call("SCRIPT", "LOAD", script) for script in scripts[:-1]]
+        error = second.call("SCRIPT", "LOAD", scripts[-1])
+        checks.that(str(error).startswith("ERR the loaded scripts would exceed the limit"), f"at the limit: {error!r}")
+        expect(checks, "loading a script again at the limit", second.call("SCRIPT", "LOAD", scripts[0]), digests[0])
+        expect(checks, "scripts at the limit", [second.call("EVALSHA", sha, 0) for sha in digests], list(range(67)))
+        first.call("SCRIPT", "FLUSH")
+        checks.that(isinstance(second.call("SCRIPT", "LOAD", scripts[-1]), bytes), "SCRIPT LOAD fails after SCRIPT FLUSH")
+
+
 def lua_cases() -> Iterator[tuple[str, ...]]:
     """Yields scripts, each followed by its arguments, that have the same result in Redis and in Predis."""
     for setting in SETTINGS:
@@ -244,6 +259,7 @@ def main() -> None:
             check_hung_node(checks, nodes)
             restart(args.predis, nodes[2], nodes)
             check_loaded_scripts(checks, args.predis, nodes)
+            check_load_limit(checks, nodes)
         finally:
             for node in nodes:
                 if node.alive():

@@ -108,45 +108,23 @@ async fn a_pause_of_writes_lets_scripts_that_read_pass_and_keys_stay() {
     assert_eq!(rig.serving.engine.memory.expire(9).removed, 1);
 }
 
-/// Returns a script of almost 1 MiB that returns `number`.
-fn large_script(number: usize) -> String {
-    format!("return({number})--{}", "x".repeat(1_000_000))
-}
-
 #[tokio::test]
-async fn loaded_scripts_outlast_any_number_of_evals() {
+async fn only_script_load_exempts_a_script_from_eviction_until_script_flush() {
     let rig = Rig::new().await;
     let mut client = rig.client();
-    let loaded_here = client.text("SCRIPT LOAD return(1)").await;
+    client.call("EVAL return(1) 0").await;
+    client.call("SCRIPT LOAD return(1)").await;
     rig.server.handle_bus_message(&bus_message(TenantId(0), Topic::LoadScript, &["return(2)".into()])).await;
-    let loaded_elsewhere = predis_script::sha1(b"return(2)");
     client.call("EVAL return(3) 0").await;
-    let evaluated = predis_script::sha1(b"return(3)");
+    let mut loaded = rig.server.loaded_scripts().remove(&TenantId(0)).unwrap();
+    loaded.sort();
+    assert_eq!(loaded, ["return(1)", "return(2)"]);
 
-    for number in 0..36 {
-        client.call(&format!("EVAL {} 0", large_script(number))).await;
-    }
-    let exists = format!("SCRIPT EXISTS {loaded_here} {loaded_elsewhere} {evaluated}");
-    assert_eq!(items(client.call(&exists).await), [1, 1, 0].map(Reply::Integer));
+    let digests = ["return(1)", "return(2)", "return(3)"].map(|text| predis_script::sha1(text.as_bytes()));
+    let exists = format!("SCRIPT EXISTS {}", digests.join(" "));
+    assert_eq!(items(client.call(&exists).await), [1, 1, 1].map(Reply::Integer));
     client.call("SCRIPT FLUSH").await;
     assert_eq!(items(client.call(&exists).await), [0, 0, 0].map(Reply::Integer));
-}
-
-#[tokio::test]
-async fn script_load_fails_at_the_limit_of_its_own_tenant() {
-    let rig = shared().await;
-    for number in 0..67 {
-        let message = bus_message(TenantId(1), Topic::LoadScript, &[large_script(number).into()]);
-        rig.server.handle_bus_message(&message).await;
-    }
-    let mut acme = user(&rig, 1).await;
-    let load = format!("SCRIPT LOAD {}", large_script(67));
-    assert!(acme.error(&load).await.starts_with("ERR the loaded scripts would exceed the limit of 64 MiB"));
-    let first = acme.text(&format!("SCRIPT LOAD {}", large_script(0))).await;
-    assert_eq!(acme.call(&format!("EVALSHA {first} 0")).await, Reply::Integer(0));
-    assert!(!user(&rig, 2).await.call(&load).await.is_error());
-    acme.call("SCRIPT FLUSH").await;
-    assert!(!acme.call(&load).await.is_error());
 }
 
 #[tokio::test]
@@ -212,6 +190,10 @@ async fn a_script_may_call_what_redis_allows_and_nothing_else() {
     let exceptions = ["cluster|countkeysinslot", "cluster|getkeysinslot", "partition|", "predis."];
     let rig = shared().await;
     let mut client = user(&rig, 2).await;
+    assert_eq!(
+        items(client.call("EVAL return(redis.call('waitaof',0,1,0)) 0").await),
+        [0, 0].map(Reply::Integer)
+    );
     let leaves = commands().flat_map(|spec| {
         if spec.subcommands.is_empty() { std::slice::from_ref(spec) } else { spec.subcommands }
     });

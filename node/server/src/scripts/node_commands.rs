@@ -10,7 +10,7 @@ use crate::{
     session::Session,
 };
 use predis_engine::OwnedCommand;
-use predis_resp::{CommandId, Reply};
+use predis_resp::{CommandId, Reply, parse_integer};
 use std::sync::Arc;
 
 /// Executes a command that a script of `session` has called. The engine has checked its arity and the user's role.
@@ -34,6 +34,8 @@ async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         PubsubChannels | PubsubNumpat | PubsubNumsub | PubsubShardchannels | PubsubShardnumsub => {
             pubsub::inspect_without_waiting(server, session.tenant(), spec, request.args)
         }
+        // A script cannot block, and no node has an append-only file.
+        Waitaof if parse_integer(&request.args[1]) == Some(0) => Ok(Reply::Array(vec![Reply::Integer(0); 2])),
         Info => Ok(info::run_on_this_node(request)),
         Lastsave
         | Lolwut
