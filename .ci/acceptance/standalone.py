@@ -5,9 +5,9 @@ usage: standalone.py PREDIS [PROGRAM ...] [--scenario NAME ...] [--cache DIRECTO
 Each program runs in each scenario, on new servers. All but the first have three nodes, and one is killed mid-job:
 
 one-node        One node, and no failure.
-replica-killed  The clients use the primary. Its replica is killed, which they must not notice.
-via-replica     The clients use the replica. The primary is killed, so their node takes over.
-via-other       The clients use the node that has no replica. The primary is killed.
+replica-killed  The clients use the primary. A replica is killed, which they must not notice.
+via-replica-1   The clients use the first replica, and the primary is killed.
+via-replica-2   The same with the second replica. The report says whether the clients' node took over, or the other.
 via-primary     The clients use the primary. It is killed, and restarted once another node has taken over.
 
 Replication is asynchronous, so the rounds that overlap a primary's death may fail in any way. After that, the same
@@ -17,7 +17,8 @@ one crash that also happens with Redis. No other process is restarted.
 
 With --on-redis, one-node and via-primary run on a Redis with an append-only file, which tests the programs themselves.
 
-The libraries are installed from PyPI, npm and, for Ruby and PHP, Debian (run `apt-get update` first). A program that
+The nodes get `--bind 127.0.0.1`, so that a test opens no port to the network. The libraries are installed
+from PyPI, npm and, for Ruby and PHP, Debian (run `apt-get update` first). A program that
 cannot be installed is skipped with the reason.
 """
 
@@ -65,8 +66,8 @@ class Scenario(enum.StrEnum):
 
     ONE_NODE = "one-node"
     REPLICA_KILLED = "replica-killed"
-    VIA_REPLICA = "via-replica"
-    VIA_OTHER = "via-other"
+    VIA_REPLICA_1 = "via-replica-1"
+    VIA_REPLICA_2 = "via-replica-2"
     VIA_PRIMARY = "via-primary"
 
     @property
@@ -77,10 +78,11 @@ class Scenario(enum.StrEnum):
 
 @dataclasses.dataclass(frozen=True)
 class Deployment:
-    """The port for the clients, and a function that kills a node and returns once that port accepts writes again."""
+    """The servers of a scenario, as the clients see them."""
 
     port: int
-    kill: Callable[[], None] | None
+    # Kills a node, waits until the others have dropped it and the port accepts writes, and says who serves the port now.
+    kill: Callable[[], str] | None
 
 
 class Node(lab.Process):
@@ -89,7 +91,7 @@ class Node(lab.Process):
     def __init__(self, predis: str, port: int, folder: pathlib.Path, join: "Node | None") -> None:
         self.port = port
         self.directory = folder / f"data-{port}"
-        arguments = ["standalone", "--port", port, "--dir", self.directory]
+        arguments = ["standalone", "--bind", "127.0.0.1", "--port", port, "--dir", self.directory]
         if join:
             arguments += ["--join", f"127.0.0.1:{join.port}"]
         super().__init__(predis, arguments, folder / f"node-{port}.log")
@@ -105,9 +107,10 @@ class Node(lab.Process):
         self.start()
         lab.until(f"port {self.port} replies", SERVER_TIMEOUT_S, replies, 0.1)
 
-    def grpc_address(self) -> str:
-        """Returns the address of the admin API, which the node chooses itself."""
-        return str(json.loads((self.directory / "predis/addresses.json").read_text())["grpc"])
+    def grpc_port(self) -> int:
+        """Returns the port of the admin API, which the node chooses itself."""
+        addresses = json.loads((self.directory / "dump.predis/addresses.json").read_text())
+        return int(addresses["grpc"].rpartition(":")[2])
 
 
 def await_writable(port: int) -> None:
@@ -115,20 +118,15 @@ def await_writable(port: int) -> None:
     lab.until(f"port {port} accepts writes", SERVER_TIMEOUT_S, lambda: types_lab.ask(port, "SET", "probe", 1), 0.1)
 
 
-def await_roles(predis: str, nodes: list[Node]) -> tuple[Node, Node, Node]:
-    """Waits until the data has a replica in sync. Returns the primary, the replica and the remaining node."""
-    grpc_port = int(nodes[0].grpc_address().rpartition(":")[2])
-    lab.ctl(predis, grpc_port, "cluster", "wait", "--timeout", "50s")
+def holders(predis: str, nodes: list[Node]) -> list[Node]:
+    """Returns the nodes that have the keys in sync, with the primary first."""
+    grpc_port = next(node for node in nodes if node.alive()).grpc_port()
     status = lab.status(predis, grpc_port)
-    by_address = {node.grpc_address(): node for node in nodes}
-    by_id = {member["id"]: by_address[member["grpc_addr"]] for member in status["nodes"]}
     topology = json.loads(lab.ctl(predis, grpc_port, "--json", "topology"))
     partition = status["partitions"][topology["colocated_in"]]
-    primary = by_id[partition["primary"]]
-    replicas = [by_id[member] for member in partition["in_sync"] if member != partition["primary"]]
-    if len(by_id) != 3 or len(replicas) != 1:
-        raise lab.Failed(f"expected three members and one replica in sync: {len(by_id)} members, {partition}")
-    return primary, replicas[0], next(node for node in nodes if node not in (primary, replicas[0]))
+    by_address = {f"127.0.0.1:{node.grpc_port()}": node for node in nodes}
+    by_id = {member["id"]: by_address[member["grpc_addr"]] for member in status["nodes"]}
+    return [by_id[member] for member in sorted(partition["in_sync"], key=lambda member: member != partition["primary"])]
 
 
 @contextlib.contextmanager
@@ -143,18 +141,24 @@ def on_predis(args: argparse.Namespace, scenario: Scenario, folder: pathlib.Path
         if scenario == Scenario.ONE_NODE:
             yield Deployment(nodes[0].port, kill=None)
             return
-        primary, replica, other = await_roles(args.predis, nodes)
-        entry = {Scenario.VIA_REPLICA: replica, Scenario.VIA_OTHER: other}.get(scenario, primary)
-        victim = primary if scenario.kills_primary else replica
+        lab.until("all nodes have the keys", SERVER_TIMEOUT_S, lambda: len(holders(args.predis, nodes)) == 3, 0.5)
+        # Until the cluster is balanced, the primary can still move.
+        lab.ctl(args.predis, nodes[0].grpc_port(), "cluster", "wait", "--timeout", "50s")
+        primary, *replicas = holders(args.predis, nodes)
+        entry = {Scenario.VIA_REPLICA_1: replicas[0], Scenario.VIA_REPLICA_2: replicas[1]}.get(scenario, primary)
+        victim = primary if scenario.kills_primary else replicas[0]
 
-        def kill() -> None:
+        def kill() -> str:
+            if holders(args.predis, nodes)[0] is not primary:
+                raise lab.Failed("the primary changed before the kill")
             victim.kill()
+            lab.until("the dead node is dropped", SERVER_TIMEOUT_S, lambda: victim not in holders(args.predis, nodes), 0.2)
             if victim is entry:
-                await_writable(replica.port)
                 victim.start_and_wait()
             await_writable(entry.port)
+            return "on the primary" if holders(args.predis, nodes)[0] is entry else "through another node"
 
-        write_marker(entry.port, replicas=1)
+        write_marker(entry.port, replicas=2)
         yield Deployment(entry.port, kill)
         check_marker(entry.port)
 
@@ -164,12 +168,13 @@ def on_redis(args: argparse.Namespace, scenario: Scenario, folder: pathlib.Path)
     """Starts a Redis that comes back from a kill with its data."""
     with types_lab.redis(args.on_redis, args.base_port, folder, "--appendonly", "yes") as server:
 
-        def kill() -> None:
+        def kill() -> str:
             server.process.kill()
             # A failover takes about this long, and libraries react differently to a refused connection.
             time.sleep(1)
             server.process.start()
             await_writable(server.port)
+            return "on the restarted server"
 
         write_marker(server.port, replicas=0)
         yield Deployment(server.port, kill if scenario.kills_primary else None)
@@ -202,10 +207,7 @@ def run_program(
         if not deployment.kill:
             return "ok"
         killed_at = time.monotonic()
-        deployment.kill()
-        if not scenario.kills_primary:
-            # The cluster has to drop the dead replica and copy the data to the third node meanwhile.
-            await_new_replica(deployment.port)
+        route = deployment.kill()
         # The round in progress may have begun before the failover ended.
         running.await_good_rounds(skip=len(running.rounds()) + 1, allow_errors=scenario.kills_primary)
         elapsed_s = time.monotonic() - killed_at
@@ -218,17 +220,7 @@ def run_program(
         summary += f", first: {failures[0]:.120}"
     if not scenario.kills_primary and (failures or restarts):
         raise lab.Failed(f"the death of a replica caused {summary}")
-    return f"ok {elapsed_s:.1f} s after the kill, {summary}"
-
-
-def await_new_replica(port: int) -> None:
-    """Waits until a new write reaches a replica again."""
-
-    def is_replicated() -> bool:
-        with types_lab.Client(port) as client:
-            return bool(client.all_of([["SET", "probe", 1], ["WAIT", 1, 1000]])[1] >= 1)
-
-    lab.until("a new replica is in sync", 2 * SERVER_TIMEOUT_S, is_replicated, 0.2)
+    return f"ok {route} {elapsed_s:.1f} s after the kill, {summary}"
 
 
 def run_benchmark(args: argparse.Namespace, scenario: Scenario, deployment: Deployment, folder: pathlib.Path) -> str:
