@@ -5,6 +5,9 @@ tlsSecret: predis-tls
 tlsVersion: ""
 # SHA-256 hash of the admin user's token. Required.
 adminSha256: ""
+# Placement of the default tenant when the cluster is bootstrapped: spread, or colocated so that commands may combine any
+# keys.
+placement: spread
 
 # Each group is a StatefulSet. The first pod of the group named by `founder` bootstraps the cluster. Other groups
 # receive partitions through a rollout.

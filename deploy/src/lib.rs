@@ -29,4 +29,4 @@ pub use error::Error;
 pub use folder::Folder;
 pub use render::{File, render};
 pub use secrets::{Mint, Pair, Secrets, Tokens};
-pub use spec::{CustomerId, Kind, Monitoring, Release, Spec, Word};
+pub use spec::{CustomerId, DEFAULT_CACHE_BYTES, Kind, Monitoring, Placement, Release, Spec, Word};

@@ -8,6 +8,9 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 /// Every partition has so many copies.
 const COPIES: u64 = 2;
 
+/// The capacity of a deployment without `--cache-memory`.
+pub const DEFAULT_CACHE_BYTES: u64 = 1 << 30;
+
 /// The nodes' settings that a deployment leaves to its operator.
 const SETTINGS: [&str; 5] = ["client_query_buffer_limit", "log", "max_clients", "memory", "timeout"];
 
@@ -96,6 +99,17 @@ pub enum Monitoring {
     None,
 }
 
+/// Where the default tenant's keys are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Placement {
+    /// Sharded over all nodes.
+    #[default]
+    Spread,
+    /// In one partition, so that commands may combine any keys.
+    Colocated,
+}
+
 /// What a group of nodes runs. Another one reaches a cluster by a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Release {
@@ -122,6 +136,9 @@ pub struct Spec {
     pub monitoring: Monitoring,
     /// How many nodes a group has.
     pub nodes: u32,
+    /// The placement of the default tenant. It is fixed when the cluster is bootstrapped.
+    #[serde(default)]
+    pub placement: Placement,
     /// Added to every port that Docker publishes.
     pub port_offset: u32,
     /// More names and addresses for the nodes' certificate.
@@ -148,6 +165,7 @@ impl Spec {
             kind,
             monitoring: Monitoring::Prometheus,
             nodes: 3,
+            placement: Placement::Spread,
             port_offset: 0,
             hosts: Vec::new(),
             region: None,
@@ -156,13 +174,17 @@ impl Spec {
             blue,
             green: None,
         };
-        spec.make_room_for(1 << 30);
+        spec.make_room_for(DEFAULT_CACHE_BYTES);
         spec
     }
 
     /// Sizes the nodes for so many bytes of keys and their copies.
     pub fn make_room_for(&mut self, cache_bytes: u64) {
-        self.blue.memory_mib = ((cache_bytes >> 20) * COPIES).div_ceil(self.nodes.max(1).into());
+        self.blue.memory_mib = match self.placement {
+            Placement::Spread => ((cache_bytes >> 20) * COPIES).div_ceil(self.nodes.max(1).into()),
+            // Any node may have to hold the one partition.
+            Placement::Colocated => cache_bytes >> 20,
+        };
     }
 
     /// Of its project, namespace or stack. It ends with a letter, whatever the id does.
@@ -196,6 +218,14 @@ impl Spec {
                 "--set {name} must be a number (or a size such as 1gb for memory and buffer limits), \
                  got {value}"
             )
+        } else if self.placement != before.placement {
+            format!(
+                "the placement of {} cannot be changed: remove the deployment with --remove first",
+                self.customer
+            )
+        } else if self.placement == Placement::Colocated && self.kind == Kind::Terraform {
+            "--placement does not apply to terraform: set the variable placement of the cluster module"
+                .to_owned()
         } else if (self.kind, self.port_offset, &self.region)
             != (before.kind, before.port_offset, &before.region)
         {

@@ -54,6 +54,24 @@ proptest! {
     }
 }
 
+#[test]
+fn a_colocated_deployment_tells_its_nodes_and_cannot_change_back() {
+    for (kind, path) in
+        [(Kind::Docker, "predis.toml"), (Kind::Kubernetes, "values.yaml"), (Kind::Aws, "cloudformation.yaml")]
+    {
+        let spread = spec("acme", kind, Monitoring::None, &"a".parse().unwrap());
+        let mut colocated = Spec { placement: Placement::Colocated, ..spread.clone() };
+        let mentions_placement = |spec: &Spec| {
+            let files = render(spec, &Secrets::masked(spec).unwrap()).unwrap();
+            files.iter().any(|file| file.path == path && file.text.contains("colocated"))
+        };
+        assert!(mentions_placement(&colocated) && !mentions_placement(&spread), "{path}");
+        assert!(spread.check(Some(&colocated)).unwrap_err().to_string().contains("placement"));
+        colocated.make_room_for(3 << 30);
+        assert_eq!(colocated.blue.memory_mib, 3072);
+    }
+}
+
 #[derive(Default)]
 struct Numbered(Cell<u32>);
 

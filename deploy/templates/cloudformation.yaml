@@ -102,6 +102,9 @@ Resources:
             #!/bin/bash
             # With another certificate the instances are replaced: {{ certificate_sha256 }}
             export STACK="{{ name }}" IMAGE="{{ blue.image }}" AWS_DEFAULT_REGION="{{ spec.region }}"
+            {% if spec.placement == "colocated" %}
+            export PREDIS_PLACEMENT="colocated"
+            {% endif %}
             {% for setting, value in blue.settings | items %}
             export PREDIS_{{ setting | upper }}="{{ value }}"
             {% endfor %}

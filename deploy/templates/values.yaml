@@ -2,6 +2,7 @@
 tlsSecret: predis-tls
 tlsVersion: "{{ certificate_sha256 }}"
 adminSha256: "{{ admin_sha256 }}"
+placement: {{ spec.placement }}
 monitoring: {{ spec.monitoring }}
 groups:
 {% for group in groups %}

@@ -9,7 +9,10 @@ use clap::{Args, Subcommand};
 use predis_cli_common::failure::Failure;
 use predis_cli_common::output;
 use predis_ctl::{answer::Answer, rollouts::Pace, show, time::parse_duration, words::variant};
-use predis_deploy::{CustomerId, Deployment, Folder, Kind, Monitoring, Options, Secrets, Spec, Word, render};
+use predis_deploy::{
+    CustomerId, DEFAULT_CACHE_BYTES, Deployment, Folder, Kind, Monitoring, Options, Placement, Secrets, Spec,
+    Word, render,
+};
 use predis_types::parse_size;
 use serde_json::json;
 use std::{
@@ -55,6 +58,10 @@ pub(crate) struct DeployArgs {
     /// Number of nodes [default: 3]
     #[arg(long, value_name = "N")]
     nodes: Option<u32>,
+    /// Placement of the default tenant's keys: spread over all nodes, or colocated in one partition so that commands may
+    /// combine any keys. It cannot be changed later [default: spread]
+    #[arg(long, value_name = "PLACEMENT", value_parser = variant::<Placement>)]
+    placement: Option<Placement>,
     /// CPUs per node [default: 2]
     #[arg(long, value_name = "N")]
     cpus: Option<f64>,
@@ -148,6 +155,11 @@ impl DeployArgs {
         spec.blue.image = self.image.clone().unwrap_or(spec.blue.image);
         spec.blue.cpus = self.cpus.unwrap_or(spec.blue.cpus);
         spec.blue.gpu = self.gpu.unwrap_or(spec.blue.gpu);
+        if let Some(placement) = self.placement.filter(|placement| *placement != spec.placement) {
+            // Only a new deployment can get here and pass its check, so it still has the default capacity.
+            spec.placement = placement;
+            spec.make_room_for(DEFAULT_CACHE_BYTES);
+        }
         self.cache_memory.into_iter().for_each(|bytes| spec.make_room_for(bytes));
         for (known, given) in [(&mut spec.blue.settings, &self.set), (&mut spec.parameters, &self.parameter)]
         {

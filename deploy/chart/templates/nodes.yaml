@@ -25,6 +25,9 @@ data:
   PREDIS_METRICS: "0.0.0.0:9090"
   PREDIS_FOUNDER: {{ $release }}-{{ .Values.founder }}-1
   PREDIS_JOIN: {{ join "," $seeds | quote }}
+  {{- if eq (.Values.placement | default "spread") "colocated" }}
+  PREDIS_PLACEMENT: colocated
+  {{- end }}
   PREDIS_REQUIRE_AUTH: "true"
   PREDIS_ADMIN_SHA256: {{ .Values.adminSha256 | quote }}
   PREDIS_TLS_AUTHORITY: /certs/ca.crt

@@ -19,6 +19,16 @@ variable "memory" {
   type        = string
 }
 
+variable "placement" {
+  description = "Placement of the default tenant: spread, or colocated so that commands may combine any keys."
+  type        = string
+  default     = "spread"
+  validation {
+    condition     = contains(["spread", "colocated"], var.placement)
+    error_message = "The placement must be spread or colocated."
+  }
+}
+
 variable "home" {
   description = "The region that holds the primaries. Its first node bootstraps the cluster."
   type        = string
@@ -103,7 +113,7 @@ output "nodes" {
     export IMAGE="${var.image}" PREDIS_MEMORY="${var.memory}" PREDIS_ROUND_TRIP_MS="${var.round_trip_ms}"
     export PREDIS_NAME="${name}" PREDIS_ADVERTISE="${node.ip}" PREDIS_REGION="${node.region}" PREDIS_ZONE="${node.zone}"
     export PREDIS_FOUNDER="${local.founder}" PREDIS_JOIN="${join(",", formatlist("%s:7379", values(var.nodes)[*].ip))}"
-    export PREDIS_GROUP="${node.region == var.witness ? "witness" : "blue"}"
+    export PREDIS_GROUP="${node.region == var.witness ? "witness" : "blue"}"${var.placement == "colocated" ? " PREDIS_PLACEMENT=colocated" : ""}
     ${file("${path.module}/../../cloud/node.sh")}
     if [ -e "$home/started" ]; then exit; fi
     patiently install_tools
