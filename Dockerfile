@@ -18,8 +18,11 @@ FROM scratch
 COPY --from=rootfs /rootfs/system /
 COPY --from=rootfs --chown=65532:65532 /rootfs/owned /
 USER 65532:65532
-ENV PATH=/usr/bin PREDIS_DATA_DIR=/data NVIDIA_DRIVER_CAPABILITIES=compute,utility
+WORKDIR /data
+# As in Redis's image, standalone mode accepts other containers without a password. Only published ports leave the host.
+ENV PATH=/usr/bin PREDIS_DATA_DIR=/data PREDIS_PROTECTED_MODE=no NVIDIA_DRIVER_CAPABILITIES=compute,utility
 EXPOSE 6379 6380 7379 9090
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["predis", "health"]
 ENTRYPOINT ["predis"]
-CMD ["server"]
+# `server` if PREDIS_* variables or the data directory describe a cluster node, and otherwise `standalone`.
+CMD ["image-default"]

@@ -6,6 +6,7 @@ umask 022
 program=${1:?the program} system=${2:?the folder}/system
 mkdir -p "$system/usr/bin" "$system/etc" "$system/usr/share/doc" "$2/owned/data"
 strip --strip-debug -o "$system/usr/bin/predis" "$program"
+ln -sf predis "$system/usr/bin/redis-server"
 mapfile -t libraries < <(ldd "$program" | grep -o '/[^ ]*')
 libc=$(dirname "$(printf '%s\n' "${libraries[@]}" | grep /libc.so)")
 cp --parents --dereference "${libraries[@]}" "$libc"/lib{dl.so.2,pthread.so.0,rt.so.1} "$system"

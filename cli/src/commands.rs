@@ -9,6 +9,7 @@ use crate::demo;
 use crate::deploy;
 use crate::ops;
 use crate::server;
+use crate::standalone;
 use crate::up;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
@@ -22,6 +23,7 @@ use predis_replay as replay;
 #[derive(Debug, Parser)]
 #[command(name = "predis", version, about, propagate_version = true)]
 #[command(after_help = "Examples:
+  predis standalone                                  # replace one Redis, on port 6379
   predis up                                          # start a local three-node cluster
   predis ctl --addr 127.0.0.1:7201 cluster status    # check that cluster
   predis bench --addr 127.0.0.1:7001 --cluster       # benchmark it
@@ -34,13 +36,16 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    #[command(visible_alias = "redis-server", alias = "valkey-server")]
+    Standalone(standalone::StandaloneArgs),
     Server(Box<server::ServerArgs>),
     Up(up::UpArgs),
     Ctl(ctl::CtlArgs),
     Config(config::ConfigArgs),
     /// Check whether a local node is ready; exits with status 1 if it is not.
     ///
-    /// Takes the same settings as `predis server`, and uses the metrics address and the TLS files from them.
+    /// Takes the same settings as `predis server`, and uses the metrics address and the TLS files from them. For
+    /// `predis standalone`, pass its `dir` as --data-dir.
     #[command(after_help = "Examples:
   predis health
   predis health --config /etc/predis/predis.toml
@@ -79,6 +84,7 @@ impl Cli {
     /// Runs the subcommand that was asked for.
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self.command {
+            Command::Standalone(args) => standalone::run(args),
             Command::Server(args) => server::run(*args),
             Command::Health(args) => server::control::health(*args),
             Command::Reload { pid } => server::control::reload(pid),

@@ -60,6 +60,7 @@ pub(crate) fn config(
         exposed: false,
         proxy_listen: ports.proxy,
         profile: profile(),
+        standalone: None,
     }
 }
 

@@ -11,6 +11,7 @@ mod deploy;
 mod local;
 mod ops;
 mod server;
+mod standalone;
 mod threads;
 mod trainer;
 mod up;
@@ -21,7 +22,9 @@ use clap::Parser;
 use predis_cli_common::output;
 
 fn main() -> ExitCode {
-    let cli = commands::Cli::parse();
+    let args =
+        standalone::invocation::normalize(std::env::args_os().collect(), &config::Variables::of_process());
+    let cli = commands::Cli::parse_from(args);
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {

@@ -11,7 +11,7 @@ use predis_cli_common::logging;
 use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
 use predis_learn::{Terms, Trainer};
-use predis_node::{Founding, Start, system::SystemClock};
+use predis_node::{Founding, Start, config::TenantPlacement, system::SystemClock};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -46,6 +46,10 @@ pub(crate) struct UpArgs {
     /// Memory budget for keys on each node, such as 512mb or 8gb [default: no limit].
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
+    /// Placement of the default tenant's keys in a new cluster: spread over all nodes, or colocated in one partition so
+    /// that commands may combine any keys.
+    #[arg(long, value_name = "PLACEMENT", value_parser = |text: &str| text.parse::<TenantPlacement>())]
+    placement: Option<TenantPlacement>,
     /// Configuration file for exporters and remediation rules, as for `predis ops --config`.
     #[arg(long, value_name = "FILE")]
     ops_config: Option<PathBuf>,
@@ -78,7 +82,8 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
         }
     });
     let result = match ended {
-        Ok(None) => begin_training(&args, &main, &root)
+        Ok(None) => check_placement(&args, &nodes[0])
+            .and_then(|()| begin_training(&args, &main, &root))
             .and_then(|()| main.block_on(watch(&args, config, &root, signals.next()))),
         Ok(Some(_)) => Ok(()),
         Err(error) => Err(Failure::failed(error)),
@@ -89,6 +94,17 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
     let stopped: Vec<Result<(), Failure>> = nodes.into_iter().rev().map(LocalNode::stop).collect();
     tracing::info!("stopped");
     result.and(stopped.into_iter().collect())
+}
+
+/// Fails if --placement differs from that of the cluster in --data-dir, because a tenant's placement cannot change.
+fn check_placement(args: &UpArgs, node: &LocalNode) -> Result<(), Failure> {
+    let existing = Founding::of(&node.node().meta().published().state).map(|founding| founding.placement);
+    match (args.placement, existing) {
+        (Some(wanted), Some(existing)) if wanted != existing => Err(Failure::usage(anyhow::anyhow!(
+            "--placement {wanted} needs a new --data-dir: the default tenant of the existing cluster is {existing}"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Has the cluster learn from its traffic, where a tenant's policy is `learned`.
@@ -115,7 +131,10 @@ fn start(args: &UpArgs, root: &Path, number: u16, max_clients: usize) -> Result<
         _ if directory.join(predis_node::IDENTITY_FILE).exists() => {
             Start::Join(others.map(|other| grpc(args, other)).collect())
         }
-        1 => Start::Bootstrap(Founding::default()),
+        1 => Start::Bootstrap(Founding {
+            placement: args.placement.unwrap_or(TenantPlacement::Spread),
+            ..Founding::default()
+        }),
         _ => Start::Join(vec![grpc(args, 1)]),
     };
     let ports = Ports {

@@ -1,5 +1,6 @@
 //! What all subcommands of `predis` share: failures and exit statuses, output, logging, signals and key files.
 
+pub mod addresses;
 pub mod failure;
 pub mod home;
 pub mod key_file;

@@ -1,13 +1,17 @@
-//! Sets up logging to standard error, as text or JSON. Command results go to standard output and are not logged.
+//! Sets up logging, as text or JSON. The log normally goes to standard error; command results go to standard output.
 
 use anyhow::Context;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::io::IsTerminal;
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, IsTerminal, Write},
+    path::{Path, PathBuf},
+};
 use tracing_subscriber::{
     Layer, Registry,
     filter::{LevelFilter, ParseError, Targets},
-    fmt,
+    fmt::{self, writer::BoxMakeWriter},
     layer::SubscriberExt,
     reload,
     util::SubscriberInitExt,
@@ -96,13 +100,56 @@ impl Refilter {
     }
 }
 
-/// Starts logging for the whole process.
+/// Where log lines go.
+pub enum Destination {
+    /// Standard error.
+    Stderr,
+    /// Standard output.
+    Stdout,
+    /// A file. It is reopened for every line, so it can be rotated without a signal.
+    File(PathBuf),
+}
+
+impl Destination {
+    /// Returns the destination for a file, which is created if it is missing.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be opened for appending.
+    pub fn file(path: PathBuf) -> io::Result<Destination> {
+        append_to(&path)?;
+        Ok(Destination::File(path))
+    }
+}
+
+fn append_to(path: &Path) -> io::Result<File> {
+    OpenOptions::new().append(true).create(true).open(path)
+}
+
+/// Starts logging to standard error for the whole process.
 pub fn start(format: Format, filter: Targets) -> Refilter {
+    start_to(Destination::Stderr, format, filter)
+}
+
+/// Starts logging for the whole process.
+pub fn start_to(destination: Destination, format: Format, filter: Targets) -> Refilter {
+    let (writer, is_terminal) = match destination {
+        Destination::Stderr => (BoxMakeWriter::new(io::stderr), io::stderr().is_terminal()),
+        Destination::Stdout => (BoxMakeWriter::new(io::stdout), io::stdout().is_terminal()),
+        Destination::File(path) => {
+            let open = move || -> Box<dyn Write> {
+                match append_to(&path) {
+                    Ok(file) => Box::new(file),
+                    Err(_) => Box::new(io::stderr()),
+                }
+            };
+            (BoxMakeWriter::new(open), false)
+        }
+    };
     let (filter, handle) = reload::Layer::new(filter);
     // By default the layer reports a failed write to standard error on standard error, and panics when that fails too.
-    let layer = fmt::layer::<Registry>().log_internal_errors(false).with_writer(std::io::stderr);
+    let layer = fmt::layer::<Registry>().log_internal_errors(false).with_writer(writer);
     let layer = match format {
-        Format::Text => layer.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        Format::Text => layer.with_ansi(is_terminal).boxed(),
         Format::Json => layer.json().boxed(),
     };
     tracing_subscriber::registry().with(layer.with_filter(filter)).init();

@@ -112,7 +112,7 @@ pub(crate) fn run(
 
 /// Builds a context from the flags. Paths are made absolute, so that the context works from any directory.
 fn given(target: &TargetArgs) -> Result<Context, Failure> {
-    let addr = target.addr.clone();
+    let addr = target.given_addr()?;
     let addr = addr.ok_or_else(|| Failure::usage(anyhow!("a context needs --addr HOST:PORT")))?;
     let absolute = |path: &Option<PathBuf>| {
         let made = path.as_ref().map(std::path::absolute).transpose();

@@ -84,7 +84,9 @@ impl Port {
             Some(meant) => format!("most likely {meant}"),
             None => "which is set by the node's --grpc flag (default 7379)".to_owned(),
         };
-        format!("{addr} {what}; ctl needs the node's gRPC port, {meant}")
+        format!(
+            "{addr} {what}; ctl needs the node's gRPC port, {meant}; for `predis standalone`, use --dir DIR"
+        )
     }
 
     /// Returns the gRPC address if `addr` has a default port of `predis server` or `predis up`.

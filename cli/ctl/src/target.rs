@@ -3,7 +3,7 @@
 use super::contexts::{Context, ContextsFile};
 use anyhow::{Context as _, anyhow};
 use clap::Args;
-use predis_cli_common::failure::Failure;
+use predis_cli_common::{addresses::Addresses, failure::Failure};
 use predis_client::{AdminChannel, BoxedStream, Connector, Tcp, Tls, connect_admin};
 use predis_types::Secret;
 use std::{
@@ -32,6 +32,9 @@ pub(crate) struct TargetArgs {
     /// [default: 127.0.0.1:7379].
     #[arg(long, value_name = "HOST:PORT", env = "PREDIS_ADDR", global = true)]
     pub(crate) addr: Option<String>,
+    /// The `dir` of a `predis standalone` node on this machine. Its gRPC address is used instead of --addr.
+    #[arg(long = "dir", value_name = "DIR", global = true)]
+    standalone_dir: Option<PathBuf>,
     /// Read the authentication token from this file. Without a file, PREDIS_TOKEN is used.
     #[arg(long, value_name = "FILE", env = "PREDIS_TOKEN_FILE", global = true)]
     pub(crate) token_file: Option<PathBuf>,
@@ -63,9 +66,22 @@ impl TargetArgs {
         self.tls_ca.clone().or_else(|| variable(OLD_TLS_CA_VARIABLE).map(PathBuf::from))
     }
 
+    /// Returns the address from `--dir` or `--addr`.
+    pub(crate) fn given_addr(&self) -> Result<Option<String>, Failure> {
+        let Some(dir) = &self.standalone_dir else { return Ok(self.addr.clone()) };
+        match Addresses::find(dir).map_err(Failure::usage)? {
+            Some(addresses) => Ok(Some(addresses.grpc)),
+            None => Err(Failure::usage(anyhow!(
+                "--dir: no `predis standalone` node has run in {}",
+                dir.display()
+            ))),
+        }
+    }
+
     /// Fills in unset flags from a context: the named one or, if no address is given, the current one.
     pub(crate) fn settle(&self, context: Option<&str>) -> Result<Context, Failure> {
-        let found = match (context, &self.addr) {
+        let addr = self.given_addr()?;
+        let found = match (context, &addr) {
             (Some(name), _) => Some(ContextsFile::of_user()?.read()?.named(name)?.clone()),
             (None, Some(_)) => None,
             // Without a home directory there are no contexts.
@@ -77,7 +93,7 @@ impl TargetArgs {
                 Err(_) => None,
             },
         };
-        Ok(self.over(found.unwrap_or_default()))
+        Ok(TargetArgs { addr, ..self.clone() }.over(found.unwrap_or_default()))
     }
 
     fn over(&self, context: Context) -> Context {

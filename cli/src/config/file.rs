@@ -156,6 +156,10 @@ pub(crate) struct File {
     /// in-sync replica has the writes that the reply depends on.
     #[schemars(extend("enum" = ["async", "quorum"], "x-value" = "MODE", "x-change" = "founding"))]
     pub(crate) ack: String,
+    /// At bootstrap: placement of the default tenant's keys. `spread` shards them over all nodes; `colocated` keeps them in
+    /// one partition, so that commands, transactions and scripts may combine any keys.
+    #[schemars(extend("enum" = ["spread", "colocated"], "x-value" = "PLACEMENT", "x-change" = "founding"))]
+    pub(crate) placement: String,
     /// At bootstrap: longest expected round-trip time between nodes, in milliseconds. Failure detection allows for it.
     /// Use 0 for nodes on one local network.
     #[schemars(range(min = 0, max = MOST_ROUND_TRIP_MS), extend("x-value" = "N", "x-change" = "founding"))]
@@ -263,6 +267,7 @@ impl Default for File {
             partitions: founding.partitions.get(),
             policy: founding.policy,
             ack: founding.ack.to_string(),
+            placement: founding.placement.to_string(),
             round_trip_ms: founding.round_trip_ms,
             require_auth: false,
             insecure: false,

@@ -22,13 +22,11 @@ mod tests;
 
 #[cfg(test)]
 pub(crate) use document::Document;
-pub(crate) use fields::Change;
-#[cfg(test)]
-pub(crate) use fields::fields;
+pub(crate) use fields::{Change, Field, Name, fields};
 pub(crate) use file::{Clients, File};
 pub(crate) use flags::Flags;
 pub(crate) use problem::{Origin, Problem, Problems};
-pub(crate) use resolved::{Resolved, Setting, Sources, Variables};
+pub(crate) use resolved::{FILE_VARIABLE, Resolved, Setting, Sources, Variables};
 
 use crate::server::ServerArgs;
 use clap::{Args, Subcommand};

@@ -35,6 +35,7 @@ impl Variables {
     pub(crate) fn others(&self) -> Vec<&str> {
         let is_ours = |variable: &str| {
             variable == FILE_VARIABLE
+                || variable == crate::standalone::PROTECTED_MODE_VARIABLE
                 || fields::fields().iter().flat_map(Field::names).any(|name| name.variable == variable)
         };
         self.0.keys().map(String::as_str).filter(|name| !is_ours(name)).collect()

@@ -1,7 +1,9 @@
 //! `predis health` and `predis reload`: replacements for `curl` and `kill` in a container image that has neither.
 
 use super::ServerArgs;
+use crate::config::Origin;
 use anyhow::{Context, anyhow};
+use predis_cli_common::addresses::Addresses;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::output;
 use predis_client::{Tls, http_get};
@@ -10,7 +12,14 @@ use std::time::Duration;
 
 /// Asks the node of these settings whether it is ready.
 pub(crate) fn health(args: ServerArgs) -> Result<(), Failure> {
-    let file = args.sources().resolve().map_err(Failure::usage)?.file;
+    let resolved = args.sources().resolve().map_err(Failure::usage)?;
+    let has_default_addr = resolved.setting("metrics").origin == Origin::Default;
+    let mut file = resolved.file;
+    // A standalone node records the port that the operating system gave it. The data directory of `predis server` may be
+    // closed to this user, which is no error.
+    if has_default_addr && let Ok(Some(standalone)) = Addresses::find(&file.data_dir) {
+        file.metrics = standalone.metrics;
+    }
     let tls = super::tls(&file).map(|tls| Tls::read(&tls.authority, Some((&tls.certificate, &tls.key))));
     let tls = tls.transpose().map_err(Failure::usage)?;
     let addr = match file.metrics.rsplit_once(':') {

@@ -33,7 +33,7 @@ impl Choice {
 }
 
 /// The GPU that checked settings ask for.
-pub(super) fn open(file: &File) -> Result<Option<Cuda>, Failure> {
+pub(crate) fn open(file: &File) -> Result<Option<Cuda>, Failure> {
     let (number, is_needed) = match Choice::of(&file.device) {
         Some(Choice::Cuda(number)) => (number, true),
         Some(Choice::Auto) => (0, false),
@@ -55,7 +55,7 @@ pub(super) fn open(file: &File) -> Result<Option<Cuda>, Failure> {
 }
 
 /// Gives a node's world the GPU, the Unix socket and room for rings.
-pub(super) fn attach(io: &mut Io, file: &File, cuda: Option<Cuda>) -> anyhow::Result<()> {
+pub(crate) fn attach(io: &mut Io, file: &File, cuda: Option<Cuda>) -> anyhow::Result<()> {
     if let Some(cuda) = cuda {
         let (device, bytes) = (&cuda.about().name, cuda.about().layout.arena_bytes);
         tracing::info!(device, bytes, "strings are stored on the GPU");

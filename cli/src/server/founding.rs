@@ -12,7 +12,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Says in one line of the log, once the node knows its cluster, which settings that has otherwise.
-pub(super) fn compare(node: &Node, resolved: &Resolved) -> impl Future<Output = ()> + Send + use<> {
+pub(crate) fn compare(node: &Node, resolved: &Resolved) -> impl Future<Output = ()> + Send + use<> {
     let (meta, said) = (node.meta().clone(), said(resolved));
     async move {
         while !said.is_empty() {
@@ -57,6 +57,7 @@ fn agreed(key: &str, now: &Founding, requires_auth: bool) -> Option<Value> {
         "partitions" => now.partitions.get().into(),
         "policy" => now.policy.as_str().into(),
         "ack" => now.ack.to_string().into(),
+        "placement" => now.placement.to_string().into(),
         "round_trip_ms" => now.round_trip_ms.into(),
         "require_auth" => requires_auth.into(),
         _ => return None,

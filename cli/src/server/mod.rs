@@ -5,7 +5,7 @@ pub(crate) mod bind;
 mod container;
 pub(crate) mod control;
 pub(crate) mod device;
-mod founding;
+pub(crate) mod founding;
 mod reload;
 mod settings;
 
@@ -112,6 +112,17 @@ async fn serve(
             () = hangups.next() => reload.run(&node),
         }
     };
+    shut_down(node, ended, signals, drain_limit).await
+}
+
+/// Stops a node and saves its keys. A node that has not `ended` by itself first hands its partitions over, unless another
+/// signal arrives.
+pub(crate) async fn shut_down(
+    node: Node,
+    ended: Option<Ending>,
+    mut signals: Signals,
+    drain_limit: Duration,
+) -> Result<(), Failure> {
     if ended.is_none() {
         tokio::select! {
             () = node.drain(drain_limit).then(|()| node.retire()) => {}
@@ -142,7 +153,7 @@ async fn serve(
 }
 
 /// What the node is booted with. For a founding that is to require authentication the first token is made.
-fn config(resolved: &Resolved, bootstrap: bool) -> Result<NodeConfig, Failure> {
+pub(crate) fn config(resolved: &Resolved, bootstrap: bool) -> Result<NodeConfig, Failure> {
     let file = &resolved.file;
     let mut config = settings::node(file, bootstrap);
     config.max_clients = affordable_clients(config.max_clients);

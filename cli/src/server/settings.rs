@@ -4,7 +4,7 @@ use super::{bind, container};
 use crate::config::{Clients, File};
 use predis_node::{
     Founding, NodeConfig, Profile, Start,
-    config::{Ack, Advertise, DEFAULT_QUERY_BUFFER_BYTES},
+    config::{Ack, Advertise, DEFAULT_QUERY_BUFFER_BYTES, TenantPlacement},
     tls::{ClientCertificates, TlsConfig},
 };
 use predis_types::{PartitionCount, parse_size};
@@ -59,6 +59,7 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
         query_buffer_bytes: query_buffer_bytes(file),
         exposed: !file.insecure && file.ports().any(|(_, addr)| bind::is_exposed(addr)),
         profile: profile(),
+        standalone: None,
     }
 }
 
@@ -87,6 +88,7 @@ fn founding(file: &File) -> Founding {
         policy: file.policy.clone(),
         // The schema allows for nothing else.
         ack: file.ack.parse().unwrap_or(Ack::Async),
+        placement: file.placement.parse().unwrap_or(TenantPlacement::Spread),
         round_trip_ms: file.round_trip_ms,
         admin: file.admin_sha256.clone().filter(|_| file.require_auth),
     }

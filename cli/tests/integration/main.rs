@@ -19,4 +19,5 @@ mod replay;
 mod secure_client;
 mod server;
 mod smart_client;
+mod standalone;
 mod stopping;

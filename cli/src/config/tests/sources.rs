@@ -35,6 +35,7 @@ fn samples(field: &Field) -> [&'static str; 3] {
         "partitions" => ["1", "16384", "512"],
         "policy" => ["lru", "fifo", "lru"],
         "ack" => ["quorum", "async", "quorum"],
+        "placement" => ["colocated", "spread", "colocated"],
         "require_auth" | "insecure" => ["true", "false", "true"],
         "log" => ["debug", "predis_node=trace,warn", "off"],
         "log_format" => ["json", "text", "json"],

@@ -79,7 +79,11 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
     let token = nodes[0].begin(begin(false)).await.unwrap().into_inner().token;
     let until = Instant::now() + LIMIT;
     let refused = loop {
-        let refused = nodes[wrong].read(ReadBackupRequest { partition: 0, token }).await.err().unwrap();
+        let refused = nodes[wrong]
+            .read(ReadBackupRequest { partition: 0, token, ..Default::default() })
+            .await
+            .err()
+            .unwrap();
         // The other node hears of the token a moment later.
         if !refused.message().contains("token") {
             break refused;
@@ -89,7 +93,11 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
     let addr = &cluster.nodes[right].grpc;
     let words = format!("partition 0: node {primary} at {addr} is its primary, not node {}", wrong + 1);
     assert_eq!((refused.code(), refused.message()), (tonic::Code::Aborted, words.as_str()));
-    let refused = nodes[right].read(ReadBackupRequest { partition: 2, token }).await.err().unwrap();
+    let refused = nodes[right]
+        .read(ReadBackupRequest { partition: 2, token, ..Default::default() })
+        .await
+        .err()
+        .unwrap();
     let words = "partition 2: there is no such partition: the cluster has 2";
     assert_eq!((refused.code(), refused.message()), (tonic::Code::InvalidArgument, words));
     let end = EndBackupRequest { restore: false, token };
@@ -109,7 +117,7 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
         (0, 1, vec![key("bar", 20_000)], "a key is larger than the memory budget of tenant small on node"),
         (0, 9, vec![key("bar", 1)], "there is no tenant 9 in this node's cluster metadata"),
     ] {
-        let request = WriteBackupRequest { partition, token, tenant, keys };
+        let request = WriteBackupRequest { partition, token, tenant, keys, fields_before: 0 };
         let refused = loop {
             let refused = nodes[right].write(request.clone()).await.unwrap_err();
             if !refused.message().contains("token") {
@@ -120,7 +128,7 @@ async fn what_cannot_be_read_or_written_is_refused_with_words() {
         assert!(refused.message().contains(words), "{refused}");
     }
     let keys = vec![key("bar", 5)];
-    let request = WriteBackupRequest { partition: 0, token, tenant: 0, keys };
+    let request = WriteBackupRequest { partition: 0, token, tenant: 0, keys, fields_before: 0 };
     assert_eq!(nodes[right].write(request).await.unwrap().into_inner().set, 1);
     assert!(cluster.nodes[right].command("STRLEN bar").starts_with(":5"));
 }

@@ -1,0 +1,232 @@
+//! Interprets a list of directives: the settings of the process, the parameters of the server, and what has no effect.
+
+use crate::arguments::Arguments;
+use crate::catalog::{self, Verdict};
+use crate::directive::{Directive, Error, Origin};
+use crate::{default_user, reader};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+/// How the server treats a parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    /// It takes effect.
+    Effective,
+    /// CONFIG GET returns it, but it has no effect.
+    Inert,
+    /// The server does not know the name.
+    Unknown,
+}
+
+/// A parameter for the server, in the form that CONFIG SET takes.
+#[derive(Clone)]
+pub struct Parameter {
+    /// The directive that set it, for its name and for errors.
+    pub directive: Directive,
+    /// The value. Several arguments are joined by spaces.
+    pub value: Vec<u8>,
+}
+
+/// A configuration. Relative paths start from [`RedisConf::dir`], as in Redis.
+pub struct RedisConf {
+    /// The working directory, relative to the one in which the process started.
+    pub dir: PathBuf,
+    /// The name of the RDB file in `dir`.
+    pub dbfilename: PathBuf,
+    /// Whether to run in the background.
+    pub daemonize: bool,
+    /// Whether to notify systemd, if it started the process.
+    pub notifies_systemd: bool,
+    /// The file for the process ID.
+    pub pidfile: Option<PathBuf>,
+    /// The log file; `None` for standard output.
+    pub logfile: Option<PathBuf>,
+    /// Whether Valkey's `log-format json` is set.
+    pub logs_json: bool,
+    /// The path of the Unix socket.
+    pub unixsocket: Option<PathBuf>,
+    /// The mode of the Unix socket; `None` for the default.
+    pub unixsocketperm: Option<u32>,
+    /// The server's parameters, in the order in which they are to be set.
+    pub parameters: Vec<Parameter>,
+    /// The directives that have no effect, with their values. Passwords are replaced by the empty string.
+    pub ignored: BTreeMap<String, String>,
+    /// Messages about directives whose effect an operator would miss.
+    pub warnings: Vec<String>,
+}
+
+/// The directives that [`RedisConf`] has fields for, or that the reader executes.
+const PROCESS_DIRECTIVES: [&str; 11] = [
+    "daemonize",
+    "dbfilename",
+    "dir",
+    "include",
+    "log-format",
+    "logfile",
+    "pidfile",
+    "supervised",
+    "unixsocket",
+    "unixsocketperm",
+    "user",
+];
+
+/// Returns true if `name` is a directive that this crate interprets itself.
+pub fn is_process_directive(name: &str) -> bool {
+    PROCESS_DIRECTIVES.contains(&name)
+}
+
+impl RedisConf {
+    /// Reads a configuration. `stdin` is the text of standard input, or empty. `support` says which parameters the server has.
+    ///
+    /// # Errors
+    /// Returns the first unreadable file or malformed line, or else every directive that is invalid, unknown or rejected.
+    pub fn read(
+        arguments: &Arguments,
+        stdin: &[u8],
+        support: impl Fn(&str) -> Support,
+    ) -> Result<RedisConf, Vec<Error>> {
+        let directives = reader::read(arguments, stdin).map_err(|error| vec![error])?;
+        let mut conf = RedisConf {
+            dir: PathBuf::from("."),
+            dbfilename: PathBuf::from("dump.rdb"),
+            daemonize: false,
+            notifies_systemd: false,
+            pidfile: None,
+            logfile: None,
+            logs_json: false,
+            unixsocket: None,
+            unixsocketperm: None,
+            parameters: Vec::new(),
+            ignored: BTreeMap::new(),
+            warnings: Vec::new(),
+        };
+        let mut errors = Vec::new();
+        for (position, directive) in directives.iter().enumerate() {
+            let is_overridden = || {
+                !catalog::accumulates(&directive.name)
+                    && directives[position + 1..].iter().any(|later| later.name == directive.name)
+            };
+            let outcome = catalog::evaluate(directive).and_then(|verdict| match verdict {
+                None => conf.apply(directive, &support),
+                Some(Verdict::Satisfied) => Ok(()),
+                // `--appendonly no` corrects a file's `appendonly yes`.
+                Some(_) if is_overridden() => Ok(()),
+                Some(Verdict::Warning(reason)) => {
+                    conf.warnings.push(directive.error(format_args!("has no effect: {reason}")).to_string());
+                    Ok(())
+                }
+                Some(Verdict::Rejected(reason)) => Err(directive.error(reason)),
+            });
+            errors.extend(outcome.err());
+        }
+        // As in Redis, users are loaded after everything else.
+        for user in directives.iter().filter(|directive| directive.name == "user") {
+            errors.extend(conf.apply_user(user).err());
+        }
+        if errors.is_empty() { Ok(conf) } else { Err(errors) }
+    }
+
+    /// Returns the last value of a parameter.
+    pub fn parameter(&self, name: &str) -> Option<&Parameter> {
+        self.parameters.iter().rfind(|parameter| parameter.directive.name == name)
+    }
+
+    fn apply(&mut self, directive: &Directive, support: impl Fn(&str) -> Support) -> Result<(), Error> {
+        match directive.name.as_str() {
+            "dir" => {
+                self.dir.push(directive.path()?.ok_or_else(|| directive.error("must name a directory"))?)
+            }
+            "dbfilename" => self.dbfilename = file_name(directive)?,
+            "daemonize" => self.daemonize = directive.switch()?,
+            "supervised" => {
+                let choices = [("no", false), ("upstart", false), ("systemd", true), ("auto", true)];
+                self.notifies_systemd = directive.choice(&choices)?;
+            }
+            "pidfile" => self.pidfile = directive.path()?,
+            "logfile" => self.logfile = directive.path()?,
+            "log-format" => {
+                self.logs_json = directive.choice(&[("json", true), ("legacy", false), ("logfmt", false)])?;
+            }
+            "unixsocket" => self.unixsocket = directive.path()?,
+            "unixsocketperm" => self.unixsocketperm = mode(directive)?,
+            "user" => {}
+            name => match support(name) {
+                Support::Effective => self.add_parameter(directive)?,
+                Support::Inert => {
+                    self.add_parameter(directive)?;
+                    self.ignore(directive)?;
+                }
+                Support::Unknown if catalog::is_tuning(name) => self.ignore(directive)?,
+                Support::Unknown => return Err(unknown(directive)),
+            },
+        }
+        Ok(())
+    }
+
+    fn add_parameter(&mut self, directive: &Directive) -> Result<(), Error> {
+        let value = match directive.name.as_str() {
+            "bind" | "client-output-buffer-limit" => directive.words()?.join(" ").into_bytes(),
+            // Each line adds rules to the earlier ones, and `save ""` removes them.
+            "save" => {
+                let rules = directive.words()?.join(" ").into_bytes();
+                if directive.words()?.len() % 2 == 1 {
+                    return Err(directive.error("takes pairs of seconds and changes, or \"\""));
+                }
+                match self.parameter("save") {
+                    Some(earlier) if !earlier.value.is_empty() && !rules.is_empty() => {
+                        [&earlier.value[..], &rules[..]].join(&b' ')
+                    }
+                    _ => rules,
+                }
+            }
+            _ => directive.bytes()?.to_vec(),
+        };
+        self.parameters.push(Parameter { directive: directive.clone(), value });
+        Ok(())
+    }
+
+    fn ignore(&mut self, directive: &Directive) -> Result<(), Error> {
+        let value = if catalog::SECRETS.contains(&directive.name.as_str()) {
+            String::new()
+        } else {
+            directive.words()?.join(" ")
+        };
+        self.ignored.insert(directive.name.clone(), value);
+        Ok(())
+    }
+
+    fn apply_user(&mut self, user: &Directive) -> Result<(), Error> {
+        let requirepass = self.parameter("requirepass").map_or(&[][..], |parameter| &parameter.value);
+        if let Some(password) = default_user::password(user, requirepass)? {
+            let directive = Directive::new(b"requirepass", vec![password.to_vec()], user.origin.clone());
+            self.add_parameter(&directive)?;
+        }
+        Ok(())
+    }
+}
+
+fn unknown(directive: &Directive) -> Error {
+    if directive.origin != Origin::CommandLine && directive.name.contains(['=', ':']) {
+        // What follows the separator may be a password.
+        let name = directive.name.split(['=', ':']).next().unwrap_or_default();
+        return Directive::new(name.as_bytes(), Vec::new(), directive.origin.clone())
+            .error("a space must separate the name from its value");
+    }
+    directive.error("unknown directive")
+}
+
+fn file_name(directive: &Directive) -> Result<PathBuf, Error> {
+    let name = directive.path()?.filter(|path| path.file_name().map(Path::new) == Some(path.as_path()));
+    name.ok_or_else(|| directive.error("must be a file name, not a path; set the directory with dir"))
+}
+
+/// Parses octal permissions. 0 selects the default, as in Redis.
+fn mode(directive: &Directive) -> Result<Option<u32>, Error> {
+    let text = directive.text()?;
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
+    let mode =
+        mode.ok_or_else(|| directive.error(format_args!("must be octal, from 0 to 777, got {text:?}")))?;
+    Ok((mode != 0).then_some(mode))
+}

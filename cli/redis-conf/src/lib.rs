@@ -1,0 +1,26 @@
+//! Reads `redis.conf` and the command line of `redis-server`.
+//!
+//! ```text
+//! arguments.rs: [FILE] [--name value ...] [-]
+//!   -> reader.rs: lines, quotes and includes, as one list of directives
+//!   -> conf.rs: what concerns the process is typed; the server's parameters are passed on; catalog.rs decides the rest
+//! ```
+//!
+//! The values of parameters that CONFIG SET also knows are not parsed here, so that each has only one parser.
+
+mod arguments;
+mod catalog;
+mod conf;
+mod default_user;
+mod directive;
+mod reader;
+mod wildcard;
+
+#[cfg(test)]
+mod tests;
+
+pub use arguments::Arguments;
+pub use catalog::is_cataloged;
+pub use conf::{Parameter, RedisConf, Support, is_process_directive};
+pub use directive::{Directive, Error, Origin};
+pub use reader::read_text;

@@ -1,0 +1,223 @@
+//! Translates the client ports in `--join` to the gRPC addresses through which a node joins.
+//!
+//! Users know only the client port, so the node asks there with `CONFIG GET predis-admin-addr`. The password is sent only after
+//! the other side has replied NOAUTH.
+
+use super::settings::Settings;
+use crate::server::{bind, has_identity};
+use anyhow::anyhow;
+use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
+use predis_cli_common::failure::Failure;
+use predis_client::{Tls, exchange};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a new node tries to reach another. Time in which the other node imports its RDB file does not count.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+const PARAMETER: &str = "predis-admin-addr";
+
+/// The result of asking one address.
+#[derive(Debug, PartialEq, Eq)]
+enum Probe {
+    /// The gRPC address.
+    Found(String),
+    /// The node is loading its data.
+    Loading,
+    /// Another attempt may succeed.
+    Unavailable(String),
+    /// The configuration of one of the two nodes has to change.
+    Rejected(String),
+    NeedsPassword,
+    /// The address accepts connections, but does not speak RESP.
+    NotResp,
+}
+
+/// Returns the gRPC addresses of the nodes in `--join`. A new node waits for one. A member asks only once, and gets `None` if
+/// nobody replies, because it already knows the other members.
+pub(super) async fn admin_addresses(settings: &Settings) -> Result<Option<Vec<String>>, Failure> {
+    let file = &settings.node.file;
+    let seeds = file.join.as_deref().unwrap_or_default();
+    let is_member = has_identity(&file.data_dir);
+    let tls = client_tls(settings)?;
+    let mut deadline = Instant::now() + JOIN_TIMEOUT;
+    let mut reported = String::new();
+    loop {
+        let probes = join_all(seeds.iter().map(|seed| probe(seed, tls.as_ref(), settings.password()))).await;
+        let mut found = Vec::new();
+        let mut reasons = Vec::new();
+        let mut is_rejected = false;
+        for (seed, probe) in seeds.iter().zip(probes) {
+            let probe = match probe {
+                Probe::Found(admin) if !is_member => check_reachability(seed, admin, &file.grpc).await,
+                probe => probe,
+            };
+            match probe {
+                Probe::Found(admin) => found.push(admin),
+                // It is taken to be a gRPC address, as for `predis server`.
+                Probe::NotResp => found.push(seed.clone()),
+                Probe::Loading => {
+                    deadline = Instant::now() + JOIN_TIMEOUT;
+                    reasons.push(format!("{seed} is loading its data"));
+                }
+                Probe::Unavailable(reason) => reasons.push(format!("{seed}: {reason}")),
+                Probe::Rejected(reason) => {
+                    is_rejected = true;
+                    reasons.push(format!("{seed}: {reason}"));
+                }
+                Probe::NeedsPassword => {
+                    is_rejected = true;
+                    reasons.push(format!("{seed} has a password: give every node the same requirepass"));
+                }
+            }
+        }
+        let reasons = reasons.join("; ");
+        if is_member || !found.is_empty() {
+            return Ok((!found.is_empty()).then_some(found));
+        }
+        if is_rejected {
+            return Err(Failure::usage(anyhow!("cannot join {reasons}")));
+        }
+        if Instant::now() >= deadline {
+            return Err(Failure::failed(anyhow!("could not join within {JOIN_TIMEOUT:?}: {reasons}")));
+        }
+        if reasons != reported {
+            tracing::info!("waiting to join: {reasons}");
+            reported = reasons;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Returns the TLS configuration for another node's `tls-port`, if this node has one too.
+fn client_tls(settings: &Settings) -> Result<Option<Tls>, Failure> {
+    let files = ["tls-ca-cert-file", "tls-cert-file", "tls-key-file"].map(|name| settings.path(name));
+    match files {
+        [Some(ca), Some(certificate), Some(key)] if settings.server.settings.listen.tls_port != 0 => {
+            Tls::read(&ca, Some((&certificate, &key))).map(Some).map_err(Failure::usage)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Asks one address. TLS is tried first, so that the password is encrypted wherever that is possible.
+async fn probe(seed: &str, tls: Option<&Tls>, password: Option<&[u8]>) -> Probe {
+    let mut transport = tls;
+    let mut result = ask(seed, transport, None).await;
+    if transport.is_some() && matches!(result, Probe::Unavailable(_) | Probe::NotResp) {
+        transport = None;
+        result = ask(seed, transport, None).await;
+    }
+    match result {
+        Probe::NeedsPassword if password.is_some() => ask(seed, transport, password).await,
+        result => result,
+    }
+}
+
+async fn ask(seed: &str, tls: Option<&Tls>, password: Option<&[u8]>) -> Probe {
+    let mut request = BytesMut::new();
+    if let Some(password) = password {
+        predis_resp::encode_command(&[Bytes::from("AUTH"), Bytes::copy_from_slice(password)], &mut request);
+    }
+    request.extend_from_slice(format!("PING\r\nCONFIG GET {PARAMETER}\r\nQUIT\r\n").as_bytes());
+    match exchange(seed, tls, &request, REQUEST_TIMEOUT).await {
+        Ok(replies) => interpret(&replies),
+        Err(error) => Probe::Unavailable(error.to_string()),
+    }
+}
+
+fn interpret(replies: &str) -> Probe {
+    if replies.is_empty() {
+        return Probe::Unavailable("the connection was closed".to_owned());
+    }
+    if !replies.starts_with(['+', '-']) {
+        return Probe::NotResp;
+    }
+    if let Some(error) = replies.lines().find_map(|line| line.strip_prefix('-')) {
+        return match error.split(' ').next().unwrap_or_default() {
+            "LOADING" => Probe::Loading,
+            "NOAUTH" => Probe::NeedsPassword,
+            "WRONGPASS" => {
+                Probe::Rejected("its password differs: give every node the same requirepass".to_owned())
+            }
+            "DENIED" => {
+                Probe::Rejected("it is in protected mode: give every node the same requirepass".to_owned())
+            }
+            _ => Probe::Unavailable(error.chars().take(200).flat_map(char::escape_debug).collect()),
+        };
+    }
+    // The value follows the name and its own length.
+    match replies.lines().skip_while(|line| *line != PARAMETER).nth(2) {
+        Some(admin) if bind::host(admin).is_some() => Probe::Found(admin.to_owned()),
+        _ => Probe::Rejected(
+            "it is not a `predis standalone` node; to copy the keys of a Redis server, start without --join and use \
+             `predis ctl import`"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Checks that both nodes will be able to reach each other, before this one becomes a member that nobody can reach.
+async fn check_reachability(seed: &str, admin: String, own_grpc: &str) -> Probe {
+    let cure = "--advertise HOST, and with --insecure or with TLS and --require-auth";
+    if bind::is_exposed(&admin) {
+        if !bind::is_exposed(own_grpc) {
+            return Probe::Rejected(format!("its cluster spans machines, so start this node with {cure}"));
+        }
+    } else if bind::is_exposed(own_grpc) || !is_on_this_machine(seed).await {
+        return Probe::Rejected(format!(
+            "its internal ports are on loopback, so restart that node with {cure}"
+        ));
+    }
+    Probe::Found(admin)
+}
+
+/// Returns true if the host of `addr` is this machine: only then can a socket be bound to it.
+async fn is_on_this_machine(addr: &str) -> bool {
+    let Ok(mut resolved) = tokio::net::lookup_host(addr).await else { return false };
+    resolved.any(|addr| std::net::TcpListener::bind((addr.ip(), 0)).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_are_interpreted() {
+        let found = "+OK\r\n+PONG\r\n*2\r\n$17\r\npredis-admin-addr\r\n$3\r\na:1\r\n+OK\r\n";
+        assert_eq!(interpret(found), Probe::Found("a:1".to_owned()));
+        assert_eq!(interpret(&found.replace("+PONG", "-LOADING wait")), Probe::Loading);
+        assert_eq!(interpret("-NOAUTH Authentication required.\r\n"), Probe::NeedsPassword);
+        assert_eq!(interpret("\0\0\x18\x04"), Probe::NotResp);
+        assert!(matches!(interpret("-CLUSTERDOWN\r\n"), Probe::Unavailable(_)));
+        for (replies, cause) in [
+            ("+PONG\r\n*0\r\n+OK\r\n", "predis ctl import"),
+            ("-WRONGPASS no\r\n-NOAUTH no\r\n", "password differs"),
+            ("-DENIED Redis is running in protected mode\r\n", "protected mode"),
+        ] {
+            assert!(
+                matches!(interpret(replies), Probe::Rejected(reason) if reason.contains(cause)),
+                "{replies}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn both_nodes_must_be_on_loopback_or_neither() {
+        for (admin, own, cause) in [
+            ("127.0.0.1:2", "127.0.0.1:0", None),
+            ("192.0.2.1:2", "0.0.0.0:0", None),
+            ("192.0.2.1:2", "127.0.0.1:0", Some("start this node")),
+            ("127.0.0.1:2", "0.0.0.0:0", Some("restart that node")),
+        ] {
+            match (check_reachability("127.0.0.1:1", admin.to_owned(), own).await, cause) {
+                (Probe::Found(found), None) => assert_eq!(found, admin),
+                (Probe::Rejected(reason), Some(cause)) => assert!(reason.contains(cause), "{reason}"),
+                (probe, _) => panic!("{admin} {own}: {probe:?}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! `predis standalone`: runs one node that behaves as one Redis, configured as `redis-server` is.
+//!
+//! ```text
+//! invocation.rs: is this command line meant for us?
+//!   -> settings.rs: redis.conf and flags -> process.rs: daemonize, log -> ports.rs, join.rs: addresses
+//!   -> boot -> import.rs: dump.rdb -> serve until a signal or SHUTDOWN
+//! ```
+
+mod import;
+pub(crate) mod invocation;
+mod join;
+mod ports;
+mod process;
+mod settings;
+
+pub(crate) use settings::PROTECTED_MODE_VARIABLE;
+
+use crate::server::{self, device, founding};
+use crate::threads;
+use anyhow::{Context, anyhow};
+use clap::Args;
+use import::Import;
+use predis_cli_common::{
+    addresses::Addresses,
+    failure::Failure,
+    output,
+    stop::{Hangups, Signals},
+};
+use predis_node::{Ending, Io, Node, NodeConfig, system::DataDirError};
+use predis_redis_conf::Arguments;
+use process::Process;
+use settings::Settings;
+use std::{ffi::OsString, os::unix::fs::PermissionsExt, time::Duration};
+
+/// How often a starting node is polled for readiness.
+const READY_POLL: Duration = Duration::from_millis(5);
+
+/// How long the starter of the process is kept waiting for readiness. A node may need other nodes that are started after it.
+const STARTER_WAIT: Duration = Duration::from_secs(5);
+
+/// Run a drop-in replacement for one Redis server; takes the arguments of redis-server.
+#[derive(Debug, Args)]
+#[command(disable_version_flag = true)]
+#[command(override_usage = "predis standalone [FILE] [--DIRECTIVE VALUE...]... [-]")]
+#[command(after_help = "Common directives (flags override the file):
+      --port <PORT>                 Port for clients [default: 6379]
+      --bind <ADDRESS>...           Addresses for clients [default: * -::*]
+      --dir <DIR>                   Directory for data; a dump.rdb in it is imported at the first start [default: .]
+      --requirepass <PASSWORD>      Password for clients
+      --protected-mode <yes|no>     Without a password, accept only local clients [default: yes]
+      --maxmemory <SIZE>            Memory limit for keys, such as 100mb
+      --maxmemory-policy <POLICY>   What to evict at the limit [default: noeviction]
+      --save <SECONDS CHANGES>...   When to take snapshots; \"\" for never [default: 3600 1 300 100 60 10000]
+  -v, --version                     Print the version as redis-server does
+
+Replicas and internal ports:
+      --join <HOST:PORT>...         Become a replica of the node that has this client port
+      --advertise <HOST>            Let nodes on other machines reach this one under this name or address
+      --insecure                    Allow that without TLS and authentication; only for a trusted network
+      --grpc <HOST:PORT>            Address of the admin API [default: a free port]
+      --metrics <HOST:PORT>         Address of /metrics [default: a free port]
+      --cluster-listen <HOST:PORT>  Address to which other nodes forward commands [default: a free port]
+
+As for `predis server`: --name, --zone, --region, --replication-factor [default: 3], --ack, --round-trip-ms,
+--require-auth, --tls-ca, --tls-certificate, --tls-key, --tls-clients, --device, --device-memory, --log, --log-format
+
+Examples:
+  predis standalone
+  predis standalone /etc/redis/redis.conf --daemonize no
+  predis standalone --port 6380 --dir cache --maxmemory 100mb --maxmemory-policy allkeys-lru --save \"\"
+  predis standalone --port 6381 --dir replica --join 127.0.0.1:6379")]
+pub(crate) struct StandaloneArgs {
+    /// A redis.conf, then directives as flags; `-` also reads directives from standard input
+    #[arg(value_name = "ARGUMENTS", trailing_var_arg = true, allow_hyphen_values = true)]
+    args: Vec<OsString>,
+}
+
+/// Runs a node until a signal, SHUTDOWN or a failure ends it.
+pub(crate) fn run(StandaloneArgs { args }: StandaloneArgs) -> Result<(), Failure> {
+    if args.first().is_some_and(|first| first == "-v" || first == "--version") {
+        return output::print(version());
+    }
+    let arguments = Arguments::parse(&args, &settings::SWITCHES).map_err(Failure::usage)?;
+    let mut stdin = Vec::new();
+    if arguments.reads_stdin {
+        stdin = predis_redis_conf::read_text(std::io::stdin())
+            .context("cannot read standard input")
+            .map_err(Failure::usage)?;
+    }
+    let began_small = crate::allocator::begin_small();
+    let settings = Settings::read(arguments, &stdin)?;
+    if process::must_detach(&settings.conf) {
+        return process::run_detached(&args, &stdin);
+    }
+    let mut process = Process::start(&settings)?;
+    settings.log_notices();
+    let runtime = threads::start("predis").map_err(Failure::failed)?;
+    let result = runtime.block_on(serve(settings, &mut process, began_small));
+    process.log_failure(&result);
+    result
+}
+
+/// Returns the line of `redis-server --version`, from which scripts take the version after `v=`.
+fn version() -> String {
+    format!(
+        "Redis server v={} sha=00000000:0 malloc=mimalloc bits={} build=predis-{}",
+        predis_script::REDIS_VERSION,
+        usize::BITS,
+        env!("CARGO_PKG_VERSION")
+    )
+}
+
+async fn serve(mut settings: Settings, process: &mut Process, began_small: bool) -> Result<(), Failure> {
+    let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
+    let io = open(&settings)?;
+    process.write_pidfile(&settings.conf);
+    let import = Import::prepare(&settings).map_err(Failure::failed)?;
+    let boot = async {
+        let config = node_config(&mut settings, import.is_some()).await?;
+        predis_node::boot(config, io).await.map_err(server::boot_failure)
+    };
+    let mut node = tokio::select! {
+        booted = boot => booted?,
+        signal = signals.next() => {
+            tracing::info!(signal, "stopped before the node was up");
+            return Ok(());
+        }
+    };
+    tokio::spawn(crate::allocator::tend(node.status().clone(), began_small));
+    tokio::spawn(founding::compare(&node, &settings.node));
+    let standalone = node.standalone().expect("the node was booted in standalone mode").clone();
+    let mut log_level = standalone.watch_settings();
+    let log_filter = process.log_filter();
+    let stop = tokio::select! {
+        stop = operate(&mut node, &settings, import, process, hangups) => stop,
+        signal = signals.next() => {
+            tracing::info!(signal, "stopping");
+            Stop::Requested
+        }
+        () = standalone.shutdown_requested() => {
+            tracing::info!("stopping: a client sent SHUTDOWN");
+            Stop::Requested
+        }
+        never = log_filter.follow(&mut log_level) => match never {},
+    };
+    process.notify_stopping();
+    match stop {
+        Stop::Requested => server::shut_down(node, None, signals, Duration::ZERO).await,
+        Stop::Ended(ending) => server::shut_down(node, Some(ending), signals, Duration::ZERO).await,
+        Stop::StartFailed(error) => {
+            // The reason why the start failed matters more than a failure to stop.
+            let _ = server::shut_down(node, None, signals, Duration::ZERO).await;
+            Err(Failure::failed(error))
+        }
+    }
+}
+
+/// Locks the data directory, and opens the GPU and the Unix socket.
+fn open(settings: &Settings) -> Result<Io, Failure> {
+    let file = &settings.node.file;
+    let cuda = device::open(file)?;
+    let mut io = predis_node::system::open(&file.data_dir).map_err(|error| match error {
+        DataDirError::InUse { .. } => Failure::failed(anyhow!("{error}: give each instance its own --dir")),
+        error => server::data_dir_failure(error),
+    })?;
+    device::attach(&mut io, file, cuda).map_err(Failure::failed)?;
+    if let (Some(path), Some(mode)) = (&file.unixsocket, settings.conf.unixsocketperm) {
+        std::fs::set_permissions(path, PermissionsExt::from_mode(mode))
+            .with_context(|| format!("cannot set unixsocketperm on {}", path.display()))
+            .map_err(Failure::failed)?;
+    }
+    Ok(io)
+}
+
+/// Settles the addresses that depend on the data directory and on other nodes, and returns what the node boots with.
+async fn node_config(settings: &mut Settings, is_loading: bool) -> Result<NodeConfig, Failure> {
+    ports::reuse_previous(&mut settings.node.file, &settings.server);
+    let bootstraps = settings.node.file.join.is_none();
+    if !bootstraps {
+        settings.node.file.join = join::admin_addresses(settings).await?;
+    }
+    let mut config = server::config(&settings.node, bootstraps)?;
+    let mut standalone = settings.server.clone();
+    standalone.is_loading = is_loading;
+    config.standalone = Some(standalone);
+    Ok(config)
+}
+
+/// Why a node stops.
+enum Stop {
+    /// A signal or SHUTDOWN.
+    Requested,
+    Ended(Ending),
+    StartFailed(anyhow::Error),
+}
+
+/// Completes the start, and then handles SIGHUP until the node ends by itself.
+async fn operate(
+    node: &mut Node,
+    settings: &Settings,
+    import: Option<Import>,
+    process: &Process,
+    mut hangups: Hangups,
+) -> Stop {
+    if let Err(stop) = complete_start(node, settings, import, process).await {
+        return stop;
+    }
+    loop {
+        tokio::select! {
+            ending = node.ended() => return Stop::Ended(ending),
+            // Like Redis, a standalone node does not reread its configuration.
+            () = hangups.next() => {
+                if let Err(error) = node.reload_certificates() {
+                    tracing::error!("cannot reload the certificates: {:#}", anyhow::Error::from(error));
+                }
+            }
+        }
+    }
+}
+
+async fn complete_start(
+    node: &mut Node,
+    settings: &Settings,
+    import: Option<Import>,
+    process: &Process,
+) -> Result<(), Stop> {
+    let bound = node.addresses();
+    let addresses =
+        Addresses { cluster: bound.resp.clone(), grpc: bound.grpc.clone(), metrics: bound.metrics.clone() };
+    let data_dir = &settings.node.file.data_dir;
+    addresses
+        .write(data_dir)
+        .with_context(|| format!("cannot write to {}", data_dir.display()))
+        .map_err(Stop::StartFailed)?;
+    tracing::info!(
+        grpc = addresses.grpc,
+        metrics = addresses.metrics,
+        cluster = addresses.cluster,
+        "internal ports"
+    );
+    if let Some(import) = import {
+        until_ready(node).await?;
+        tokio::select! {
+            imported = import.run(&addresses, settings) => imported.map_err(Stop::StartFailed)?,
+            ending = node.ended() => return Err(Stop::Ended(ending)),
+        }
+        node.finish_loading();
+    }
+    tokio::time::timeout(STARTER_WAIT, until_ready(node)).await.unwrap_or(Ok(()))?;
+    process.notify_started();
+    until_ready(node).await?;
+    // Test harnesses wait for these words of Redis.
+    tracing::info!("Ready to accept connections");
+    Ok(())
+}
+
+async fn until_ready(node: &mut Node) -> Result<(), Stop> {
+    while node.ready().is_err() {
+        if let Ok(ending) = tokio::time::timeout(READY_POLL, node.ended()).await {
+            return Err(Stop::Ended(ending));
+        }
+    }
+    Ok(())
+}
