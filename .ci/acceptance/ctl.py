@@ -95,7 +95,7 @@ def helps(checks, operator):
         checks.that(code == 0 and not err and "Usage:" in out, f"{what} --help ends with {code}: {err}")
         checks.that(len(out.splitlines()[0]) > 3 and not out.startswith("Usage"), f"{what} does not say what it does")
         listed, section = [], None
-        for line in out.splitlines():
+        for line in re.sub(r"\n {10}(?=[^\s\[])", "  ", out).splitlines():
             section = line[:-1] if re.fullmatch(r"[A-Z]\w+:", line) else section
             entry = re.match(r"  (?:(-\w, |    )(--\S+.*)|(\S.*))$", line)
             if entry and section in ("Commands", "Options", "Arguments"):
