@@ -1,8 +1,9 @@
 """Cases of loss.py at a limit: a memory budget, or the number of elements in a collection."""
 
 import lab
-from loss_lab import Case, check_list, holds_for, name_of
+from loss_lab import Case, Client, check_list, holds_for, name_of
 
+# The limit on a collection while the cluster has a member below metadata version 7.
 MAX_ELEMENTS = 1 << 21
 
 
@@ -77,7 +78,15 @@ def script_over_budget_is_atomic(case: Case) -> None:
 
 
 def full_stream_can_be_consumed(case: Case) -> None:
-    """A stream at the element limit can be read by its group, acknowledged and trimmed."""
+    """A stream beyond the old element limit can be read by its group, acknowledged and trimmed."""
+    with case.cluster(1, "--policy", "noeviction") as cluster:
+        client = cluster.client()
+        case.expect("the last XADD", fill_stream(case, client, "queue"), 1)
+        check_stream_can_be_consumed(case, client, "queue")
+
+
+def fill_stream(case: Case, client: Client, key: str) -> object:
+    """Creates a stream with a group, and adds more than MAX_ELEMENTS entries. Returns the first error, or 1."""
     fill = """
         for id = ARGV[1] + 1, ARGV[1] + 100000 do
             local reply = redis.pcall('XADD', KEYS[1], id .. '-0', 'field', id)
@@ -85,22 +94,22 @@ def full_stream_can_be_consumed(case: Case) -> None:
         end
         return 1
     """
-    with case.cluster(1, "--policy", "noeviction") as cluster:
-        client = cluster.client()
-        case.expect("XGROUP CREATE", client.call("XGROUP", "CREATE", "queue", "workers", 0, "MKSTREAM"), "OK")
-        for added in range(0, MAX_ELEMENTS + 100_000, 100_000):
-            if (reply := client.call("EVAL", fill, 1, "queue", added)) != 1:
-                break
-        if f"{MAX_ELEMENTS} elements" not in str(reply):
-            raise lab.Failed(f"the stream did not reach the element limit: {reply!r}")
+    case.expect("XGROUP CREATE", client.call("XGROUP", "CREATE", key, "workers", 0, "MKSTREAM"), "OK")
+    for added in range(0, MAX_ELEMENTS + 100_000, 100_000):
+        if (reply := client.call("EVAL", fill, 1, key, added)) != 1:
+            return reply
+    return 1
 
-        entries = [[b"%d-0" % number, [b"field", b"%d" % number]] for number in range(1, 11)]
-        read = client.call("XREADGROUP", "GROUP", "workers", "first", "COUNT", 10, "STREAMS", "queue", ">")
-        case.expect("XREADGROUP", read, [[b"queue", entries]])
-        case.expect("XACK", client.call("XACK", "queue", "workers", *(entry[0] for entry in entries)), 10)
-        case.expect("XADD MAXLEN", client.call("XADD", "queue", "MAXLEN", 1_000_000, "9000000-0", "field", 1), b"9000000-0")
-        case.expect("XLEN", client.call("XLEN", "queue"), 1_000_000)
-        case.expect("XTRIM", client.call("XTRIM", "queue", "MAXLEN", 900_000), 100_000)
+
+def check_stream_can_be_consumed(case: Case, client: Client, key: str) -> None:
+    """Reads, acknowledges and trims a stream that `fill_stream` has filled."""
+    entries = [[b"%d-0" % number, [b"field", b"%d" % number]] for number in range(1, 11)]
+    read = client.call("XREADGROUP", "GROUP", "workers", "first", "COUNT", 10, "STREAMS", key, ">")
+    case.expect("XREADGROUP", read, [[key.encode(), entries]])
+    case.expect("XACK", client.call("XACK", key, "workers", *(entry[0] for entry in entries)), 10)
+    case.expect("XADD MAXLEN", client.call("XADD", key, "MAXLEN", 1_000_000, "9000000-0", "field", 1), b"9000000-0")
+    case.expect("XLEN", client.call("XLEN", key), 1_000_000)
+    case.expect("XTRIM", client.call("XTRIM", key, "MAXLEN", 900_000), 100_000)
 
 
 def oversized_writes_evict_nothing(case: Case) -> None:
