@@ -69,9 +69,12 @@ async fn an_ordered_connection_executes_nothing_after_a_command_that_will_be_ret
         rig.replicate(&[partition_of("a")]).await;
         rig.serving.engine.replicas.begin_switchover(PartitionId(partition_of("a")), OTHER.node);
         let mut client = ordered_client(&rig).await;
-        client
-            .raw(format!("INCR bar\r\nLPOP bar\r\nINCR bar\r\n{rejected}\r\nINCR bar\r\n").as_bytes())
-            .await;
+        // One write, so that the rejection comes in the middle of a batch.
+        let mut pipeline = BytesMut::new();
+        for line in ["INCR bar", "LPOP bar", "INCR bar", rejected, "INCR bar"] {
+            encode_command(&line.split(' ').collect::<Vec<_>>(), &mut pipeline);
+        }
+        client.raw(&pipeline).await;
         assert_eq!(client.reply().await, Reply::Integer(1));
         assert!(text_of(&client.reply().await).starts_with("WRONGTYPE"));
         assert_eq!(client.reply().await, Reply::Integer(2), "a final error does not halt the connection");

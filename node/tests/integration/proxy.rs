@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use predis_meta::TenantPlacement;
 use predis_node::{Founding, Node, NodeConfig, Profile, Start, boot, system};
-use predis_resp::{Reply, ReplyDecoder};
+use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_types::PartitionCount;
 use std::{path::Path, time::Duration};
 use tokio::{
@@ -99,9 +99,13 @@ impl Client {
         Client { stream, input: BytesMut::new(), decoder: ReplyDecoder::default() }
     }
 
-    /// Sends inline commands in one write, and returns their replies.
+    /// Sends commands in one write, and returns their replies.
     async fn pipeline(&mut self, lines: &[&str]) -> Vec<Reply> {
-        self.stream.write_all((lines.join("\r\n") + "\r\n").as_bytes()).await.unwrap();
+        let mut request = BytesMut::new();
+        for line in lines {
+            encode_command(&line.split(' ').collect::<Vec<_>>(), &mut request);
+        }
+        self.stream.write_all(&request).await.unwrap();
         let mut replies = Vec::new();
         while replies.len() < lines.len() {
             match self.decoder.decode(&mut self.input).unwrap() {
@@ -148,7 +152,7 @@ async fn a_sharded_tenant_sees_one_server() {
     let mut writes = vec!["FLUSHALL".to_owned(), "MSET b 1 c 1 d 1 a 1".to_owned()];
     for key in ["b", "c", "d", "a"] {
         writes.push(format!("SET {key} 1 EX 1000"));
-        writes.push(format!("EVAL \"redis.call('rpush', KEYS[1], 1, 2)\" 1 {{{key}}}list"));
+        writes.push(format!("EVAL redis.call('rpush',KEYS[1],1,2) 1 {{{key}}}list"));
         writes.push(format!("BLPOP {{{key}}}list 1"));
         writes.push(format!("MULTI;INCR {key};EXEC"));
     }
@@ -187,7 +191,7 @@ async fn a_colocated_tenant_sees_the_same_server_on_every_node() {
     }
     let [primary, replica] = &members;
 
-    let script = "EVAL \"return redis.call('incr', 'n')\" 0";
+    let script = "EVAL return(redis.call('incr','n')) 0";
     let mut client = Client::connect(&replica.proxy).await;
     for lines in [["INCR n"; 100].to_vec(), ["INCR n", script].repeat(50)] {
         // The first pipeline opens the connection between the nodes.
