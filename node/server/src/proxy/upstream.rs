@@ -1,6 +1,6 @@
 //! The cluster client through which the proxy forwards one user's commands to the nodes that hold their keys.
 
-use super::MemberConnector;
+use super::{Failovers, MemberConnector};
 use crate::context::NodeContext;
 use crate::topology;
 use bytes::Bytes;
@@ -33,10 +33,12 @@ impl Upstream {
         database: Database,
     ) -> Upstream {
         let mut published = context.meta.watch();
-        let first = view(&published.borrow_and_update(), &gate, &context.topology.load());
+        let current = published.borrow_and_update().clone();
+        context.failovers.observe(&current);
+        let first = view(&current, &gate, &context.topology.load());
         let (sender, view_of) = watch::channel(Arc::new(first));
         // The task ends when the client, which holds the receiver, is dropped.
-        tokio::spawn(follow(published, gate, sender));
+        tokio::spawn(follow(published, gate, sender, context.failovers.clone()));
         let client = Client::for_proxy(Parts {
             view: view_of,
             connector: Arc::new(MemberConnector {
@@ -171,6 +173,7 @@ async fn follow(
     mut published: watch::Receiver<Published>,
     gate: Arc<TenantState>,
     views: watch::Sender<Arc<View>>,
+    failovers: Arc<Failovers>,
 ) {
     loop {
         tokio::select! {
@@ -178,6 +181,7 @@ async fn follow(
             () = views.closed() => return,
         }
         let now = published.borrow_and_update().clone();
+        failovers.observe(&now);
         let before = views.borrow().clone();
         let now = view(&now, &gate, &before.topology);
         views.send_if_modified(|view| {
