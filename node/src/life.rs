@@ -329,6 +329,7 @@ impl Lives {
                 access: self.access.clone(),
                 tunables: self.status.tunables().clone(),
                 standalone: self.status.standalone().cloned(),
+                failovers: Arc::default(),
                 propose_limit: self.config.profile.propose,
                 round_trip: self.config.profile.round_trip,
                 resp_addr: self.addrs.resp.clone(),

@@ -2,7 +2,9 @@
 //!
 //! Every part is immutable, atomic, or replaced as a whole, so a request takes no lock here.
 
-use crate::{channels::Channels, standalone::Standalone, tracking::Tracking, tunables::Tunables};
+use crate::{
+    channels::Channels, proxy::Failovers, standalone::Standalone, tracking::Tracking, tunables::Tunables,
+};
 use arc_swap::ArcSwap;
 use predis_access::Access;
 use predis_device::Rings;
@@ -55,6 +57,8 @@ pub struct NodeContext {
     pub tunables: Arc<Tunables>,
     /// The state of standalone mode, if the node runs in it.
     pub standalone: Option<Arc<Standalone>>,
+    /// Closes the connections of standalone mode after a failover.
+    pub failovers: Arc<Failovers>,
     /// The timeout for one attempt to change the cluster metadata.
     pub propose_limit: Duration,
     /// The longest round trip between members that timeouts allow for.

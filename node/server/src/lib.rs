@@ -57,7 +57,7 @@ mod wakeups;
 pub use channels::Channels;
 pub use context::NodeContext;
 pub use loading::reject_all_commands;
-pub use proxy::PROXY_DISCONNECT;
+pub use proxy::{Failovers, PROXY_DISCONNECT};
 pub use server::Server;
 pub use session::{ListenerKind, Session};
 pub use subscribers::Subscribers;

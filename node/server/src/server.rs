@@ -98,6 +98,7 @@ impl Server {
         });
         if let Some(standalone) = &server.context.standalone {
             standalone.restore_parameters(&server);
+            server.context.failovers.disconnect(server.clients.clone());
         }
         server
     }

@@ -78,6 +78,7 @@ pub fn apply(serving: &NodeState, published: &Published) {
 
 /// The same where all was as in the state before: of many partitions few change at a time.
 fn apply_since(serving: &NodeState, published: &Published, before: Option<&Published>) {
+    serving.failovers.observe(published);
     serving.engine.replicas.begin_update(published.index);
     serving.access.update(published);
     for tenant in published.state.tenants().values() {

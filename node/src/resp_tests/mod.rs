@@ -149,6 +149,7 @@ impl Rig {
                 meta,
                 tunables: Arc::new(Tunables::new(Some(MEMORY_BYTES), max_clients, 0)),
                 standalone: None,
+                failovers: Arc::default(),
                 propose_limit: LIMIT,
                 round_trip: std::time::Duration::ZERO,
                 resp_addr: "127.0.0.1:7001".to_owned(),

@@ -291,7 +291,7 @@ pub(crate) fn parse_ignored(name: &'static str, value: &[u8]) -> Result<Change, 
 /// Returns the address of the listener that accepted the client, or an empty host and port 0 if it is not known.
 pub(super) fn listen_address(request: &Request<'_>) -> Endpoint {
     if let Some(standalone) = &request.server.context.standalone
-        && request.session.listener == ListenerKind::Proxy
+        && request.session.serves_proxy_client()
     {
         let settings = standalone.settings();
         let listen = &settings.listen;

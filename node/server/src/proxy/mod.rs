@@ -9,11 +9,13 @@
 //! left to `predis-client`. In standalone mode, the default user's commands are forwarded with the node's internal token.
 
 mod disconnect;
+mod failover;
 mod forward;
 mod upstream;
 
 pub use disconnect::PROXY_DISCONNECT;
 pub(crate) use disconnect::disconnect_on_failover_error;
+pub use failover::Failovers;
 pub(crate) use forward::{execute_pipeline, forward, record_forwarded, retry_elsewhere};
 pub(crate) use upstream::Upstream;
 

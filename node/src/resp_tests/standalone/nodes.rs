@@ -6,15 +6,18 @@ use crate::{Ending, is_settled};
 async fn pair(first: &[&str], second: &[&str]) -> [Instance; 2] {
     let first = Launch::new(first).run(&disk()).await;
     let second = Launch::new(second).joining(&first).run(&disk()).await;
-    eventually("the cluster has settled", async || {
-        [&first, &second].iter().all(|instance| {
-            let state = instance.node.meta().published().state;
-            state.nodes().len() == 2
-                && is_settled(&state, &Profile::lan().damping, system::SystemClock.wall_ms())
-        })
-    })
-    .await;
+    settle(&[&first, &second]).await;
     [first, second]
+}
+
+/// Waits until all of the nodes know each other, and no partition is going to move.
+async fn settle(nodes: &[&Instance]) {
+    let has_settled = |instance: &&Instance| {
+        let state = instance.node.meta().published().state;
+        state.nodes().len() == nodes.len()
+            && is_settled(&state, &Profile::lan().damping, system::SystemClock.wall_ms())
+    };
+    eventually("the cluster has settled", async || nodes.iter().all(has_settled)).await;
 }
 
 fn is_primary(instance: &Instance) -> bool {
@@ -97,6 +100,52 @@ async fn a_failover_error_closes_the_connections_of_clients() {
     assert_eq!(received.escape_ascii().to_string(), "");
     assert!(idle.is_closed().await);
     replica.node.shutdown().await.unwrap();
+}
+
+/// Starts three nodes with one key. Returns the primary, the other two, and an idle client of each of those.
+async fn trio() -> (Instance, Vec<Instance>, Vec<Client>) {
+    let [first, second] = pair(&[], &[]).await;
+    let third = Launch::new(&[]).joining(&first).run(&disk()).await;
+    settle(&[&first, &second, &third]).await;
+    let mut others = vec![first, second, third];
+    let knows_three_voters = |instance: &Instance| {
+        let meta = instance.node.meta();
+        meta.members().0.len() == 3 && !meta.is_joint()
+    };
+    eventually("all nodes vote", async || others.iter().all(knows_three_voters)).await;
+    let primary = others.remove(others.iter().position(is_primary).unwrap());
+    let mut clients: Vec<Client> = others.iter().map(Instance::client).collect();
+    for client in &mut clients {
+        assert_eq!(client.call("SET a 1").await, Reply::ok());
+        assert_eq!(client.call("WAIT 1 0").await, Reply::Integer(1));
+    }
+    (primary, others, clients)
+}
+
+#[tokio::test]
+async fn a_failover_closes_even_idle_connections() {
+    let (primary, others, clients) = trio().await;
+    primary.node.shutdown().await.unwrap();
+    for mut client in clients {
+        let mut received = Vec::new();
+        tokio::time::timeout(TIMEOUT, client.stream.read_to_end(&mut received)).await.unwrap().unwrap();
+        assert!(received.is_empty());
+    }
+    for instance in &others {
+        assert_eq!(instance.client().call("GET a").await, bulk("1"));
+    }
+    futures_util::future::join_all(others.into_iter().map(Instance::stop)).await;
+}
+
+#[tokio::test]
+async fn a_switchover_closes_no_connection() {
+    let (primary, others, clients) = trio().await;
+    primary.stop().await;
+    eventually("another node is the primary", async || others.iter().any(is_primary)).await;
+    for mut client in clients {
+        assert_eq!(client.call("GET a").await, bulk("1"));
+    }
+    futures_util::future::join_all(others.into_iter().map(Instance::stop)).await;
 }
 
 #[tokio::test]
