@@ -70,7 +70,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .flags(&[Flag::Readonly, Flag::Fast]),
     CommandSpec::new(CommandId::Shutdown, -1, Group::Server, "1.0.0")
-        .summary("Always fails; send SIGTERM to stop a node")
+        .summary("Stops the node in standalone mode, and otherwise fails")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::NoMulti, Flag::AllowBusy, Flag::Noscript, Flag::Loading, Flag::Stale]),
     CommandSpec::new(CommandId::Module, -2, Group::Server, "4.0.0")
