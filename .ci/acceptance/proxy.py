@@ -536,7 +536,7 @@ def main():
                 up.await_log("is up")
                 admin = Admin(channel)
                 for tenant, placement in [("together", "colocated"), ("other", "spread")]:
-                    admin.call("Tenants.Create", name=tenant, placement=placement)
+                    admin.call("Tenants.Create", name=tenant, placement=placement, policy="lru")
                 colocated = admin.user("cola", "read_write", "together")[0].secret
                 lab.until("cola may come in", 5, lambda: reachable(plain(proxy, username="cola", password=colocated)))
                 if "mixed" in args.only:
