@@ -235,14 +235,13 @@ def slots(place):
 
 
 def across(checks, client, other, one, two):
-    """Through the proxy endpoint: two slots in a transaction are refused as a whole, or a WATCH on another one holds."""
+    """Through the proxy endpoint: a transaction on two slots is applied as a whole, and a WATCH on another one holds."""
     what = f"proxy, slots {lab.key_slot(one)} and {lab.key_slot(two)}"
     client.pipeline([["DEL", one], ["DEL", two]])
     came = client.pipeline([["MULTI"], ["SET", one, 1], ["SET", two, 1], ["EXEC"]])
-    words = " ".join(map(str, came[2:]))
-    checks.that(isinstance(came[3], lab.RespError) and "CROSSSLOT" in words, f"{what}: {came}")
+    checks.that(came == ["OK", "QUEUED", "QUEUED", ["OK", "OK"]], f"{what}: {came}")
     left = client.pipeline([["GET", one], ["GET", two], ["DEL", one], ["DEL", two]])[:2]
-    checks.that(left == [None, None], f"{what}: EXEC was refused and did something: {left}")
+    checks.that(left == [b"1", b"1"], f"{what}: EXEC did not write both keys: {left}")
     client.call("WATCH", one)
     other.call("SET", one, "theirs")
     came = client.pipeline([["MULTI"], ["SET", two, 1], ["EXEC"]])
