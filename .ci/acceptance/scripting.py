@@ -147,6 +147,12 @@ def check_hung_node(checks: lab.Checks, nodes: list[lab.Server]) -> None:
         receivers = [client.call("EVAL", CALL, 0, "PUBLISH", "news", "hello") for _ in range(10)]
         elapsed = time.monotonic() - started
         checks.that(receivers == [1] * 10 and elapsed < 1, f"with a hung node: {receivers} in {elapsed:.1f} s")
+        # The first confirmation waits 100 ms for the hung node, which must not delay the second subscription.
+        with lab.Resp(nodes[0].proxy) as hasty:
+            for channel in ("first", "second"):
+                hasty.send(lab.encode("SUBSCRIBE", channel))
+                time.sleep(0.025)
+            expect(checks, "a SUBSCRIBE behind an unconfirmed one", client.call("EVAL", CALL, 0, "PUBLISH", "second", "x"), 1)
         nodes[2].kill()
         await_in_scripts(nodes[0], 0, "PUBLISH", "news", "hello")
 

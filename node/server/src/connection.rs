@@ -153,14 +153,31 @@ impl Connection {
                 self.reply_protocol_error(error);
             }
             if self.session.has_unannounced_subscriptions.load(Relaxed) {
-                self.session.has_unannounced_subscriptions.store(false, Relaxed);
-                Box::pin(self.server.context.channels.wait_until_announced()).await;
+                Box::pin(self.wait_until_announced()).await;
             }
             if self.flush_with_pushes().await.is_err() {
                 return End::Aborted;
             }
             if self.session.is_closing() || self.session.is_stopping() {
                 return End::Graceful;
+            }
+        }
+    }
+
+    /// Holds the confirmation of a subscription back until the other nodes know of it, unless the client sends more.
+    ///
+    /// A client that does not wait for confirmations, as Celery does not, relies on its next SUBSCRIBE taking effect at once.
+    async fn wait_until_announced(&mut self) {
+        let Connection { server, session, socket, input, .. } = self;
+        let more_input = poll_fn(|cx| {
+            let is_quiet = input.is_empty() && socket.read_ahead(0, cx) && socket.ahead_bytes() == 0;
+            if is_quiet { Poll::Pending } else { Poll::Ready(()) }
+        });
+        tokio::select! {
+            biased;
+            () = more_input => {}
+            () = server.context.channels.wait_until_announced() => {
+                session.has_unannounced_subscriptions.store(false, Relaxed);
             }
         }
     }
