@@ -114,10 +114,11 @@ fn hash_fields_expire_as_fast_as_keys() {
 #[test]
 fn extended_expiry_times_cost_a_step_only_bounded_work() {
     let rig = Rig::new(1);
-    // The keys fill about 125 blocks, each of which still announces the first expiry time.
+    // The keys fill about 125 blocks, each of which still announces the first expiry time. The bytes are in the keys,
+    // because values may be stored on a device.
     for key in 0..2_000 {
-        rig.call(&format!("SET k{key} {:01000} PX 50", 0));
-        rig.call(&format!("PEXPIRE k{key} 5000"));
+        rig.call(&format!("SET {key:01000} v PX 50"));
+        rig.call(&format!("PEXPIRE {key:01000} 5000"));
     }
     rig.clock.advance_ms(51);
     let is_behind = |outcome: ExpiryOutcome| outcome.next_due_ms == Some(START_MS + 50);
