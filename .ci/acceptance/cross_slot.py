@@ -96,7 +96,8 @@ def transfer_until(stop: threading.Event, client: Client, seed: int) -> tuple[in
             moved = transact(connection, ("DECRBY", source, amount), ("INCRBY", target, amount))
             audit = transact(connection, ("MGET", *ACCOUNTS))
             count += 2
-            if not isinstance(moved, list) or not isinstance(audit, list) or sum(int(value or 0) for value in audit[0]):
+            total = sum(int(value or 0) for value in audit[0]) if isinstance(audit, list) else None
+            if not isinstance(moved, list) or total != 0:
                 faults.append(f"{moved!r}, {audit!r}")
     return count, faults
 
