@@ -51,7 +51,10 @@ fn step(state: &mut ClusterState, index: u64, seed: u64) -> (&'static str, Resul
 /// What is written so that every member can read it loses nothing.
 fn check_levels(state: &ClusterState, command: &MetaCommand) {
     let level = state.level();
-    let written = state.encode_at(level).unwrap();
+    // Once the last member that had booted is removed, the level falls, and no node is left to write or read the state.
+    let has_member = state.nodes().values().any(|member| member.incarnation > Incarnation(0));
+    let is_abandoned = !has_member && !state.models().is_empty();
+    let written = state.encode_at(if is_abandoned { predis_meta::VERSION } else { level }).unwrap();
     assert_eq!(encode_state(&decode_state(&written).unwrap()), encode_state(state));
     assert_eq!(decode_command(&command.encode_at(level).unwrap()).unwrap(), *command);
 }
@@ -133,6 +136,23 @@ fn check_users(before: &ClusterState, after: &ClusterState, command: &MetaComman
         let same = before.users().get(name).is_none_or(|then| may(then) == may(now));
         assert!(same || updated, "what {name} may do changed: {command:?}");
     }
+}
+
+#[test]
+fn a_state_with_a_model_outlives_its_last_member() {
+    let seeds = [
+        866622977780060280,
+        4470454492883175698,
+        4701369096275606856,
+        5282348861692603117,
+        14512897705798773062,
+        7711431887634235544,
+    ];
+    let mut state = ClusterState::new();
+    for (index, seed) in (1..).zip(seeds) {
+        let _ = step(&mut state, index, seed);
+    }
+    assert!(!state.models().is_empty());
 }
 
 proptest! {
