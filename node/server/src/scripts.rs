@@ -164,6 +164,16 @@ impl Server {
         })
     }
 
+    /// Caches the scripts of EVAL commands that the proxy forwards. After EVAL, a client expects EVALSHA to work for as long as
+    /// its connection lasts, even if the executing node dies. Any error in a script is reported by the node that runs it.
+    pub(crate) fn cache_forwarded_scripts(&self, tenant: TenantId, commands: &[OwnedCommand]) {
+        for command in commands {
+            if matches!(command.spec.id, CommandId::Eval | CommandId::EvalRo) {
+                let _ = self.load_script(tenant, &command.args[1]);
+            }
+        }
+    }
+
     /// Returns the script or function that a client's command of the EVAL or FCALL family runs.
     ///
     /// # Errors

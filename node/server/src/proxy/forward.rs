@@ -21,7 +21,7 @@ use crate::{
 use futures_util::future::join_all;
 use predis_access::Identity;
 use predis_engine::{Caller, OwnedCommand, Rejection, ReplyBuffer};
-use predis_resp::{CommandId, Flag, Reply, lookup};
+use predis_resp::{Flag, Reply, lookup};
 use predis_types::{PartitionId, TraceParent, key_slot};
 use std::{collections::BTreeMap, io, ops::Range};
 
@@ -251,12 +251,7 @@ impl Router<'_> {
 
     /// Forwards commands on one partition to its primary.
     async fn execute_upstream(&self, commands: &[OwnedCommand]) -> Vec<Outcome> {
-        // As for a single script, this node caches the source so that EVALSHA still works after a failover.
-        for command in
-            commands.iter().filter(|command| matches!(command.spec.id, CommandId::Eval | CommandId::EvalRo))
-        {
-            let _ = self.server.load_script(self.caller.tenant, &command.args[1]);
-        }
+        self.server.cache_forwarded_scripts(self.caller.tenant, commands);
         if commands.len() > 1
             && self.server.context.meta.published().state.level() >= ORDERED_CONNECTION_VERSION
         {

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_client::ExclusiveConnection;
 use predis_engine::{Caller, OwnedCommand, TransactionReplies};
-use predis_resp::{CommandId, Protocol, Reply};
+use predis_resp::{Protocol, Reply};
 use predis_types::{NodeId, PartitionId, limits::MAX_ARGS};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -117,12 +117,7 @@ pub(super) async fn run(
     let upstream = server.proxy.upstream(&session)?;
     let caller = session.caller();
     connection.record_forwarded_writes(commands);
-    // After EVAL, a client expects EVALSHA to work on its connection, whichever node executed the script.
-    for command in
-        commands.iter().filter(|command| matches!(command.spec.id, CommandId::Eval | CommandId::EvalRo))
-    {
-        let _ = server.load_script(caller.tenant, &command.args[1]);
-    }
+    server.cache_forwarded_scripts(caller.tenant, commands);
     // All parts reply in RESP3, as other nodes do, and the assembled replies are reshaped for the client.
     let coordinator = Coordinator {
         server: &server,

@@ -232,13 +232,7 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
     let commands = &unit.commands;
     let upstream = server.proxy.upstream(session)?;
     let caller = session.caller();
-    // After EVAL, a client expects EVALSHA to work for as long as its connection lasts, even if the executing node dies. So this
-    // node caches the script too. Any error in it is reported by the node that runs it.
-    for command in
-        commands.iter().filter(|command| matches!(command.spec.id, CommandId::Eval | CommandId::EvalRo))
-    {
-        let _ = server.load_script(caller.tenant, &command.args[1]);
-    }
+    server.cache_forwarded_scripts(caller.tenant, commands);
 
     let args = if is_exec { &partition_exec_request(unit) } else { &commands[0].args };
     let has_script = commands.iter().any(|command| command.spec.runs_script());
