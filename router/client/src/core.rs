@@ -216,13 +216,12 @@ impl Core {
         // A blocking command can outlast its timeout, because it runs long or queues behind a command that does. The proxy's
         // client is owed that reply, so the proxy waits for as long as the node is alive.
         let is_unbounded = trail.runs_long || (blocks && self.reach.is_proxy);
-        let overdue = deadline.earliest();
-        let (lane, due) = match place {
-            _ if is_unbounded => (0, soon + FOR_EVER),
+        let (lane, overdue) = match place {
             Place::Partition { lane, .. } if call.is_quick() => (lane, soon),
-            Place::Partition { lane, .. } => (lane, soon.max(overdue)),
-            Place::Any => (0, soon.max(overdue)),
+            Place::Partition { lane, .. } => (lane, deadline.earliest()),
+            Place::Any => (0, deadline.earliest()),
         };
+        let due = if is_unbounded { soon + FOR_EVER } else { soon.max(overdue) };
         let mode = if call.spec.runs_script() { Mode::Script } else { mode };
         let connection =
             if blocks { upstream.lend().await? } else { upstream.connection(mode, lane).await? };

@@ -4,8 +4,7 @@ use crate::{
     connection::{Broken, Connection},
     core::{Core, note},
     error::{CallError, Setback},
-    upstream::{NoConnection, Upstream},
-    view::dialled,
+    upstream::Upstream,
 };
 use bytes::Bytes;
 use predis_resp::{FOR_EVER, Reply};
@@ -26,15 +25,8 @@ pub struct ExclusiveConnection {
 
 impl ExclusiveConnection {
     pub(crate) async fn open(core: Arc<Core>, node: NodeId) -> Result<ExclusiveConnection, CallError> {
-        let addr = core.routing().view.topology.node(node).map(|info| dialled(&info.resp));
-        let upstream = core.upstreams.at(&addr.ok_or(CallError::Unavailable { cause: Setback::NoNode })?);
-        let connection = upstream.lend().await.map_err(|reason| match reason {
-            NoConnection::Auth(line) => CallError::Auth(line),
-            NoConnection::Setback(cause) => CallError::Unavailable { cause },
-            NoConnection::LeftAlone(_) => {
-                CallError::Unavailable { cause: Setback::LeftAlone { addr: upstream.addr.clone() } }
-            }
-        })?;
+        let upstream = core.upstream_of(node)?;
+        let connection = upstream.lend().await.map_err(|reason| reason.into_error(&upstream))?;
         Ok(ExclusiveConnection { core, node, upstream, connection })
     }
 
