@@ -11,14 +11,13 @@ Use a release build. Needs only the standard library, and about 2 GB of memory a
 import contextlib
 import dataclasses
 import json
-import pathlib
 import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
 
 import lab
-from loss_lab import TIMEOUT_S, Case, Client, Cluster, await_ready, counting_failures, holds_for, name_of, paused
+from loss_lab import TIMEOUT_S, Case, Client, Cluster, await_ready, holds_for, name_of, paused, run_cases
 
 MIB = 1 << 20
 TENANT = "jobs"
@@ -396,11 +395,5 @@ CASES = [
 ]
 
 
-def run_case(test: Callable[[Case], None], predis: str, first_port: int, folder: pathlib.Path, checks: lab.Checks) -> None:
-    """Runs one case."""
-    with counting_failures(checks):
-        test(Case(predis, first_port, folder, checks))
-
-
 if __name__ == "__main__":
-    lab.run_parts("colocated", {test.__name__: test for test in CASES}, 14501, run_case)
+    run_cases("colocated", CASES, 14501)

@@ -6,16 +6,15 @@ usage: cross_slot.py PREDIS [CASE ...] [--base-port 14501]
 """
 
 import concurrent.futures
-import pathlib
 import random
 import statistics
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import lab
-from loss_lab import Case, Client, Cluster, counting_failures, name_of, paused
+from loss_lab import Case, Client, Cluster, name_of, paused, run_cases
 
 Command = Sequence[object]
 ACCOUNTS = [f"account:{number}" for number in range(12)]
@@ -178,11 +177,5 @@ CASES = [
 ]
 
 
-def run_case(test: Callable[[Case], None], predis: str, first_port: int, folder: pathlib.Path, checks: lab.Checks) -> None:
-    """Runs one case."""
-    with counting_failures(checks):
-        test(Case(predis, first_port, folder, checks))
-
-
 if __name__ == "__main__":
-    lab.run_parts("cross_slot", {test.__name__: test for test in CASES}, 14501, run_case)
+    run_cases("cross_slot", CASES, 14501)

@@ -13,25 +13,15 @@ loss_blocking.py  blocking commands across a failover at the proxy
 Use a release build. Needs only the standard library.
 """
 
-import pathlib
-from collections.abc import Callable
-
-import lab
 import loss_blocking
 import loss_holders
 import loss_limits
 import loss_restarts
 import loss_stalls
-from loss_lab import Case, counting_failures
+from loss_lab import run_cases
 
 CASES = [*loss_stalls.CASES, *loss_restarts.CASES, *loss_holders.CASES, *loss_limits.CASES, *loss_blocking.CASES]
 
 
-def run_case(test: Callable[[Case], None], predis: str, first_port: int, folder: pathlib.Path, checks: lab.Checks) -> None:
-    """Runs one case."""
-    with counting_failures(checks):
-        test(Case(predis, first_port, folder, checks))
-
-
 if __name__ == "__main__":
-    lab.run_parts("loss", {test.__name__: test for test in CASES}, 14001, run_case)
+    run_cases("loss", CASES, 14001)

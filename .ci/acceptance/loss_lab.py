@@ -322,3 +322,13 @@ class Case:
     def expect(self, what: str, actual: object, expected: object) -> bool:
         """Checks that two values are equal."""
         return expect(self.checks, what, actual, expected)
+
+
+def run_cases(name: str, cases: Iterable[Callable[[Case], None]], base_port: int) -> None:
+    """The main program of a script: runs the cases that the command line selects."""
+
+    def run_case(test: Callable[[Case], None], predis: str, first_port: int, folder: pathlib.Path, checks: lab.Checks) -> None:
+        with counting_failures(checks):
+            test(Case(predis, first_port, folder, checks))
+
+    lab.run_parts(name, {test.__name__: test for test in cases}, base_port, run_case)

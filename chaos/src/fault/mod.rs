@@ -245,8 +245,8 @@ fn within(rng: &mut SplitMix64, range: RangeInclusive<u64>) -> u64 {
     range.start() + rng.below(range.end() - range.start() + 1)
 }
 
-/// Two nodes of so many.
-fn pair(rng: &mut SplitMix64, nodes: u64) -> (u64, u64) {
+/// Draws two different nodes out of `nodes`.
+pub(crate) fn pair(rng: &mut SplitMix64, nodes: u64) -> (u64, u64) {
     let a = 1 + rng.below(nodes);
     let b = 1 + (a + rng.below(nodes - 1)) % nodes;
     (a, b)

@@ -1,8 +1,11 @@
 //! With async tenants only, one node is killed, and a second one goes away before the first has caught up. It is the last holder
 //! of the partitions that the two share. Either it was paused and returns within `lost-after`, or it never returns.
 
-use super::{Nodes, Scenario, Script, THREE, any_node, at, between};
-use crate::world::{Layout, World};
+use super::{Nodes, Scenario, Script, THREE, at, between};
+use crate::{
+    fault,
+    world::{Layout, World},
+};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -14,8 +17,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
-    let first = any_node(rng, nodes);
-    let second = 1 + (first + rng.below(nodes - 1)) % nodes;
+    let (first, second) = fault::pair(rng, nodes);
     let begin = between(rng, 1_200, 1_800);
     let second_begin = begin + between(rng, 300, 1_500);
     let first_end = second_begin + between(rng, 0, 300);

@@ -1,9 +1,9 @@
 //! A node is drained while its link to one replica is slow. Raft commits over the other links, so a promotion would overtake the
 //! last writes unless the switchover waited for them.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
-use crate::world::World;
-use predis_types::{Rng, SplitMix64};
+use super::{Scenario, Script, THREE, at, between};
+use crate::{fault, world::World};
+use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "drain-over-slow-link",
@@ -14,8 +14,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
-    let drained = any_node(rng, nodes);
-    let distant = 1 + (drained + rng.below(nodes - 1)) % nodes;
+    let (drained, distant) = fault::pair(rng, nodes);
     let latency = between(rng, 40, 100);
     let begin = between(rng, 1_500, 2_000);
     let end = begin + between(rng, 2_500, 3_500);

@@ -1,9 +1,9 @@
 //! A replica is cut off from a primary, catches up from the backlog, and is promoted soon afterwards. It then serves changes
 //! that it received seconds after they were made.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
-use crate::world::World;
-use predis_types::{Rng, SplitMix64};
+use super::{Scenario, Script, THREE, at, between};
+use crate::{fault, world::World};
+use predis_types::SplitMix64;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "late-replica-promoted",
@@ -14,8 +14,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
-    let primary = any_node(rng, nodes);
-    let replica = 1 + (primary + rng.below(nodes - 1)) % nodes;
+    let (primary, replica) = fault::pair(rng, nodes);
     let held = between(rng, 1_200, 1_600);
     let released = held + between(rng, 2_500, 3_000);
     let drained = released + between(rng, 50, 200);

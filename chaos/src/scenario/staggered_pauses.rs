@@ -1,8 +1,8 @@
 //! One node is paused or killed for longer than its lease. A second one is paused before the first has caught up, so it is the
 //! last holder of the partitions that the two share.
 
-use super::{Scenario, Script, THREE, any_node, at, between};
-use crate::world::World;
+use super::{Scenario, Script, THREE, at, between};
+use crate::{fault, world::World};
 use predis_types::{Rng, SplitMix64};
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -14,8 +14,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
-    let first = any_node(rng, nodes);
-    let second = 1 + (first + rng.below(nodes - 1)) % nodes;
+    let (first, second) = fault::pair(rng, nodes);
     let interrupt = if rng.below(2) == 0 { World::pause } else { World::crash };
     let begin = between(rng, 1_200, 1_800);
     let second_begin = begin + between(rng, 300, 2_500);
