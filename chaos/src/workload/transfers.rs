@@ -24,7 +24,7 @@ struct Client {
     oracle: Arc<Mutex<Oracle>>,
 }
 
-/// Runs until the run is told to be quiet.
+/// Transfers and audits until the simulation stops its workload.
 pub(super) async fn transfers(who: u64, session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let mut client = Client { who, session, rng: SplitMix64::new(seed), oracle };
     while !lock(&client.oracle).is_quiet() {

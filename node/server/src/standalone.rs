@@ -173,7 +173,7 @@ impl Standalone {
         })
     }
 
-    /// Changes the settings with `change`, and listens anew if `is_listening_affected`.
+    /// Changes the settings with `change`, and reopens the listening sockets if `is_listening_affected`.
     ///
     /// # Errors
     /// As [`UserPorts::apply`]. Nothing is changed then.

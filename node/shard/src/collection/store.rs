@@ -15,7 +15,7 @@ use crate::store::Store;
 use crate::types::{Kind, field_expiry};
 use crate::value::Value;
 
-/// A range removal sets the collection anew if that writes this many times fewer fields than it would remove.
+/// A range removal rewrites the collection from the fields that remain, if it removes this many times more than remain.
 const REWRITE_GAIN: usize = 4;
 
 /// Removing less than this fraction of the limit on a change is fast enough, however few fields remain.
