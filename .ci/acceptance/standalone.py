@@ -15,6 +15,8 @@ processes must succeed again, no result may be wrong, and a key that was replica
 The workers of RQ and arq are restarted when they exit, as they need to be with Redis. So is Celery's, but only after
 one crash that also happens with Redis. No other process is restarted.
 
+The part `ordering` checks the order between two connections on which Celery relies.
+
 With --on-redis, one-node and via-primary run on a Redis with an append-only file, which tests the programs themselves.
 
 The nodes get `--bind 127.0.0.1`, so that a test opens no port to the network. The libraries are installed
@@ -53,6 +55,8 @@ PROGRAMS = {
     "channels": Program(Language.PYTHON, "channels_app.py", ("channels_redis",)),
     "symfony": Program(Language.PHP, "symfony_app.php", ("php-symfony-cache", "php-cli", "php-redis")),
 }
+ORDERING = "ordering"
+ORDERING_ROUNDS = 2000
 BENCHMARK = "redis-benchmark"
 BENCHMARK_DEFAULT_REQUESTS = 100_000
 BENCHMARK_TIMEOUT_S = 900
@@ -248,6 +252,26 @@ def run_benchmark(args: argparse.Namespace, scenario: Scenario, deployment: Depl
     return f"ok, {len(tests)} tests of {args.benchmark_requests} requests"
 
 
+def check_ordering(deployment: Deployment) -> str:
+    """Sends SUBSCRIBE and, without waiting for the confirmation, a PUBLISH on another connection, as Celery does."""
+    if deployment.kill:
+        deployment.kill()
+    missed = 0
+    with types_lab.Client(deployment.port) as subscriber, types_lab.Client(deployment.port) as publisher:
+        subscriber.must("SUBSCRIBE", "first")
+        for number in range(ORDERING_ROUNDS):
+            channel = f"result-{number}"
+            subscriber.send(lab.encode("SUBSCRIBE", channel))
+            receivers = publisher.must("PUBLISH", channel, "done")
+            missed += 1 - receivers
+            for _ in range(1 + receivers):
+                subscriber.reply()
+            subscriber.must("UNSUBSCRIBE", channel)
+    if missed:
+        raise lab.Failed(f"{missed} of {ORDERING_ROUNDS} messages overtook their subscription")
+    return f"ok, {ORDERING_ROUNDS} messages"
+
+
 def has_written(port: int) -> bool:
     """Returns whether redis-benchmark has reached its SET test."""
     return bool(types_lab.ask(port, "EXISTS", "key:__rand_int__"))
@@ -255,7 +279,7 @@ def has_written(port: int) -> bool:
 
 def parse_arguments() -> argparse.Namespace:
     """Reads the command line."""
-    parser = types_lab.parser(__doc__, 11401, [*PROGRAMS, BENCHMARK])
+    parser = types_lab.parser(__doc__, 11401, [*PROGRAMS, ORDERING, BENCHMARK])
     programs_lab.add_arguments(parser)
     parser.add_argument("--scenario", type=Scenario, choices=list(Scenario), action="append", help="all by default")
     parser.add_argument("--redis-benchmark", type=types_lab.existing, default=shutil.which(BENCHMARK), metavar="PATH")
@@ -281,7 +305,7 @@ def main() -> None:
                 if not args.redis_benchmark:
                     skips.add(name, "it is not on the PATH, and --redis-benchmark is not given")
                     continue
-            elif not (runtime := programs_lab.install(args, name, PROGRAMS[name], skips)):
+            elif name in PROGRAMS and not (runtime := programs_lab.install(args, name, PROGRAMS[name], skips)):
                 continue
             for scenario in args.scenario:
                 label = f"{name} {runtime.version}, {scenario}" if runtime else f"{name}, {scenario}"
@@ -290,6 +314,8 @@ def main() -> None:
                     with deploy(args, scenario, folder) as deployment:
                         if runtime:
                             report = run_program(args, PROGRAMS[name], runtime, scenario, deployment, folder)
+                        elif name == ORDERING:
+                            report = check_ordering(deployment)
                         else:
                             report = run_benchmark(args, scenario, deployment, folder)
                     checks.that(True, label)

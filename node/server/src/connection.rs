@@ -13,11 +13,13 @@ use crate::{
     Server, buffers,
     clients::Registration,
     collector::SamplingCountdown,
+    commands::pubsub::subscription,
     error::Error,
     loading::LOADING_DATASET,
     pipeline::{self, ReplyMode, Requests},
     proxy,
     session::{ListenerKind, Session, Signal},
+    subscriber_input::InputWatch,
     transaction::{self, TransactionState},
     wakeups,
 };
@@ -35,7 +37,7 @@ use std::{
     io,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
-    task::{Poll, ready},
+    task::{Poll, Waker, ready},
     time::Duration,
 };
 use tokio::{io::AsyncWriteExt, task::yield_now};
@@ -73,6 +75,8 @@ pub(crate) struct Connection {
     pub(crate) transaction: TransactionState,
     /// Counts down to the next command that is sampled for the access log.
     pub(crate) countdown: SamplingCountdown,
+    /// Whether the current pipeline has subscribed to something.
+    pub(crate) has_subscribed: bool,
     /// When the last read completed, unless a command has been timed from that moment already.
     received_us: Option<u64>,
     /// Whether the node was still loading its keys at this connection's last request. It never becomes true again.
@@ -114,6 +118,7 @@ impl Connection {
             reply_mode: ReplyMode::On,
             transaction: TransactionState::default(),
             countdown: SamplingCountdown::new(registration.session.id),
+            has_subscribed: false,
             received_us: None,
             socket: Socket::new(stream),
             input: BytesMut::new(),
@@ -124,7 +129,18 @@ impl Connection {
 
     /// Serves the connection until it ends.
     pub(crate) async fn run(mut self) {
-        let end = self.serve().await;
+        let session = self.session.clone();
+        let end = {
+            let mut serve = pin!(self.serve());
+            poll_fn(|cx| {
+                session.input_watch.get().inspect(|watch| watch.begin_poll());
+                let polled = serve.as_mut().poll(cx);
+                session.input_watch.get().inspect(|watch| watch.end_poll());
+                polled
+            })
+            .await
+        };
+        self.socket.watch = None;
         if self.session.has_overflowed() {
             self.server.client_limits.record_output_overflow(&self.session);
         }
@@ -152,6 +168,9 @@ impl Connection {
             if let Some(error) = protocol_error.filter(|_| !self.session.is_closing()) {
                 self.reply_protocol_error(error);
             }
+            if self.has_subscribed {
+                self.watch_input(poll_fn(|cx| Poll::Ready(cx.waker().clone())).await);
+            }
             if self.session.has_unannounced_subscriptions.load(Relaxed) {
                 Box::pin(self.wait_until_announced()).await;
             }
@@ -161,6 +180,27 @@ impl Connection {
             if self.session.is_closing() || self.session.is_stopping() {
                 return End::Graceful;
             }
+        }
+    }
+
+    /// Makes other connections wait for this one's next requests; see [`crate::subscriber_input`].
+    #[cold]
+    fn watch_input(&mut self, task: Waker) {
+        self.has_subscribed = false;
+        let watch =
+            self.session.input_watch.get_or_init(|| InputWatch::new(self.server.subscriber_input.clone()));
+        self.socket.watch.get_or_insert_with(|| watch.start(task));
+    }
+
+    /// Stops watching this connection unless its next requests are all quick Pub/Sub commands.
+    #[cold]
+    fn unwatch_unless_pubsub(&mut self, requests: &Requests<'_>, next_is_owned: bool) {
+        let is_pubsub = |index| {
+            lookup(requests.get(index))
+                .is_ok_and(|spec| spec.id == CommandId::Ping || subscription(spec.id).is_some())
+        };
+        if next_is_owned || !(0..requests.len()).all(is_pubsub) {
+            self.socket.watch = None;
         }
     }
 
@@ -200,6 +240,12 @@ impl Connection {
         let mut progress = Progress { executed: decoded.requests.len(), protocol_error: decoded.next.err() };
         let next_is_owned = decoded.next == Ok(Read::Owned);
         let consumed = decoded.consumed;
+        if self.socket.watch.is_some() {
+            self.unwatch_unless_pubsub(&decoded.requests, next_is_owned);
+        }
+        if self.server.subscriber_input.is_pending() && self.socket.watch.is_none() {
+            Box::pin(self.server.subscriber_input.wait_until_executed()).await;
+        }
         if progress.executed > 0 && !(self.is_loading && self.reject_while_loading(&decoded.requests)) {
             pipeline::execute(self, &decoded.requests).await?;
         }

@@ -46,6 +46,7 @@ mod session;
 pub mod snapshots;
 pub mod standalone;
 pub mod stats;
+mod subscriber_input;
 mod subscribers;
 pub mod tiers;
 pub mod topology;

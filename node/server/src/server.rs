@@ -16,6 +16,7 @@ use crate::{
     snapshots::Snapshots,
     standalone::auth,
     stats::Stats,
+    subscriber_input::SubscriberInput,
 };
 use predis_access::{Denial, DenialReason, OverQuota};
 use predis_types::{TenantId, lock};
@@ -63,6 +64,7 @@ pub struct Server {
     pub(crate) stats: Stats,
     pub(crate) scripts: Scripts,
     pub(crate) pauses: Pauses,
+    pub(crate) subscriber_input: Arc<SubscriberInput>,
     /// The values that CONFIG SET has given to Redis parameters which Predis accepts but ignores.
     pub(crate) ignored_parameters: Mutex<BTreeMap<&'static str, i64>>,
     /// The sample of commands from which the access log is exported.
@@ -93,6 +95,7 @@ impl Server {
             collector: Collector::default(),
             looked_up: Default::default(),
             insight: Insight::default(),
+            subscriber_input: Arc::default(),
             listening: Default::default(),
             http_warned_us: AtomicU64::new(0),
         });

@@ -9,6 +9,7 @@ pub(crate) mod pending_writes;
 use crate::channels::Subscriptions;
 use crate::client_limits::OutputLimits;
 use crate::proxy::{Presented, Upstream};
+use crate::subscriber_input::InputWatch;
 use crate::tracking::TrackingMode;
 use arc_swap::{ArcSwapOption, Guard};
 use bytes::{Bytes, BytesMut};
@@ -24,7 +25,7 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 
@@ -129,6 +130,8 @@ pub struct Session {
     pub(crate) is_subscriber: AtomicBool,
     /// Whether the client has changed its subscriptions, and other nodes may not know yet.
     pub(crate) has_unannounced_subscriptions: AtomicBool,
+    /// Tracks the arrival of requests, once the client has subscribed to something.
+    pub(crate) input_watch: OnceLock<Arc<InputWatch>>,
     /// While the client is blocked, the channel through which CLIENT UNBLOCK sends the reply.
     unblock: Mutex<Option<oneshot::Sender<Reply>>>,
     readonly: AtomicBool,
@@ -223,6 +226,7 @@ impl Session {
             subscriptions: Mutex::default(),
             is_subscriber: AtomicBool::new(false),
             has_unannounced_subscriptions: AtomicBool::new(false),
+            input_watch: OnceLock::new(),
             unblock: Mutex::default(),
             readonly: AtomicBool::new(false),
             no_evict: AtomicBool::new(false),

@@ -3,6 +3,7 @@
 //! That input is kept in a queue of chunks. One growing buffer would be copied repeatedly, and need twice its size meanwhile.
 
 use crate::buffers::{self, BUFFER_BYTES};
+use crate::subscriber_input::WatchGuard;
 use bytes::{Buf, BufMut, BytesMut};
 use predis_raft::BoxedStream;
 use std::collections::VecDeque;
@@ -13,13 +14,15 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 
 pub(super) struct Socket {
     pub(super) stream: BoxedStream,
+    /// Is set while other connections wait for the input of this one.
+    pub(super) watch: Option<WatchGuard>,
     ahead: VecDeque<BytesMut>,
     ahead_bytes: usize,
 }
 
 impl Socket {
     pub(super) fn new(stream: BoxedStream) -> Socket {
-        Socket { stream, ahead: VecDeque::new(), ahead_bytes: 0 }
+        Socket { stream, watch: None, ahead: VecDeque::new(), ahead_bytes: 0 }
     }
 
     pub(super) fn ahead_bytes(&self) -> usize {
@@ -32,7 +35,7 @@ impl Socket {
         into: &mut impl BufMut,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        let Some(chunk) = self.ahead.front_mut() else { return pin!(self.stream.read_buf(into)).poll(cx) };
+        let Some(chunk) = self.ahead.front_mut() else { return self.poll_stream(into, cx) };
         let len = chunk.len().min(into.chunk_mut().len());
         into.put(Buf::take(&mut *chunk, len));
         self.ahead_bytes -= len;
@@ -40,6 +43,12 @@ impl Socket {
             self.ahead.pop_front();
         }
         Poll::Ready(Ok(len))
+    }
+
+    #[inline]
+    fn poll_stream(&mut self, into: &mut impl BufMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let waker = self.watch.as_ref().map_or(cx.waker(), WatchGuard::waker);
+        pin!(self.stream.read_buf(into)).poll(&mut Context::from_waker(waker))
     }
 
     /// Reads into `input`, and grows it as needed. An idle connection returns its buffer to the pool while it waits.
@@ -67,7 +76,7 @@ impl Socket {
             let has_room = self.ahead.back().is_some_and(|last| last.len() < last.capacity());
             let mut chunk =
                 has_room.then(|| self.ahead.pop_back()).flatten().unwrap_or_else(buffers::acquire);
-            let polled = pin!(self.stream.read_buf(&mut chunk)).poll(cx);
+            let polled = self.poll_stream(&mut chunk, cx);
             if chunk.is_empty() {
                 buffers::release(chunk)
             } else {

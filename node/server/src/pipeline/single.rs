@@ -183,11 +183,14 @@ fn set_reply_mode(connection: &mut Connection, mode: &[u8]) -> Result<Option<Rep
 /// Executes SUBSCRIBE, UNSUBSCRIBE or one of their variants. The confirmations go through the push queue, which keeps them in
 /// order with the messages of their channels.
 fn change_subscriptions(connection: &mut Connection, command: &OwnedCommand) -> Result<(), Error> {
-    let Connection { server, session, output, .. } = connection;
+    let Connection { server, session, output, has_subscribed, .. } = connection;
     let channels = &server.context.channels;
     let names = &command.args[1..];
     match subscription(command.spec.id) {
-        Some((source, true)) => channels.subscribe(session, source, names)?,
+        Some((source, true)) => {
+            channels.subscribe(session, source, names)?;
+            *has_subscribed = true;
+        }
         Some((source, false)) => {
             channels.unsubscribe(session, source, names, |confirmation| session.push_message(&confirmation))
         }
