@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use predis_model::baselines::{Equivalent, Hits, MEMORY_MULTIPLES, SAME_SIZE};
 use serde::Serialize;
 
 use super::args::SizeUnit;
@@ -54,6 +55,40 @@ struct ShadowReport {
     /// After how many requests.
     drifts: Vec<u64>,
     takeovers: Vec<u64>,
+    baselines: BaselineReport,
+}
+
+/// The estimates that the console's savings are based on.
+#[derive(Clone, Debug, Serialize)]
+struct BaselineReport {
+    /// The hit ratio of LRU with the same cache size.
+    lru_hit_ratio: f64,
+    redis_lfu_hit_ratio: f64,
+    /// The multiple of the cache size that LRU would need for the same hit ratio.
+    lru_size_ratio: f64,
+    /// How the true multiple relates to `lru_size_ratio`: `about`, `more than` or `less than`.
+    lru_size_bound: &'static str,
+    /// The hit ratio of LRU by the multiple of the cache size.
+    lru_curve: BTreeMap<&'static str, f64>,
+}
+
+impl BaselineReport {
+    /// `ratio` returns the hit ratio of a cache that has a number of hits more than the replayed one.
+    fn new(hits: &Hits, ratio: impl Fn(f64) -> f64) -> Self {
+        let equivalent = hits.lru_equivalent();
+        let lru = hits.lru.map(|lru| ratio(lru - hits.actual));
+        BaselineReport {
+            lru_hit_ratio: lru[SAME_SIZE],
+            redis_lfu_hit_ratio: ratio(hits.redis_lfu - hits.actual),
+            lru_size_ratio: equivalent.factor(),
+            lru_size_bound: match equivalent {
+                Equivalent::LessThan(_) => "less than",
+                Equivalent::About(_) => "about",
+                Equivalent::MoreThan(_) => "more than",
+            },
+            lru_curve: MEMORY_MULTIPLES.iter().map(|multiple| multiple.label).zip(lru).collect(),
+        }
+    }
 }
 
 impl PolicyReport {
@@ -89,6 +124,7 @@ impl PolicyReport {
                 .collect(),
             drifts: drifts.clone(),
             takeovers: takeovers.clone(),
+            baselines: BaselineReport::new(&shadows.baselines().hits, ratio),
         });
         PolicyReport { shadows, ..self }
     }
@@ -129,7 +165,8 @@ impl fmt::Display for Report {
                 row.seconds,
                 row.requests_per_second,
             )?;
-            if let Some(ShadowReport { entries, hit_ratios, drifts, takeovers, .. }) = &row.shadows {
+            if let Some(ShadowReport { entries, hit_ratios, drifts, takeovers, baselines, .. }) = &row.shadows
+            {
                 let (drifts, takeovers) = (drifts.len(), takeovers.len());
                 let ratios: Vec<String> =
                     hit_ratios.iter().map(|(name, ratio)| format!("{name} {ratio:.4}")).collect();
@@ -138,6 +175,11 @@ impl fmt::Display for Report {
                     "  shadow caches ({entries} entries): {}; drifts detected: {drifts}, policy \
                      switches: {takeovers}",
                     ratios.join(", ")
+                )?;
+                writeln!(
+                    f,
+                    "  baselines: Redis's LFU {:.4}; LRU needs {} {:.2} times the cache size for this hit ratio",
+                    baselines.redis_lfu_hit_ratio, baselines.lru_size_bound, baselines.lru_size_ratio
                 )?;
             }
         }

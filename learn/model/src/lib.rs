@@ -4,12 +4,14 @@
 //! document     a model as it is kept, sent and signed
 //! miniature    a small cache that sees a share of the keys
 //! shadows      several of them side by side: what each policy would have scored
+//! baselines    what LRU at other sizes, and Redis's LFU, would have scored
 //! guard        which of them should run
 //! comparison   which of two is better, however often one looks
 //! drift        whether the traffic is still what it was
 //! ```
 //! Does not know nodes, files or time.
 
+pub mod baselines;
 pub mod comparison;
 pub mod document;
 pub mod drift;

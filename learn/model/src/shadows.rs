@@ -3,7 +3,7 @@
 //! ```text
 //!   a share of the keys --> miniatures: lru, lfu, s3fifo, the tenant's policy; for a candidate also control and candidate
 //!                             |            '--block by block--> guard
-//!                             '--> drift
+//!                             '--> drift, baselines
 //! ```
 //! The share is halved while miniatures hold more than they need or cost more than they should, and doubled when both have been
 //! far off for long. Does not know nodes, or who follows its advice.
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use predis_policy::{Deed, Model, PolicyKind, Pool, Seen};
 
+use crate::baselines::{BaselineReport, Baselines, Hits};
 use crate::drift::{Ages, Drift, Read, Scores, Thresholds};
 use crate::guard::Guard;
 use crate::miniature::Miniature;
@@ -68,6 +69,9 @@ pub struct Shadows {
     ages: Ages,
     drift: Drift,
     drifts: u64,
+    /// The scores with which drift was last detected.
+    detected_scores: Option<Scores>,
+    baselines: Baselines,
 }
 
 impl Shadows {
@@ -89,6 +93,8 @@ impl Shadows {
             ages: Ages::default(),
             drift: Drift::new(Thresholds::default()),
             drifts: 0,
+            detected_scores: None,
+            baselines: Baselines::new(pool.room(), pool.items() > 0),
         }
     }
 
@@ -112,6 +118,16 @@ impl Shadows {
         self.runners.iter().map(Runner::score).collect()
     }
 
+    /// Returns what LRU at several sizes, and Redis's LFU, would have scored.
+    pub fn baselines(&self) -> BaselineReport {
+        self.baselines.report()
+    }
+
+    /// Continues the baselines' counts from those of the shadows that these replace.
+    pub fn continue_baselines_from(&mut self, hits: Hits) {
+        self.baselines.continue_from(hits);
+    }
+
     /// Counts [`Score::more_hits`] from now on, as the real cache counts its hits.
     pub fn reset_more_hits(&mut self) {
         self.runners.iter_mut().for_each(|runner| runner.more_hits = 0.0);
@@ -125,6 +141,12 @@ impl Shadows {
     /// What the tests of drift say, and how often they found one.
     pub fn drift(&self) -> (Scores, u64) {
         (self.drift.scores(), self.drifts)
+    }
+
+    /// Returns the scores with which drift was last detected. The current scores fall back within five windows, because
+    /// the new traffic becomes the baseline.
+    pub fn detected_scores(&self) -> Option<Scores> {
+        self.detected_scores
     }
 
     /// Changes from where on the tests of drift vote.
@@ -198,6 +220,7 @@ impl Shadows {
         self.share = share;
         let (end, budget) = (self.end(), (self.budget as f64 * share) as u64);
         self.runners.iter_mut().for_each(|runner| runner.cache.resize(end, budget));
+        self.baselines.resize(self.budget, share);
     }
 
     /// Passes on what is in the share; how much that was.
@@ -240,9 +263,11 @@ impl Shadows {
         self.warm_after = Some(self.lru().evictions());
         self.ages = Ages::default();
         self.drift.begin_anew();
+        self.baselines.restart(self.share);
     }
 
     fn see_one(&mut self, sight: &Seen, now_ms: u64) {
+        self.baselines.see(!sight.hash, sight, now_ms);
         let evictions = self.lru().evictions();
         self.warm_after.take_if(|after| evictions > *after);
         let counts = matches!(sight.deed, Deed::Hit | Deed::Missed) && self.warm_after.is_none();
@@ -266,7 +291,10 @@ impl Shadows {
             let age = self.ages.read(sight.hash, self.share.recip()).filter(|age| *age < horizon);
             let prediction = prediction.map(|worth| f64::from(worth) * self.share);
             let read = Read { age, size: self.size, prediction, hit };
-            self.drifts += u64::from(self.ages.longest() >= horizon && self.drift.see(&read));
+            if self.ages.longest() >= horizon && self.drift.see(&read) {
+                self.drifts += 1;
+                self.detected_scores = Some(self.drift.scores());
+            }
         }
         self.in_block += u64::from(counts);
         if self.in_block == BLOCK {

@@ -8,6 +8,7 @@
 
 use super::{Memory, models::Models, table::TenantTable};
 use predis_model::{
+    baselines::BaselineReport,
     drift::{Scores, Thresholds},
     shadows::{Score, Shadows},
 };
@@ -66,12 +67,16 @@ pub struct ShadowReport {
     pub fallback: Option<PolicyKind>,
     /// The latest scores of the drift tests, and the number of times that they have detected a change in the traffic.
     pub drift: (Scores, u64),
+    /// The scores with which the drift tests last detected a change.
+    pub detected_scores: Option<Scores>,
     /// The fraction of the keys that is sampled.
     pub share: f64,
     /// The number of entries in one shadow cache.
     pub entries: usize,
     /// The number of sampled accesses that were dropped before the shadow caches could replay them.
     pub dropped: u64,
+    /// The hits that LRU at several sizes, and Redis's LFU, would have had.
+    pub baselines: BaselineReport,
 }
 
 /// The models and the policy that are in effect for a tenant whose configured policy is `learned`.
@@ -226,9 +231,11 @@ impl Memory {
             candidate: models.shadow_candidate().map(|named| named.id.clone()),
             fallback: caches.stand_in(),
             drift: caches.drift(),
+            detected_scores: caches.detected_scores(),
             share: caches.share(),
             entries: caches.entries(),
             dropped,
+            baselines: caches.baselines(),
         })
     }
 
@@ -252,9 +259,16 @@ fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &Tenan
         let pool = eligible(*id).map(|tenant| &tenant.primary_pool);
         pool.is_some_and(|pool| pool.used() < pool.budget() / 10 * 9)
     };
-    // A tenant whose policy has changed loses its caches here and gets new ones below.
-    shadows
-        .retain(|id, existing| eligible(*id).is_some_and(|tenant| tenant.policy == existing.caches.policy()));
+    shadows.retain(|id, existing| {
+        let Some(tenant) = eligible(*id) else { return false };
+        if tenant.policy != existing.caches.policy() {
+            // The baselines' hits are exported as counters, so they outlive a change of policy.
+            let mut caches = Shadows::new(tenant.policy, &tenant.primary_pool);
+            caches.continue_baselines_from(existing.caches.baselines().hits);
+            *existing = TenantShadows { caches, models: Arc::default() };
+        }
+        true
+    });
     for id in table.ids() {
         let Some(tenant) = eligible(id).filter(|_| !shadows.contains_key(&id)) else { continue };
         if shadows.len() == MAX_SHADOWED_TENANTS

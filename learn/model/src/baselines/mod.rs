@@ -1,0 +1,290 @@
+//! Measures the baselines that savings are counted against: LRU at several sizes, and Redis's `allkeys-lfu`.
+//!
+//! ```text
+//!   a sample of the keys --> LruCurve (a quarter of the budget up to eight times it) --> hits of each
+//!                        '-> RedisLfu (the same budget)                              --'
+//! ```
+//! Each simulated cache sees a share of the keys and has that share of the budget (Waldspurger, Park, Garthwaite,
+//! Ahmad: "Efficient MRC Construction with SHARDS", FAST 2015). A few hot keys decide the hit ratio of a sample, but
+//! they hit under every policy. So the real cache's hits are counted on the same sample, and only differences from
+//! them are meaningful.
+
+mod lru_curve;
+mod redis_lfu;
+#[cfg(test)]
+mod tests;
+
+use predis_policy::{Deed, Seen};
+
+use lru_curve::LruCurve;
+use redis_lfu::RedisLfu;
+
+/// The size of a simulated LRU cache, relative to the real cache.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct MemoryMultiple {
+    /// The multiple of the real cache's budget.
+    pub factor: f64,
+    /// The factor as it is written in a metric's label.
+    pub label: &'static str,
+}
+
+macro_rules! multiples {
+    ($($factor:literal),+) => { [$(MemoryMultiple { factor: $factor as f64, label: stringify!($factor) }),+] };
+}
+
+/// The number of simulated LRU caches.
+pub const SIZES: usize = 16;
+
+/// The sizes of the simulated LRU caches, in ascending order. They are closest where most results fall.
+pub const MEMORY_MULTIPLES: [MemoryMultiple; SIZES] =
+    multiples![0.25, 0.5, 0.7, 0.85, 1, 1.1, 1.25, 1.5, 1.75, 2, 2.5, 3, 4, 5, 6, 8];
+
+/// The position in [`MEMORY_MULTIPLES`] of the LRU cache that is as large as the real cache.
+pub const SAME_SIZE: usize = 4;
+
+/// The sample is halved when the largest LRU cache holds more entries than this. They take about 4 MB.
+const MAX_ENTRIES: usize = 32_768;
+
+/// After a start beside a cache that already has keys, reads count once the simulated caches have evicted this multiple
+/// of the budget. Until then they lack keys that they would have had.
+const WARM_UP_TURNOVERS: u64 = 2;
+
+/// A budget that grows by more than this factor usually comes with partitions whose keys the sample has not seen.
+const MAX_BUDGET_GROWTH: f64 = 1.2;
+
+/// The recent hits lose half of their weight after this many sampled reads.
+const HALF_LIFE_READS: u64 = 50_000;
+
+/// The recent hits of fewer sampled reads are too noisy to report.
+const MIN_RECENT_READS: u64 = 2_000;
+
+/// A difference of less than this share of the reads counts as the same hit ratio. Where the curve is flat, a handful of
+/// hits would otherwise be worth any amount of memory.
+const SAME_HIT_RATIO: f64 = 0.000_5;
+
+/// The hits of the real cache and of each baseline on the sampled keys, scaled to all keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Hits {
+    /// The reads that were compared.
+    pub reads: f64,
+    /// The hits of the real cache.
+    pub actual: f64,
+    /// The hits of LRU with each of [`MEMORY_MULTIPLES`].
+    pub lru: [f64; SIZES],
+    /// The hits of Redis's `allkeys-lfu` with the same memory as the real cache.
+    pub redis_lfu: f64,
+}
+
+/// One figure of [`Hits`], with the labels that it has as a metric.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct HitsRow {
+    /// `actual`, `redis-lfu` or `lru`.
+    pub policy: &'static str,
+    /// The multiple of the real cache's memory.
+    pub memory: &'static str,
+    /// The number of hits.
+    pub hits: f64,
+}
+
+impl Hits {
+    /// Lists the hits of the real cache and of every baseline.
+    pub fn rows(&self) -> impl Iterator<Item = HitsRow> {
+        let memory = MEMORY_MULTIPLES[SAME_SIZE].label;
+        let lru = MEMORY_MULTIPLES.iter().zip(self.lru);
+        [
+            HitsRow { policy: "actual", memory, hits: self.actual },
+            HitsRow { policy: "redis-lfu", memory, hits: self.redis_lfu },
+        ]
+        .into_iter()
+        .chain(lru.map(|(multiple, hits)| HitsRow { policy: "lru", memory: multiple.label, hits }))
+    }
+
+    /// Returns the memory that LRU would need for as many hits as the real cache had.
+    pub fn lru_equivalent(&self) -> Equivalent {
+        lru_equivalent(&self.lru.map(|hits| self.actual - hits), self.reads)
+    }
+
+    fn add(&mut self, read: &Outcome, weight: f64) {
+        let weigh = |is_hit: bool| if is_hit { weight } else { 0.0 };
+        self.reads += weight;
+        self.actual += weigh(read.actual);
+        self.redis_lfu += weigh(read.redis_lfu);
+        self.lru.iter_mut().zip(read.lru).for_each(|(hits, is_hit)| *hits += weigh(is_hit));
+    }
+
+    fn halve(&mut self) {
+        let totals = [&mut self.reads, &mut self.actual, &mut self.redis_lfu];
+        totals.into_iter().chain(&mut self.lru).for_each(|total| *total /= 2.0);
+    }
+}
+
+/// Which caches found the key of one read.
+struct Outcome {
+    actual: bool,
+    lru: [bool; SIZES],
+    redis_lfu: bool,
+}
+
+/// The memory that LRU would need for the real cache's hit ratio, as a multiple of the real cache's memory.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Equivalent {
+    /// Even the smallest simulated cache, which has this size, hits more often.
+    LessThan(f64),
+    /// The size lies within the simulated range.
+    About(f64),
+    /// Even the largest simulated cache, which has this size, hits less often.
+    MoreThan(f64),
+}
+
+impl Equivalent {
+    /// Returns the multiple, or the end of the range that it lies beyond.
+    pub fn factor(self) -> f64 {
+        let (Equivalent::LessThan(factor) | Equivalent::About(factor) | Equivalent::MoreThan(factor)) = self;
+        factor
+    }
+}
+
+/// Finds the size at which LRU has as many hits as the real cache.
+///
+/// `lead` is the number of hits by which the real cache is ahead of LRU at each of [`MEMORY_MULTIPLES`], out of `reads`.
+/// Between two sizes, hits are taken to grow with the logarithm of the size.
+pub fn lru_equivalent(lead: &[f64; SIZES], reads: f64) -> Equivalent {
+    let factor = |at: usize| MEMORY_MULTIPLES[at].factor;
+    let tolerance = SAME_HIT_RATIO * reads;
+    if lead[SAME_SIZE].abs() <= tolerance {
+        return Equivalent::About(1.0);
+    }
+    match lead.iter().position(|lead| *lead <= tolerance) {
+        None => Equivalent::MoreThan(factor(SIZES - 1)),
+        Some(0) => Equivalent::LessThan(factor(0)),
+        Some(above) => {
+            let below = above - 1;
+            let part = (lead[below] / (lead[below] - lead[above])).min(1.0);
+            Equivalent::About(factor(below) * (factor(above) / factor(below)).powf(part))
+        }
+    }
+}
+
+/// What the baselines of one tenant have measured on one node.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct BaselineReport {
+    /// The hits so far. They never fall.
+    pub hits: Hits,
+    /// [`Equivalent::factor`] for the recent reads, or `None` if there were too few.
+    pub recent_lru_memory: Option<f64>,
+}
+
+/// The simulated baselines of one tenant on one node.
+pub(crate) struct Baselines {
+    lru: LruCurve,
+    lfu: RedisLfu,
+    /// The real cache's budget.
+    budget: u64,
+    /// The smallest budget since the last warm-up began.
+    warmed_budget: u64,
+    /// The share of the keys that is sampled: those with the lowest hashes.
+    share: f64,
+    is_warming_up: bool,
+    total: Hits,
+    recent: Hits,
+    /// The sampled reads that have counted since the last warm-up.
+    counted_reads: u64,
+}
+
+impl Baselines {
+    /// Creates empty baselines that see every key. `has_keys` tells whether the real cache already has some.
+    pub(crate) fn new(budget: u64, has_keys: bool) -> Baselines {
+        Baselines {
+            lru: LruCurve::new(budget),
+            lfu: RedisLfu::new(budget),
+            budget,
+            warmed_budget: budget,
+            share: 1.0,
+            is_warming_up: has_keys,
+            total: Hits::default(),
+            recent: Hits::default(),
+            counted_reads: 0,
+        }
+    }
+
+    pub(crate) fn report(&self) -> BaselineReport {
+        let has_enough_reads = self.counted_reads >= MIN_RECENT_READS;
+        let recent_lru_memory = has_enough_reads.then(|| self.recent.lru_equivalent().factor());
+        BaselineReport { hits: self.total, recent_lru_memory }
+    }
+
+    /// Continues the counts of the baselines that these replace.
+    pub(crate) fn continue_from(&mut self, total: Hits) {
+        self.total = total;
+    }
+
+    /// Follows the real cache's budget, and samples at most `share` of the keys from now on.
+    pub(crate) fn resize(&mut self, budget: u64, share: f64) {
+        self.budget = budget;
+        self.warmed_budget = self.warmed_budget.min(budget);
+        self.set_share(self.share.min(share));
+        if budget as f64 > self.warmed_budget as f64 * MAX_BUDGET_GROWTH {
+            self.warm_up();
+        }
+    }
+
+    /// Forgets all keys, and samples `share` of the keys from now on.
+    pub(crate) fn restart(&mut self, share: f64) {
+        self.set_share(0.0);
+        self.set_share(share);
+        self.warm_up();
+    }
+
+    /// Applies an access to the key whose position in the sample is `hash`.
+    pub(crate) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) {
+        if hash >= self.end_hash() {
+            return;
+        }
+        let actual = seen.deed == Deed::Hit;
+        let lru = self.lru.see(hash, seen, now_ms);
+        let redis_lfu = self.lfu.see(hash, seen, now_ms);
+        if self.is_warming_up {
+            self.is_warming_up = self.lru.turnovers() < WARM_UP_TURNOVERS;
+        } else if matches!(seen.deed, Deed::Hit | Deed::Missed) {
+            self.count(&Outcome { actual, lru, redis_lfu });
+        }
+        if self.lru.len() > MAX_ENTRIES || self.lfu.len() > MAX_ENTRIES {
+            self.lru.forget_expired();
+            // The margin keeps the search for expired entries rare.
+            if self.lru.len().max(self.lfu.len()) > MAX_ENTRIES / 8 * 7 {
+                self.set_share(self.share / 2.0);
+            }
+        }
+    }
+
+    fn count(&mut self, read: &Outcome) {
+        let weight = self.share.recip();
+        self.total.add(read, weight);
+        self.recent.add(read, weight);
+        self.counted_reads += 1;
+        if self.counted_reads.is_multiple_of(HALF_LIFE_READS) {
+            self.recent.halve();
+        }
+    }
+
+    fn warm_up(&mut self) {
+        self.is_warming_up = true;
+        self.warmed_budget = self.budget;
+        self.recent = Hits::default();
+        self.counted_reads = 0;
+        self.lru.reset_evictions();
+        self.lfu.reset_evictions();
+    }
+
+    /// Returns the first hash that is not sampled.
+    fn end_hash(&self) -> u64 {
+        (self.share * u64::MAX as f64) as u64
+    }
+
+    fn set_share(&mut self, share: f64) {
+        self.share = share;
+        let budget = (self.budget as f64 * share) as u64;
+        self.lru.resize(self.end_hash(), budget);
+        self.lfu.resize(self.end_hash(), budget);
+    }
+}

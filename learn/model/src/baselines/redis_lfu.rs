@@ -1,0 +1,210 @@
+//! A simulation of Redis's `allkeys-lfu` with its default settings.
+//!
+//! Redis keeps a logarithmic counter for each key, lowers it for every minute without a use, and evicts the best of a
+//! few random keys. The policy `lfu` counts exactly and never forgets, so its hit ratio can be tens of points away. A
+//! sample of the keys sees each key as often as Redis would, so the decay needs no scaling.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use predis_policy::{Deed, Seen};
+use predis_types::{Rng, SplitMix64};
+
+/// The counter of a new key.
+const INITIAL_COUNTER: u8 = 5;
+
+/// `lfu-log-factor`.
+const LOG_FACTOR: u64 = 10;
+
+/// `lfu-decay-time`.
+const DECAY_MS: u64 = 60_000;
+
+/// `maxmemory-samples`.
+const SAMPLES: usize = 5;
+
+/// The number of eviction candidates that are remembered from one eviction to the next.
+const POOL_SIZE: usize = 16;
+
+#[derive(Clone, Copy)]
+struct Entry {
+    hash: u64,
+    cost: u64,
+    expire_at_ms: Option<u64>,
+    counter: u8,
+    /// The decay period of the last use.
+    used_in: u64,
+    /// Whether the real cache missed the key last time. The write that follows would not have happened here.
+    was_missed: bool,
+}
+
+impl Entry {
+    fn decayed_counter(&self, period: u64) -> u8 {
+        self.counter.saturating_sub(u8::try_from(period.saturating_sub(self.used_in)).unwrap_or(u8::MAX))
+    }
+}
+
+struct Candidate {
+    hash: u64,
+    /// The key's counter when it was sampled.
+    counter: u8,
+}
+
+pub(super) struct RedisLfu {
+    budget: u64,
+    used: u64,
+    entries: Vec<Entry>,
+    /// The position of each hash in `entries`.
+    positions: BTreeMap<u64, usize>,
+    /// The time in milliseconds and the hash of every entry that will expire.
+    expiring: BTreeSet<(u64, u64)>,
+    /// The candidates for eviction. The next victim is last.
+    pool: Vec<Candidate>,
+    /// The current decay period.
+    period: u64,
+    has_evicted: bool,
+    rng: SplitMix64,
+}
+
+impl RedisLfu {
+    pub(super) fn new(budget: u64) -> RedisLfu {
+        RedisLfu {
+            budget,
+            used: 0,
+            entries: Vec::new(),
+            positions: BTreeMap::new(),
+            expiring: BTreeSet::new(),
+            pool: Vec::new(),
+            period: 0,
+            has_evicted: false,
+            // The seed is a constant, so that every run is the same.
+            rng: SplitMix64::new(0),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Notes that the real cache may have keys that this cache has not seen.
+    pub(super) fn reset_evictions(&mut self) {
+        self.has_evicted = false;
+    }
+
+    /// Keeps only the keys with a hash below `end_hash`, within `budget`.
+    pub(super) fn resize(&mut self, end_hash: u64, budget: u64) {
+        while let Some((&hash, _)) = self.positions.range(end_hash..).next() {
+            self.remove(hash);
+        }
+        self.budget = budget;
+        self.evict(0);
+    }
+
+    /// Applies an access that the real cache had, and returns true if this cache had the key.
+    ///
+    /// An application stores what it missed, so a key that only the real cache had enters at once.
+    pub(super) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> bool {
+        self.period = now_ms / DECAY_MS;
+        let is_in_real_cache = matches!(seen.deed, Deed::Hit | Deed::Written);
+        let entry = self.remove(hash).and_then(|entry| match entry.expire_at_ms {
+            // A key that the real cache still has was given more time.
+            Some(at_ms) if at_ms <= now_ms => {
+                is_in_real_cache.then_some(Entry { expire_at_ms: None, ..entry })
+            }
+            _ => Some(entry),
+        });
+        // A cache that has evicted nothing lacks a key of the real cache only because the key entered unseen.
+        let found = entry.is_some() || (is_in_real_cache && !self.has_evicted);
+        let updated = match (entry, seen.deed) {
+            (_, Deed::Left) | (None, Deed::Missed) => None,
+            (Some(entry), _) => Some(self.after_use(entry, seen)),
+            (None, _) => Some(Entry {
+                hash,
+                cost: seen.cost,
+                expire_at_ms: seen.expire_at_ms,
+                counter: INITIAL_COUNTER,
+                used_in: self.period,
+                was_missed: false,
+            }),
+        };
+        if let Some(updated) = updated.filter(|entry| entry.cost <= self.budget) {
+            self.expire_for(updated.cost, now_ms);
+            self.evict(updated.cost);
+            self.insert(updated);
+        }
+        found
+    }
+
+    fn after_use(&mut self, mut entry: Entry, seen: &Seen) -> Entry {
+        let is_refill = entry.was_missed && seen.deed == Deed::Entered;
+        entry.was_missed = seen.deed == Deed::Missed;
+        if seen.deed != Deed::Missed {
+            entry.cost = seen.cost;
+        }
+        if matches!(seen.deed, Deed::Entered | Deed::Written) {
+            entry.expire_at_ms = seen.expire_at_ms;
+        }
+        if !is_refill {
+            let counter = entry.decayed_counter(self.period);
+            let odds = u64::from(counter.saturating_sub(INITIAL_COUNTER)) * LOG_FACTOR + 1;
+            entry.counter = counter.saturating_add(u8::from(self.rng.below(odds) == 0));
+            entry.used_in = self.period;
+        }
+        entry
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        self.used += entry.cost;
+        self.positions.insert(entry.hash, self.entries.len());
+        self.expiring.extend(entry.expire_at_ms.map(|at_ms| (at_ms, entry.hash)));
+        self.entries.push(entry);
+    }
+
+    fn remove(&mut self, hash: u64) -> Option<Entry> {
+        let position = self.positions.remove(&hash)?;
+        let entry = self.entries.swap_remove(position);
+        if let Some(moved) = self.entries.get(position) {
+            self.positions.insert(moved.hash, position);
+        }
+        if let Some(at_ms) = entry.expire_at_ms {
+            self.expiring.remove(&(at_ms, hash));
+        }
+        self.used -= entry.cost;
+        Some(entry)
+    }
+
+    fn lacks_memory_for(&self, cost: u64) -> bool {
+        self.used.saturating_add(cost) > self.budget
+    }
+
+    /// Removes expired keys until `cost` fits. Redis would have removed them in the background.
+    fn expire_for(&mut self, cost: u64, now_ms: u64) {
+        while self.lacks_memory_for(cost)
+            && let Some(&(at_ms, hash)) = self.expiring.first()
+            && at_ms <= now_ms
+        {
+            self.remove(hash);
+        }
+    }
+
+    /// Evicts keys until `cost` fits.
+    fn evict(&mut self, cost: u64) {
+        while self.lacks_memory_for(cost) && !self.entries.is_empty() {
+            for _ in 0..SAMPLES {
+                let entry = self.entries[self.rng.below(self.entries.len() as u64) as usize];
+                let counter = entry.decayed_counter(self.period);
+                // Among equal counters, the candidate that has waited longest is evicted first.
+                let position = self.pool.partition_point(|candidate| candidate.counter > counter);
+                self.pool.insert(position, Candidate { hash: entry.hash, counter });
+                if self.pool.len() > POOL_SIZE {
+                    self.pool.remove(0);
+                }
+            }
+            // A candidate may have been removed since it was sampled.
+            while let Some(candidate) = self.pool.pop() {
+                if self.remove(candidate.hash).is_some() {
+                    self.has_evicted = true;
+                    break;
+                }
+            }
+        }
+    }
+}
