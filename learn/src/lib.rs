@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   trainer   what nodes say --> plan: pure --> steps --> the admin API
+//!   publisher the trainer's reports on experiments --> every node --> evidence, for `ctl` and the console
 //!   lessons   the counts of all nodes --> a model
 //!   export    sampled commands of all nodes --> encrypted files
 //! ```
@@ -9,10 +10,12 @@
 //! by themselves.
 
 mod error;
+pub mod evidence;
 pub mod export;
 mod lessons;
 mod members;
 mod plan;
+mod publisher;
 mod time;
 mod trainer;
 

@@ -42,6 +42,11 @@ pub struct Nodes {
 }
 
 impl Nodes {
+    /// Returns a client for one node, if it is up and connected.
+    pub(crate) fn client(&self, node: u64) -> Option<ModelsClient<AdminChannel>> {
+        self.all.get(&node)?.as_ref().ok().cloned().map(ModelsClient::new)
+    }
+
     /// Makes the same call on each.
     pub async fn ask<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,

@@ -12,6 +12,8 @@
 mod experiment;
 mod health;
 mod look;
+mod progress;
+mod reports;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -20,9 +22,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use predis_proto::admin::ModelStatus;
 
+use crate::evidence::is_under_test;
 use experiment::Experiment;
 use health::Health;
 pub(crate) use look::Look;
+pub(crate) use reports::Reports;
 pub use step::Step;
 
 /// By what a candidate is made and judged.
@@ -87,12 +91,14 @@ struct Tenant {
 pub(crate) struct Plan {
     terms: Terms,
     tenants: BTreeMap<String, Tenant>,
+    /// The evidence behind the steps, which the trainer publishes.
+    pub(crate) reports: Reports,
 }
 
 impl Plan {
     /// One that knows nothing yet.
     pub(crate) fn new(terms: Terms) -> Plan {
-        Plan { terms, tenants: BTreeMap::new() }
+        Plan { terms, tenants: BTreeMap::new(), reports: Reports::default() }
     }
 
     /// What is to be done now. It may be asked as often as one likes, and says the same until that is done.
@@ -104,7 +110,14 @@ impl Plan {
                 self.tenants.entry(name.to_owned()).or_insert_with(|| Tenant::new(terms, name, look));
             tenant.next(terms, name, look)
         });
-        steps.collect()
+        let steps = steps.collect();
+        let running = self.tenants.values().filter_map(|tenant| {
+            let experiment = tenant.experiment.as_ref()?;
+            is_under_test(look.model(experiment.id())?.status())
+                .then(|| experiment.report(terms, look, tenant.is_health_in_doubt(terms)))
+        });
+        self.reports.update(look, running.collect());
+        steps
     }
 
     /// A step was carried out.
@@ -158,14 +171,19 @@ impl Tenant {
         let judged = tried.or_else(|| look.ids(name, ModelStatus::Candidate).min());
         self.experiment.take_if(|experiment| Some(experiment.id()) != judged);
         if let Some(id) = judged {
-            let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, look.at_ms));
+            let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, look));
             let step = experiment.next(terms, (name, look), tried.is_some(), has_drifted);
-            let is_in_doubt = terms.heeds_health && self.health.is_worse();
+            let is_in_doubt = self.is_health_in_doubt(terms);
             return step.filter(|step| !(is_in_doubt && matches!(step, Step::Promote { .. })));
         }
         let is_due = look.at_ms >= self.due_ms;
         (is_due || self.has_changed && look.at_ms >= self.not_before_ms)
             .then(|| Step::Learn { tenant: name.to_owned(), has_changed: !is_due })
+    }
+
+    /// Returns true if latency or errors have just been worse than usual, which delays a promotion.
+    fn is_health_in_doubt(&self, terms: &Terms) -> bool {
+        terms.heeds_health && self.health.is_worse()
     }
 
     /// Whether a node has noticed a change since the last look.

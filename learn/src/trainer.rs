@@ -14,6 +14,7 @@ use crate::error::{LearnError, Warnings};
 use crate::lessons::lessons;
 use crate::members::{Members, Nodes, answer};
 use crate::plan::{Look, Plan, Step, Terms};
+use crate::publisher::Publisher;
 use crate::time::Time;
 
 /// How often the right to train is renewed: well within the 30 seconds that it lasts.
@@ -25,6 +26,7 @@ pub struct Trainer {
     key: Vec<u8>,
     time: Time,
     plan: Plan,
+    publisher: Publisher,
     token: u64,
     renewed_ms: Option<u64>,
 }
@@ -32,7 +34,15 @@ pub struct Trainer {
 impl Trainer {
     /// One that signs its models with a private key, as PKCS#8.
     pub fn new(members: Members, key: Vec<u8>, clock: Arc<dyn Clock>, terms: Terms) -> Trainer {
-        Trainer { members, key, time: Time::new(clock), plan: Plan::new(terms), token: 0, renewed_ms: None }
+        Trainer {
+            members,
+            key,
+            time: Time::new(clock),
+            plan: Plan::new(terms),
+            publisher: Publisher::default(),
+            token: 0,
+            renewed_ms: None,
+        }
     }
 
     /// Looks again and again, for ever. What goes wrong is logged and tried again.
@@ -53,7 +63,12 @@ impl Trainer {
         let mut nodes = self.members.find().await?;
         let at_ms = self.time.steady_ms();
         if self.renewed_ms.is_none_or(|renewed_ms| at_ms >= renewed_ms + RENEW_MS) {
-            self.token = answer(nodes.first.train(TrainRequest { token: self.token })).await?.token;
+            let token = answer(nodes.first.train(TrainRequest { token: self.token })).await?.token;
+            if token != self.token {
+                // Another trainer may have published reports in the meantime.
+                self.publisher = Publisher::default();
+                self.token = token;
+            }
             self.renewed_ms = Some(at_ms);
         }
         let models = answer(nodes.first.list(ListModelsRequest {})).await?.models;
@@ -73,6 +88,7 @@ impl Trainer {
                 Err(error) => failed = Some(error),
             }
         }
+        self.publisher.publish(&nodes, &look, self.token, &mut self.plan.reports).await;
         failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
     }
 

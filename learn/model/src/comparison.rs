@@ -9,8 +9,8 @@
 //! Sinha, Kennedy, Ramdas: "Time-uniform central limit theory and asymptotic confidence sequences", Annals of Statistics
 //! 2024). Does not know what is compared.
 
-/// Before so many blocks nothing is said.
-const FEWEST: u64 = 30;
+/// The number of blocks before the first confidence interval.
+pub const MIN_BLOCKS: u64 = 30;
 
 /// The bounds are closest after about so many.
 const CLOSEST: f64 = 200.0;
@@ -99,7 +99,7 @@ impl Comparison {
 
     /// What can be said now; `None`: nothing yet.
     pub fn difference(&self) -> Option<Difference> {
-        if self.blocks < FEWEST {
+        if self.blocks < MIN_BLOCKS {
             return None;
         }
         let mean = self.more / self.requests;
@@ -152,6 +152,22 @@ impl Contest {
         self.won += u64::from(candidate > control);
     }
 
+    /// Returns the candidate's hit ratio minus the control's, with the bounds that [`Contest::verdict`] uses.
+    pub fn lift(&self) -> Option<Difference> {
+        self.hits.difference()
+    }
+
+    /// Returns the share of blocks that the candidate won minus the share that it lost, with the bounds that
+    /// [`Contest::verdict`] uses.
+    pub fn win_margin(&self) -> Option<Difference> {
+        self.wins.difference()
+    }
+
+    /// Returns the probability that one of the two intervals contains its true value at all times.
+    pub fn confidence(&self) -> f64 {
+        1.0 - self.hits.alpha
+    }
+
     /// What follows, if the candidate is to be better by so much at least.
     pub fn verdict(&self, least: f64) -> Verdict {
         let mean = self.hits.difference().map_or(0.0, |difference| difference.mean);
@@ -169,12 +185,17 @@ impl std::fmt::Display for Contest {
         let Some(found) = self.hits.difference() else {
             return f.write_str("too few reads to compare");
         };
-        let (points, reads) = (100.0 * found.mean, self.hits.requests);
         write!(
             f,
-            "{points:+.2} points of hit ratio over {reads} reads, better than the control in {} of \
-             {} intervals",
-            self.won, self.hits.blocks
+            "{:+.2} points of hit ratio ({:.1}% interval {:+.2} to {:+.2}) over {} reads, better than the \
+             control in {} of {} blocks",
+            100.0 * found.mean,
+            100.0 * self.confidence(),
+            100.0 * found.low,
+            100.0 * found.high,
+            self.hits.requests,
+            self.won,
+            self.hits.blocks
         )
     }
 }

@@ -31,6 +31,10 @@ impl Look {
         learning.map(|of| of.tenant.as_str()).collect()
     }
 
+    pub(super) fn model(&self, id: &str) -> Option<&Model> {
+        self.models.iter().find(|model| model.id == id)
+    }
+
     /// A tenant's models of one status.
     pub(super) fn ids(&self, tenant: &str, status: ModelStatus) -> impl Iterator<Item = &str> {
         let models =

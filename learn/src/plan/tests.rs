@@ -1,8 +1,9 @@
 //! The plan over what one node says second by second.
 
-use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelsInForce, ShadowScore};
+use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelTrial, ModelsInForce, ShadowScore};
 
 use super::*;
+use crate::evidence::{Evidence, Verdict};
 
 /// A node whose shadows see 1000 reads a second, half of them hits of the control.
 struct World {
@@ -44,8 +45,14 @@ impl World {
         let id = "ab".to_owned();
         self.node().judgements[0].candidate = id.clone();
         self.node().in_force = vec![ModelsInForce { candidate: id.clone(), ..Default::default() }];
+        let trial =
+            (status == "trial").then(|| ModelTrial { began_at_ms: self.look.at_ms, ..Default::default() });
         self.look.models =
-            vec![Model { id, tenant: "shop".into(), status: status.into(), ..Default::default() }];
+            vec![Model { id, tenant: "shop".into(), status: status.into(), trial, ..Default::default() }];
+    }
+
+    fn evidence(&self) -> Evidence {
+        Evidence::from(self.plan.reports.iter().next().expect("there is a report"))
     }
 
     /// Passes seconds in which the candidate has so many hits more, until something is done; the words for that.
@@ -171,4 +178,80 @@ fn the_next_trainer_goes_on_with_probation_and_schedule() {
     world.says(1, 0, "rolled back");
     world.look.at_ms = Terms::default().every_ms;
     World { plan: Plan::new(Terms::default()), ..world }.says(1, 0, "scheduled retraining");
+}
+
+#[test]
+fn the_report_has_the_figures_that_decided_and_keeps_them() {
+    let mut world = World::with("candidate");
+    world.pass(11, 8);
+    let early = world.evidence();
+    assert_eq!(
+        (early.verdict, early.latest.reads, early.latest.lift_interval),
+        (Verdict::Open, 10_000, None)
+    );
+    assert_eq!(early.waiting_for.as_deref(), Some("20 more blocks of reads"));
+
+    world.says(300, 8, "started an experiment");
+    world.has("trial");
+    let trial_began_at_ms = world.look.at_ms;
+    world.pass(5, 8);
+    assert_eq!(
+        world.evidence().waiting_for.as_deref(),
+        Some("15 more blocks while the model manages real keys")
+    );
+
+    let promotion = world.pass(300, 8);
+    let decided = world.evidence();
+    let interval = decided.latest.lift_interval.unwrap();
+    let figures = format!(
+        "was promoted: {:+.2} points of hit ratio (97.5% interval {:+.2} to {:+.2}) over {} reads",
+        100.0 * decided.latest.lift.unwrap(),
+        100.0 * interval.low,
+        100.0 * interval.high,
+        decided.latest.reads
+    );
+    assert!(promotion.contains(&figures), "{figures:?} is not in {promotion:?}");
+    assert_eq!((decided.verdict, decided.trial_blocks, &decided.waiting_for), (Verdict::Better, 20, &None));
+    assert_eq!(decided.trial_began_at_ms, Some(trial_began_at_ms));
+    assert_eq!(decided.latest.control.hit_ratio, Some(0.5));
+
+    world.has("production");
+    world.look.models[0].changed_at_ms = 77;
+    world.pass(100, -50);
+    let ended = world.evidence();
+    assert_eq!(ended, Evidence { ended_at_ms: Some(77), updated_at_ms: ended.updated_at_ms, ..decided });
+
+    world.look.models.clear();
+    world.pass(1, 0);
+    assert_eq!(world.plan.reports.iter().count(), 0, "the cluster has forgotten the model");
+}
+
+#[test]
+fn the_next_trainer_finishes_or_replaces_the_reports_that_it_finds() {
+    let mut first = World::with("candidate");
+    first.pass(10, 8);
+    let mut left = first.plan.reports.iter().next().unwrap().clone();
+    left.updated_at_ms += 3_600_000;
+
+    let mut second = World::with("refused");
+    second.plan.reports.adopt(left.clone());
+    second.pass(1, 0);
+    let ended = second.evidence();
+    assert_eq!((ended.latest.reads, ended.ended_at_ms, ended.waiting_for), (9_000, Some(0), None));
+
+    let mut second = World::with("candidate");
+    second.plan.reports.adopt(left.clone());
+    second.pass(3, 8);
+    second.plan.reports.adopt(left.clone());
+    let restarted = second.evidence();
+    assert_eq!(restarted.latest.reads, 2_000, "the test that decides began again");
+    assert!(restarted.updated_at_ms > left.updated_at_ms, "the first trainer's clock was an hour ahead");
+}
+
+#[test]
+fn the_longest_reason_fits_into_the_cluster_metadata() {
+    let mut contest = predis_model::comparison::Contest::new(0.05);
+    (0..100_000).for_each(|block| contest.add(10_000_000, 10_000_000, block % 2));
+    let reason = format!("no conclusive result before the timeout: {contest}");
+    assert!(reason.len() <= 200, "{reason}");
 }

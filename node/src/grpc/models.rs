@@ -1,6 +1,7 @@
 //! The admin API's `Models` service: models of the policy `learned`, their trials, and what shadow caches say.
 
 mod judge;
+mod reports;
 
 use super::{change::Admin, guard::Permit, tenants};
 use crate::{
@@ -12,12 +13,14 @@ use predis_model::Document;
 use predis_policy::{Lesson, PolicyKind};
 use predis_proto::admin::{
     self, AccessEvent, AddModelReply, AddModelRequest, CollectReply, CollectRequest, JudgeModelsReply,
-    JudgeModelsRequest, LessonReply, LessonRequest, ListModelsReply, ListModelsRequest, ModelTrial,
-    PromoteModelReply, PromoteModelRequest, RefuseModelReply, RefuseModelRequest, RollBackModelReply,
+    JudgeModelsRequest, LessonReply, LessonRequest, ListExperimentsReply, ListExperimentsRequest,
+    ListModelsReply, ListModelsRequest, ModelTrial, PromoteModelReply, PromoteModelRequest, RefuseModelReply,
+    RefuseModelRequest, ReportExperimentsReply, ReportExperimentsRequest, RollBackModelReply,
     RollBackModelRequest, TrainReply, TrainRequest, TryModelReply, TryModelRequest, models_server,
 };
-use predis_types::TenantId;
-use std::sync::Arc;
+use predis_types::{TenantId, lock};
+use reports::Reports;
+use std::sync::{Arc, Mutex};
 use tonic::{Request, Response, Status};
 
 /// The role of who may train.
@@ -31,11 +34,18 @@ const USUAL_LONGEST_MS: u64 = 24 * 60 * 60 * 1000;
 const EVENTS_AT_ONCE: usize = 16_384;
 
 /// The service.
-pub(super) struct Models(pub(super) Admin);
+pub(super) struct Models {
+    admin: Admin,
+    reports: Mutex<Reports>,
+}
 
 impl Models {
+    pub(super) fn new(admin: Admin) -> Models {
+        Models { admin, reports: Mutex::default() }
+    }
+
     fn running(&self) -> Result<Arc<Running>, Status> {
-        self.0.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
+        self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
     /// Has a change agreed on for an operator, or for the trainer with this token unless another one has taken over.
@@ -44,16 +54,22 @@ impl Models {
         (permit, token): (&Permit, u64),
         decide: impl Fn(&ClusterState, u64) -> Result<Action, Status>,
     ) -> Result<(), Status> {
-        let fenced = self.0.change(permit, |state, at_ms| {
-            if token != 0 && state.roles().get(TRAINER).is_none_or(|lease| lease.token != token) {
-                return Err(Status::failed_precondition(format!(
-                    "token {token}: another trainer has taken over"
-                )));
+        let fenced = self.admin.change(permit, |state, at_ms| {
+            if token != 0 {
+                ensure_trainer(state, token)?;
             }
             decide(state, at_ms).map(Some)
         });
         fenced.await.map(drop)
     }
+}
+
+/// Rejects a token that is not that of the latest trainer lease.
+fn ensure_trainer(state: &ClusterState, token: u64) -> Result<(), Status> {
+    if state.roles().get(TRAINER).is_none_or(|lease| lease.token != token) {
+        return Err(Status::failed_precondition(format!("token {token}: another trainer has taken over")));
+    }
+    Ok(())
 }
 
 /// Refuses a trial, or its promotion, where nothing is compared with the model.
@@ -93,7 +109,7 @@ fn reason(text: &str) -> String {
 #[tonic::async_trait]
 impl models_server::Models for Models {
     async fn list(&self, request: Request<ListModelsRequest>) -> Result<Response<ListModelsReply>, Status> {
-        let state = self.0.read_for(&Permit::of(&request)?).await?.state;
+        let state = self.admin.read_for(&Permit::of(&request)?).await?.state;
         let mut models: Vec<admin::Model> = state.models().iter().map(|known| model(&state, known)).collect();
         models.sort_by(|one, other| (one.added_at_ms, &one.id).cmp(&(other.added_at_ms, &other.id)));
         Ok(Response::new(ListModelsReply { models }))
@@ -109,7 +125,7 @@ impl models_server::Models for Models {
 
     async fn lesson(&self, request: Request<LessonRequest>) -> Result<Response<LessonReply>, Status> {
         Permit::of(&request)?;
-        let (running, state) = (self.running()?, self.0.shared.meta.published().state);
+        let (running, state) = (self.running()?, self.admin.shared.meta.published().state);
         let tenant = tenants::find(&state, &request.get_ref().tenant)?.id;
         let Lesson { model, intervals, since_change } = running.serving.engine.memory.training_stats(tenant);
         let table = model.map(|model| model.to_bytes()).unwrap_or_default().into();
@@ -225,9 +241,37 @@ impl models_server::Models for Models {
         }))
     }
 
+    async fn experiments(
+        &self,
+        request: Request<ListExperimentsRequest>,
+    ) -> Result<Response<ListExperimentsReply>, Status> {
+        Permit::of(&request)?;
+        let state = self.admin.shared.meta.published().state;
+        let now_ms = self.admin.shared.clock.wall_ms();
+        let has_trainer = state.roles().get(TRAINER).is_some_and(|lease| lease.until_ms > now_ms);
+        let mut held = lock(&self.reports);
+        held.retain(|id| state.models().contains_key(id));
+        let reports = held.changed_since(&request.get_ref().known);
+        Ok(Response::new(ListExperimentsReply { reports, has_trainer }))
+    }
+
+    async fn report(
+        &self,
+        request: Request<ReportExperimentsRequest>,
+    ) -> Result<Response<ReportExperimentsReply>, Status> {
+        Permit::of(&request)?;
+        let ReportExperimentsRequest { reports, token } = request.into_inner();
+        // This node's view may lag. The trainer then sends again what the reply does not list.
+        let state = self.admin.shared.meta.published().state;
+        ensure_trainer(&state, token)?;
+        let mut held = lock(&self.reports);
+        held.store(reports, |id| state.models().contains_key(id))?;
+        Ok(Response::new(ReportExperimentsReply { held: held.versions() }))
+    }
+
     async fn train(&self, request: Request<TrainRequest>) -> Result<Response<TrainReply>, Status> {
         let permit = Permit::of(&request)?;
         let token = request.into_inner().token;
-        Ok(Response::new(TrainReply { token: self.0.hold_role(&permit, TRAINER, token).await? }))
+        Ok(Response::new(TrainReply { token: self.admin.hold_role(&permit, TRAINER, token).await? }))
     }
 }

@@ -6,15 +6,15 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
     /// The Kolmogorov-Smirnov distance.
-    pub(super) distance: f64,
+    pub distance: f64,
     /// The population stability index; above 0.25 a change is commonly taken to be large.
-    pub(super) stability: f64,
+    pub stability: f64,
     /// By how many octaves the mean prediction has moved.
-    pub(super) predictions: f64,
+    pub predictions: f64,
     /// By how much the hit ratio is lower.
-    pub(super) loss: f64,
+    pub loss: f64,
     /// How many tests must agree.
-    pub(super) votes: usize,
+    pub votes: usize,
 }
 
 impl Thresholds {

@@ -21,6 +21,10 @@ pub struct Score {
     pub hits: u64,
     /// How many hits more than the real cache a whole cache would have had.
     pub more_hits: f64,
+    /// The misses of the real cache that would have hit, scaled to all keys. Unlike `more_hits`, it is never reset.
+    pub gained_hits: f64,
+    /// The hits of the real cache that would have missed, likewise.
+    pub lost_hits: f64,
     /// By how much its hit ratio is above that of the real cache of late, on the keys that it sees.
     pub recent_gain: f64,
 }
@@ -57,6 +61,8 @@ pub(super) struct Runner {
     hits: u64,
     block_hits: u64,
     pub(super) more_hits: f64,
+    gained_hits: f64,
+    lost_hits: f64,
     /// Recent reads, and how many more of them hit than in the real cache.
     recent: (f64, f64),
 }
@@ -71,6 +77,8 @@ impl Runner {
             hits: 0,
             block_hits: 0,
             more_hits: 0.0,
+            gained_hits: 0.0,
+            lost_hits: 0.0,
             recent: (0.0, 0.0),
         }
     }
@@ -86,6 +94,8 @@ impl Runner {
         self.hits += u64::from(hit);
         self.block_hits += u64::from(hit);
         self.more_hits += more / share;
+        self.gained_hits += more.max(0.0) / share;
+        self.lost_hits -= more.min(0.0) / share;
         self.recent = (self.recent.0 + 1.0, self.recent.1 + more);
     }
 
@@ -96,7 +106,15 @@ impl Runner {
     }
 
     pub(super) fn score(&self) -> Score {
-        let &Runner { who, requests, hits, more_hits, recent, .. } = self;
-        Score { who, requests, hits, more_hits, recent_gain: recent.1 / recent.0.max(1.0) }
+        let &Runner { who, requests, hits, more_hits, gained_hits, lost_hits, recent, .. } = self;
+        Score {
+            who,
+            requests,
+            hits,
+            more_hits,
+            gained_hits,
+            lost_hits,
+            recent_gain: recent.1 / recent.0.max(1.0),
+        }
     }
 }

@@ -1,0 +1,251 @@
+//! The evidence of an experiment, in the form that `predis ctl experiments` and the console both show.
+//!
+//! The intervals and the verdict are copied from the trainer's report. They are never calculated again, so they cannot
+//! disagree with the decision.
+
+use predis_model::{Document, comparison};
+use predis_proto::admin::{self, ExperimentPoint, ExperimentReport, ModelOrigin, ModelStatus};
+use serde::{Deserialize, Serialize};
+
+/// The result of the sequential test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// There is no result yet.
+    Open,
+    /// The model is ahead of the control by at least the minimum gain.
+    Better,
+    /// The model is behind the control.
+    Worse,
+    /// The model's lift is less than the minimum gain.
+    Alike,
+    /// A newer release reported a result that this one does not know.
+    Unknown,
+}
+
+impl Verdict {
+    /// Returns the name that the admin API and JSON use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Verdict::Open => "open",
+            Verdict::Better => "better",
+            Verdict::Worse => "worse",
+            Verdict::Alike => "alike",
+            Verdict::Unknown => "unknown",
+        }
+    }
+
+    fn from_name(name: &str) -> Verdict {
+        let known = [Verdict::Open, Verdict::Better, Verdict::Worse, Verdict::Alike];
+        known.into_iter().find(|verdict| verdict.name() == name).unwrap_or(Verdict::Unknown)
+    }
+}
+
+impl From<comparison::Verdict> for Verdict {
+    fn from(verdict: comparison::Verdict) -> Verdict {
+        match verdict {
+            comparison::Verdict::Open => Verdict::Open,
+            comparison::Verdict::Better => Verdict::Better,
+            comparison::Verdict::Worse => Verdict::Worse,
+            comparison::Verdict::Alike => Verdict::Alike,
+        }
+    }
+}
+
+/// The bounds of a confidence sequence at one time.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Interval {
+    /// The lower bound.
+    pub low: f64,
+    /// The upper bound.
+    pub high: f64,
+}
+
+impl From<admin::ConfidenceInterval> for Interval {
+    fn from(interval: admin::ConfidenceInterval) -> Interval {
+        Interval { low: interval.low, high: interval.high }
+    }
+}
+
+/// One side of an experiment: a shadow cache with the model, or one without it.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Arm {
+    /// The sampled reads that hit.
+    pub hits: u64,
+    /// Their share of all sampled reads, or `None` before the first block.
+    pub hit_ratio: Option<f64>,
+}
+
+/// The state of an experiment at one time. Counts are totals since the test began.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Figures {
+    /// The time, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The sampled reads. Both arms see all of them.
+    pub reads: u64,
+    /// The blocks into which the reads were grouped.
+    pub blocks: u64,
+    /// The blocks in which the treatment had more hits than the control.
+    pub blocks_won: u64,
+    /// The blocks in which it had fewer.
+    pub blocks_lost: u64,
+    /// The arm without the model.
+    pub control: Arm,
+    /// The arm with the model.
+    pub treatment: Arm,
+    /// The treatment's hit ratio minus the control's, or `None` before the first block.
+    pub lift: Option<f64>,
+    /// The bounds of the lift, or `None` before [`Criteria::min_blocks`].
+    pub lift_interval: Option<Interval>,
+    /// The share of blocks won minus the share of blocks lost, or `None` before the first block.
+    pub win_margin: Option<f64>,
+    /// The bounds of the win margin, or `None` before [`Criteria::min_blocks`].
+    pub win_margin_interval: Option<Interval>,
+}
+
+impl From<&ExperimentPoint> for Figures {
+    fn from(point: &ExperimentPoint) -> Figures {
+        let share = |part: f64, whole: u64| (whole > 0).then(|| part / whole as f64);
+        let arm = |hits: u64| Arm { hits, hit_ratio: share(hits as f64, point.reads) };
+        let extra_hits = point.treatment_hits as f64 - point.control_hits as f64;
+        let extra_wins = point.blocks_won as f64 - point.blocks_lost as f64;
+        Figures {
+            at_ms: point.at_ms,
+            reads: point.reads,
+            blocks: point.blocks,
+            blocks_won: point.blocks_won,
+            blocks_lost: point.blocks_lost,
+            control: arm(point.control_hits),
+            treatment: arm(point.treatment_hits),
+            lift: point.lift.map(|lift| lift.mean).or(share(extra_hits, point.reads)),
+            lift_interval: point.lift.map(Interval::from),
+            win_margin: point.win_margin.map(|margin| margin.mean).or(share(extra_wins, point.blocks)),
+            win_margin_interval: point.win_margin.map(Interval::from),
+        }
+    }
+}
+
+/// What the trainer requires for a decision.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Criteria {
+    /// The lift that a model must reach, as a difference of hit ratios.
+    pub min_gain: f64,
+    /// The probability that one interval contains its true value at all times.
+    pub confidence: f64,
+    /// The number of blocks before the first interval.
+    pub min_blocks: u64,
+    /// The minimum number of reads in a block.
+    pub min_block_reads: u64,
+    /// The number of blocks for which a model must manage real keys before it is promoted.
+    pub min_trial_blocks: u64,
+    /// How long a model may take to prove itself, in shadow caches and again on real keys.
+    pub max_duration_ms: u64,
+}
+
+/// What the trainer has found out about one model. Times are milliseconds since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Evidence {
+    /// When the trainer began the test.
+    pub began_at_ms: u64,
+    /// When the model began to manage real keys, if it did.
+    pub trial_began_at_ms: Option<u64>,
+    /// When the model was promoted or rejected.
+    pub ended_at_ms: Option<u64>,
+    /// When the trainer last changed its report.
+    pub updated_at_ms: u64,
+    /// The result of the test.
+    pub verdict: Verdict,
+    /// What the result rests on.
+    pub explanation: String,
+    /// What the trainer needs before its next step.
+    pub waiting_for: Option<String>,
+    /// What the trainer requires for a decision.
+    pub criteria: Criteria,
+    /// The present figures, or those of the decision.
+    pub latest: Figures,
+    /// The blocks that were compared while the model managed real keys.
+    pub trial_blocks: u64,
+    /// How many more hits than the control the model had in those blocks.
+    pub trial_extra_hits: i64,
+    /// The figures over time, oldest first. The last are [`Evidence::latest`].
+    pub history: Vec<Figures>,
+}
+
+impl Evidence {
+    /// Corrects [`Evidence::waiting_for`], which is stale if the trainer has stopped since its last report.
+    #[must_use]
+    pub fn given(mut self, status: ModelStatus, has_trainer: bool) -> Evidence {
+        if !is_under_test(status) {
+            self.waiting_for = None;
+        } else if !has_trainer {
+            self.waiting_for = Some("a trainer, because none is running".to_owned());
+        }
+        self
+    }
+}
+
+/// Returns true if a model with this status awaits a verdict.
+pub fn is_under_test(status: ModelStatus) -> bool {
+    matches!(status, ModelStatus::Candidate | ModelStatus::Trial)
+}
+
+impl From<&ExperimentReport> for Evidence {
+    fn from(report: &ExperimentReport) -> Evidence {
+        let criteria = report.criteria.unwrap_or_default();
+        let start = ExperimentPoint { at_ms: report.began_at_ms, ..ExperimentPoint::default() };
+        Evidence {
+            began_at_ms: report.began_at_ms,
+            trial_began_at_ms: report.trial_began_at_ms,
+            ended_at_ms: report.ended_at_ms,
+            updated_at_ms: report.updated_at_ms,
+            verdict: Verdict::from_name(&report.verdict),
+            explanation: report.explanation.clone(),
+            waiting_for: Some(report.waiting_for.clone()).filter(|text| !text.is_empty()),
+            criteria: Criteria {
+                min_gain: criteria.min_gain,
+                confidence: criteria.confidence,
+                min_blocks: criteria.min_blocks,
+                min_block_reads: criteria.min_block_reads,
+                min_trial_blocks: criteria.min_trial_blocks,
+                max_duration_ms: criteria.max_duration_ms,
+            },
+            latest: Figures::from(report.history.last().unwrap_or(&start)),
+            trial_blocks: report.trial_blocks,
+            trial_extra_hits: report.trial_extra_hits,
+            history: report.history.iter().map(Figures::from).collect(),
+        }
+    }
+}
+
+/// What a model was trained on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The id of the model that it was made to replace.
+    pub parent: Option<String>,
+    /// The traffic or trace that it was trained on.
+    pub source: String,
+    /// The number of reuse intervals that it was trained on.
+    pub intervals: u64,
+    /// The public key that signed it.
+    pub signer: String,
+}
+
+impl Origin {
+    /// Reads the origin from a model's document. Returns `None` if the cluster has deleted the document.
+    pub fn of_document(document: &str) -> Option<Origin> {
+        let Document { draft, signer, .. } = Document::read(document).ok()?;
+        Some(Origin { parent: draft.parent, source: draft.source, intervals: draft.intervals, signer })
+    }
+
+    /// Returns the origin that the trainer copied into its report while the document existed.
+    pub fn of_report(report: &ExperimentReport) -> Option<Origin> {
+        let ModelOrigin { parent, source, intervals, signer } = report.origin.clone()?;
+        Some(Origin { parent: Some(parent).filter(|id| !id.is_empty()), source, intervals, signer })
+    }
+}
+
+impl From<Origin> for ModelOrigin {
+    fn from(Origin { parent, source, intervals, signer }: Origin) -> ModelOrigin {
+        ModelOrigin { parent: parent.unwrap_or_default(), source, intervals, signer }
+    }
+}
