@@ -1,0 +1,238 @@
+//! Derives the baselines' series from the nodes' simulated caches.
+//!
+//! A node simulates each tenant by itself, so the hits are added up over nodes and tenants. A tenant that is not full has
+//! the same hits under every policy. One that is full but not simulated also counts as no difference, so that Predis is
+//! never credited with hits that nobody measured.
+
+use crate::{
+    series::{Metric, Signals},
+    snapshot::Snapshot,
+};
+use predis_client::Metrics;
+use predis_model::baselines::{MEMORY_MULTIPLES, SAME_SIZE, SIZES};
+use std::collections::BTreeMap;
+
+/// A tenant that uses this share of its limit is full, even if it has evicted nothing since the last poll.
+const FULL_SHARE: f64 = 0.95;
+
+/// The subject of the series for LRU without any memory. It would miss every hit, so the series has the hits of exactly
+/// those polls in which the baselines were simulated.
+pub(super) const NO_MEMORY: &str = "0";
+
+/// The metrics of one tenant on one node.
+#[derive(Clone, Copy, Default)]
+struct Tenant {
+    reads: f64,
+    evictions: f64,
+    used_bytes: f64,
+    limit_bytes: Option<f64>,
+    replica_bytes: f64,
+    /// The hits of the real cache on the sampled keys. Nodes of the previous release do not report them.
+    actual_hits: Option<f64>,
+    lru_hits: [f64; SIZES],
+    lfu_hits: f64,
+    recent_lru_memory: Option<f64>,
+    /// By how much LRU's recent hit ratio is higher. It stands in for the counters on nodes of the previous release.
+    recent_lru_gain: Option<f64>,
+}
+
+fn tenants_of(node: &Metrics) -> BTreeMap<&str, Tenant> {
+    let mut tenants = BTreeMap::<&str, Tenant>::new();
+    for sample in node.0.iter().filter(|sample| !sample.label("tenant").is_empty()) {
+        let tenant = tenants.entry(sample.label("tenant")).or_default();
+        let value = sample.value;
+        match (sample.name.as_str(), sample.label("policy")) {
+            ("predis_keyspace_hits_total" | "predis_keyspace_misses_total", _) => tenant.reads += value,
+            ("predis_evicted_keys_total", _) => tenant.evictions += value,
+            ("predis_memory_used_bytes", _) => tenant.used_bytes = value,
+            ("predis_memory_limit_bytes", _) => tenant.limit_bytes = Some(value),
+            ("predis_replica_memory_used_bytes", _) => tenant.replica_bytes = value,
+            ("predis_shadow_baseline_hits_total", "actual") => tenant.actual_hits = Some(value),
+            ("predis_shadow_baseline_hits_total", "redis-lfu") => tenant.lfu_hits = value,
+            ("predis_shadow_baseline_hits_total", "lru") => {
+                let size =
+                    MEMORY_MULTIPLES.iter().position(|multiple| multiple.label == sample.label("memory"));
+                size.into_iter().for_each(|size| tenant.lru_hits[size] = value);
+            }
+            ("predis_shadow_lru_memory_ratio", _) => tenant.recent_lru_memory = Some(value),
+            ("predis_shadow_gain_ratio", "lru") => tenant.recent_lru_gain = Some(value),
+            _ => {}
+        }
+    }
+    tenants
+}
+
+/// The hits by which the real caches were ahead of the baselines between two polls.
+#[derive(Default)]
+struct Lead {
+    lru: [f64; SIZES],
+    lfu: f64,
+    /// The memory of the tenants that `lru` and `lfu` describe, including replicas.
+    scaled_bytes: f64,
+    /// The lead over LRU on nodes of the previous release, if any of them has a full tenant.
+    old_nodes_lru: Option<f64>,
+    /// The memory that LRU would need in addition. `None` if it is unknown or out of range for any tenant.
+    extra_bytes: Option<f64>,
+    has_full_tenant: bool,
+    has_simulated_tenant: bool,
+}
+
+impl Lead {
+    /// Adds a full tenant on one node. `bytes` is its memory there, with the replicas of those keys.
+    fn add(&mut self, before: &Tenant, now: &Tenant, bytes: f64) {
+        self.has_full_tenant = true;
+        if let (None, Some(gain)) = (now.actual_hits, now.recent_lru_gain) {
+            *self.old_nodes_lru.get_or_insert(0.0) -= gain * (now.reads - before.reads).max(0.0);
+            self.has_simulated_tenant = true;
+        }
+        let Some((actual_before, actual)) = before.actual_hits.zip(now.actual_hits) else { return };
+        // The counters stay at zero while the simulation warms up, and begin again when the node restarts.
+        let has_counted = actual + now.lru_hits[SIZES - 1] > 0.0;
+        if !has_counted || actual < actual_before || now.lru_hits[SIZES - 1] < before.lru_hits[SIZES - 1] {
+            return;
+        }
+        let hits = actual - actual_before;
+        for (size, lead) in self.lru.iter_mut().enumerate() {
+            *lead += hits - (now.lru_hits[size] - before.lru_hits[size]);
+        }
+        self.lfu += hits - (now.lfu_hits - before.lfu_hits);
+        self.scaled_bytes += bytes;
+        self.has_simulated_tenant = true;
+        let is_in_range = |factor: &f64| {
+            MEMORY_MULTIPLES[0].factor < *factor && *factor < MEMORY_MULTIPLES[SIZES - 1].factor
+        };
+        let factor = now.recent_lru_memory.filter(is_in_range);
+        self.extra_bytes = self.extra_bytes.zip(factor).map(|(sum, factor)| sum + (factor - 1.0) * bytes);
+    }
+}
+
+/// Adds the series of the baselines to `signals`, which must already have the cluster's hits and memory.
+pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) {
+    // Hits are absent if a node has not replied, and then a sum over the others would be too low.
+    let Some(cluster_hits) = signals.get(&Metric::Hits.id()) else { return };
+    let nodes: BTreeMap<u64, _> = now.metrics.iter().map(|(id, node)| (*id, tenants_of(node))).collect();
+    let replicas_per_byte = |name: &str| {
+        let total = |bytes: fn(&Tenant) -> f64| {
+            nodes.values().filter_map(|node| node.get(name)).map(bytes).sum::<f64>()
+        };
+        total(|tenant| tenant.replica_bytes) / total(|tenant| tenant.used_bytes).max(1.0)
+    };
+    let mut lead = Lead { extra_bytes: Some(0.0), ..Lead::default() };
+    for (id, tenants) in &nodes {
+        let earlier = before.metrics.get(id).map(tenants_of).unwrap_or_default();
+        for (name, tenant) in tenants {
+            let Some(earlier) = earlier.get(name) else { continue };
+            let is_at_limit = tenant.limit_bytes.is_some_and(|limit| tenant.used_bytes > FULL_SHARE * limit);
+            if is_at_limit || tenant.evictions > earlier.evictions {
+                lead.add(earlier, tenant, tenant.used_bytes * (1.0 + replicas_per_byte(name)));
+            }
+        }
+    }
+    if lead.has_full_tenant && !lead.has_simulated_tenant {
+        return;
+    }
+
+    let seconds = signals.interval_s();
+    signals
+        .set(Metric::HitsBeyondLru.id(), (lead.lru[SAME_SIZE] + lead.old_nodes_lru.unwrap_or(0.0)) / seconds);
+    if lead.old_nodes_lru.is_some() {
+        return;
+    }
+    signals.set(Metric::HitsBeyondLfu.id(), lead.lfu / seconds);
+    for (multiple, hits) in MEMORY_MULTIPLES.iter().zip(lead.lru) {
+        signals.set(Metric::HitsBeyondScaledLru.of(multiple.label), hits / seconds);
+    }
+    signals.set(Metric::HitsBeyondScaledLru.of(NO_MEMORY), cluster_hits);
+    signals.set(Metric::ScaledMemoryBytes.id(), lead.scaled_bytes);
+    let memory_bytes = signals.get(&Metric::MemoryBytes.id());
+    signals.set(
+        Metric::LruEquivalentBytes.id(),
+        memory_bytes.zip(lead.extra_bytes).map(|(used, extra)| used + extra),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the metrics of a tenant with 1,000 reads per poll, a limit of 1,000 bytes, and as many bytes in replicas.
+    fn tenant(name: &str, used_bytes: u32, poll: u32) -> String {
+        format!(
+            "predis_keyspace_hits_total{{tenant=\"{name}\"}} {}\n\
+             predis_keyspace_misses_total{{tenant=\"{name}\"}} {}\n\
+             predis_memory_used_bytes{{tenant=\"{name}\"}} {used_bytes}\n\
+             predis_replica_memory_used_bytes{{tenant=\"{name}\"}} {used_bytes}\n\
+             predis_memory_limit_bytes{{tenant=\"{name}\"}} 1000\n",
+            800 * poll,
+            200 * poll,
+        )
+    }
+
+    /// Returns the metrics of a simulation in which, per poll, LRU has 100 hits for each multiple of the memory, the
+    /// real cache has 150 and LFU 130.
+    fn simulation(name: &str, recent_lru_memory: f64, poll: u32) -> String {
+        let line = |policy: &str, memory: &str, hits: f64| {
+            let labels = format!("tenant=\"{name}\",policy=\"{policy}\",memory=\"{memory}\"");
+            format!("predis_shadow_baseline_hits_total{{{labels}}} {}\n", hits * f64::from(poll))
+        };
+        let lru = MEMORY_MULTIPLES.map(|multiple| line("lru", multiple.label, 100.0 * multiple.factor));
+        let gauge = format!("predis_shadow_lru_memory_ratio{{tenant=\"{name}\"}} {recent_lru_memory}\n");
+        lru.concat() + &line("actual", "1", 150.0) + &line("redis-lfu", "1", 130.0) + &gauge
+    }
+
+    /// Measures two polls that are 10 s apart. `pages` returns each node's metrics at a poll.
+    fn signals<const NODES: usize>(pages: impl Fn(u32) -> [String; NODES]) -> Signals {
+        let [before, now] = [1, 2].map(|poll| Snapshot {
+            metrics: (0..).zip(pages(poll).map(|page| Metrics::parse(&page))).collect(),
+            ..Snapshot::default()
+        });
+        let mut signals = Signals::new(10.0);
+        signals.set(Metric::Hits.id(), 80.0);
+        signals.set(Metric::MemoryBytes.id(), 5_000.0);
+        measure(&before, &now, &mut signals);
+        signals
+    }
+
+    fn summary(signals: &Signals) -> [Option<f64>; 4] {
+        [Metric::HitsBeyondLru, Metric::HitsBeyondLfu, Metric::ScaledMemoryBytes, Metric::LruEquivalentBytes]
+            .map(|metric| signals.get(&metric.id()))
+    }
+
+    #[test]
+    fn full_tenants_add_up_over_nodes_and_others_make_no_difference() {
+        let signals = signals(|poll| {
+            let full = tenant("shop", 1_000, poll) + &simulation("shop", 1.5, poll);
+            let half_empty = tenant("blog", 500, poll) + &simulation("blog", 1.5, poll);
+            [full.clone() + &half_empty, full + &tenant("not-simulated", 1_000, poll)]
+        });
+        assert_eq!(summary(&signals), [Some(10.0), Some(4.0), Some(4_000.0), Some(7_000.0)]);
+        assert_eq!(signals.get(&Metric::HitsBeyondScaledLru.of("2")), Some(-10.0));
+    }
+
+    #[test]
+    fn a_cache_that_is_not_full_needs_the_same_memory_under_lru() {
+        let signals = signals(|poll| [tenant("shop", 500, poll)]);
+        assert_eq!(summary(&signals), [Some(0.0), Some(0.0), Some(0.0), Some(5_000.0)]);
+    }
+
+    #[test]
+    fn what_was_not_measured_is_absent() {
+        let full = |poll| tenant("shop", 1_000, poll);
+        let not_simulated = signals(|poll| [full(poll)]);
+        let warming_up = signals(|poll| [full(poll) + &simulation("shop", 1.0, 0)]);
+        let restarted = signals(|poll| [full(poll) + &simulation("shop", 1.0, 3 - poll)]);
+        assert_eq!([not_simulated, warming_up, restarted].each_ref().map(summary), [[None; 4]; 3]);
+        let out_of_range = signals(|poll| [full(poll) + &simulation("shop", 8.0, poll)]);
+        assert_eq!(summary(&out_of_range), [Some(5.0), Some(2.0), Some(2_000.0), None]);
+    }
+
+    #[test]
+    fn a_node_of_the_previous_release_reports_only_lru() {
+        let gain = "predis_shadow_gain_ratio{tenant=\"shop\",policy=\"lru\"} -0.25\n";
+        let signals = signals(|poll| {
+            let full = tenant("shop", 1_000, poll) + gain;
+            [full.clone() + &tenant("blog", 500, poll), full + &simulation("shop", 1.5, poll)]
+        });
+        assert_eq!(summary(&signals), [Some(25.0 + 5.0), None, None, None]);
+    }
+}

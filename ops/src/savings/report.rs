@@ -1,0 +1,198 @@
+//! The reply of `/api/savings`, and the same figures as CSV.
+
+use super::{
+    comparison::{Bound, Comparison, LruMemory, Payback, Period, Row, Unit},
+    csv::{self, Cell},
+    figure::{Figure, Input},
+    prices::{Baseline, Field, Prices},
+    usage::{LruCurve, Means},
+};
+use serde::Serialize;
+
+/// A field of the form, with its saved value.
+#[derive(Serialize)]
+struct FieldView {
+    name: Field,
+    label: &'static str,
+    hint: &'static str,
+    value: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct NetSavings {
+    value: Figure,
+    missing: Vec<Input>,
+}
+
+/// How the figures outside the table are computed.
+#[derive(Serialize)]
+struct Formulas {
+    net_savings: &'static str,
+    payback: &'static str,
+    lru_memory: &'static str,
+}
+
+const FORMULAS: Formulas = Formulas {
+    net_savings: "baseline's total cost − Predis's total cost",
+    payback: "migration cost ÷ net savings per day",
+    lru_memory: "the size at which simulated LRU has as many hits as Predis",
+};
+
+#[derive(Serialize)]
+pub(super) struct Report {
+    baseline: Baseline,
+    baseline_label: &'static str,
+    period: Period,
+    currency: Option<String>,
+    is_example: bool,
+    /// The time for which the range has measurements.
+    measured_s: Option<f64>,
+    /// The time for which it has measurements of the baseline.
+    baseline_measured_s: Option<f64>,
+    rows: Vec<Row>,
+    /// Per period.
+    net_savings: NetSavings,
+    payback: Payback,
+    lru_memory: LruMemory,
+    formulas: Formulas,
+    prices: Vec<FieldView>,
+}
+
+impl Report {
+    pub(super) fn new(
+        means: &Means,
+        curve: Option<&LruCurve>,
+        prices: &Prices,
+        baseline: Baseline,
+        period: Period,
+    ) -> Report {
+        let comparison = Comparison::new(&means.usage, prices, baseline);
+        let net_savings = comparison.net_savings_per_day() * period.days();
+        let field =
+            |name: Field| FieldView { name, label: name.label(), hint: name.hint(), value: prices.get(name) };
+        Report {
+            baseline,
+            baseline_label: baseline.label(),
+            period,
+            currency: prices.currency.clone(),
+            is_example: prices.is_example,
+            measured_s: means.measured_s,
+            baseline_measured_s: means.baseline_measured_s,
+            rows: comparison.rows(period),
+            net_savings: NetSavings { missing: net_savings.missing().collect(), value: net_savings },
+            payback: comparison.payback(),
+            lru_memory: LruMemory::new(&means.usage, curve),
+            formulas: FORMULAS,
+            prices: Field::ALL.map(field).into(),
+        }
+    }
+
+    /// Returns the comparison, the results and the inputs as one table.
+    pub(super) fn to_csv(&self) -> String {
+        let header = ["Figure", "Unit", "Predis", self.baseline_label, "Difference", "Formula", "Note"];
+        let money = self.currency.as_deref().unwrap_or("money");
+        let mut rows: Vec<Vec<Cell>> = vec![header.map(Cell::from).into()];
+        for row in &self.rows {
+            let unit = match row.unit {
+                Unit::Ratio => "ratio",
+                Unit::PerSecond => "per second",
+                Unit::Milliseconds => "ms",
+                Unit::Money => money,
+            };
+            let mut cells = vec![row.label.as_str().into(), unit.into()];
+            cells.extend([&row.predis, &row.baseline, &row.difference].map(|figure| figure.value().into()));
+            cells.extend([row.formula.as_str().into(), Cell::Text(missing_note(&row.missing))]);
+            rows.push(cells);
+        }
+        let mut add = |label: &str, unit: &str, value: Option<f64>, formula: &str, note: &str| {
+            rows.push(vec![
+                label.into(),
+                unit.into(),
+                value.into(),
+                Cell::Empty,
+                Cell::Empty,
+                formula.into(),
+                note.into(),
+            ]);
+        };
+
+        let label = format!("Net savings per {}", self.period.name());
+        add(
+            &label,
+            money,
+            self.net_savings.value.value(),
+            FORMULAS.net_savings,
+            &missing_note(&self.net_savings.missing),
+        );
+        let (days, note) = match &self.payback {
+            Payback::After { days } => (Some(*days), String::new()),
+            Payback::Never => (None, "Never pays back".to_owned()),
+            Payback::Unknown { missing } => (None, missing_note(missing)),
+        };
+        add("Payback", "days", days, FORMULAS.payback, &note);
+        let (bytes, note) = match &self.lru_memory {
+            LruMemory::Measured { bound, bytes, multiple, .. } => {
+                let bound = match bound {
+                    Bound::About => "About",
+                    Bound::MoreThan => "More than",
+                    Bound::LessThan => "Less than",
+                };
+                (Some(bytes.round()), format!("{bound} {multiple:.2} times the memory of Predis"))
+            }
+            LruMemory::NotFull => (None, "No difference, because the cache is not full".to_owned()),
+            LruMemory::Unknown { missing } => (None, missing_note([missing])),
+        };
+        add("Memory that LRU would need", "bytes", bytes, FORMULAS.lru_memory, &note);
+        add("Measured time", "seconds", self.measured_s, "", "");
+        add("Measured time of the baseline", "seconds", self.baseline_measured_s, "", "");
+        for field in &self.prices {
+            let note = match field.value {
+                None => "Not entered",
+                Some(_) if self.is_example => "Example price: enter your own",
+                Some(_) => "Entered",
+            };
+            add(field.label, if field.name.is_money() { money } else { "ms" }, field.value, "", note);
+        }
+        csv::document(rows)
+    }
+}
+
+fn missing_note<'a>(missing: impl IntoIterator<Item = &'a Input>) -> String {
+    let labels: Vec<&str> = missing.into_iter().map(|input| input.label()).collect();
+    if labels.is_empty() { String::new() } else { format!("Missing: {}", labels.join(" / ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::savings::comparison::tests::{USAGE, prices};
+    use serde_json::json;
+
+    fn report() -> Report {
+        let mut prices = Prices { currency: Some("EUR".to_owned()), is_example: true, ..prices() };
+        prices.values.remove(&Field::Setup);
+        let means = Means { usage: USAGE, measured_s: Some(60.0), baseline_measured_s: Some(30.0) };
+        Report::new(&means, None, &prices, Baseline::Lfu, Period::Day)
+    }
+
+    #[test]
+    fn the_csv_has_the_figures_and_names_what_is_missing() {
+        let csv = report().to_csv();
+        for line in [
+            "\u{feff}\"Figure\",\"Unit\",\"Predis\",\"Redis with LFU\",\"Difference\",\"Formula\",\"Note\"",
+            r#""Origin reads","per second",1000,1500,-500,"reads − hits","""#,
+            r#""Payback","days",,,,"migration cost ÷ net savings per day","Missing: One-time migration cost""#,
+            r#""Cost per node-hour","EUR",0.5,,,"","Example price: enter your own""#,
+        ] {
+            assert!(csv.split("\r\n").any(|found| found == line), "{line} is not in\n{csv}");
+        }
+    }
+
+    #[test]
+    fn the_json_links_a_missing_price_to_its_field() {
+        let json = json!(report());
+        let price = json!({"label": "One-time migration cost", "field": "setup"});
+        assert_eq!(json["payback"], json!({"state": "unknown", "missing": [price]}));
+        assert_eq!(json["lru_memory"]["missing"]["field"], json!(null));
+    }
+}
