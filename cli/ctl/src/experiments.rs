@@ -1,26 +1,50 @@
-//! `predis ctl experiments`: manual control of experiments with eviction models.
+//! `predis ctl experiments`: the evidence of experiments with eviction models, and manual control of them.
+
+mod report;
 
 use super::{
     answer::Answer,
-    models::{WhyArgs, find, listed},
+    models::{WhyArgs, find},
     session::Session,
     time::{millis, parse_duration},
 };
-use clap::Subcommand;
+use anyhow::anyhow;
+use clap::{Args, Subcommand};
 use predis_cli_common::failure::Failure;
+use predis_client::AdminChannel;
+use predis_learn::evidence::is_under_test;
 use predis_model::document::short;
 use predis_proto::admin::{
-    ListModelsRequest, ModelStatus, PromoteModelRequest, RefuseModelRequest, TryModelRequest,
+    ListExperimentsRequest, ListModelsRequest, PromoteModelRequest, RefuseModelRequest, TryModelRequest,
     models_client::ModelsClient,
 };
+use report::Experiment;
 use serde_json::json;
 use std::time::Duration;
+use tonic::Code;
 
 /// Test an eviction model on a share of the keys, with the other keys as the control.
+///
+/// Without a subcommand, lists the running and the finished experiments with their results.
+#[derive(Debug, Args)]
+pub(crate) struct ExperimentsArgs {
+    #[command(subcommand)]
+    command: Option<ExperimentsCommand>,
+}
+
 #[derive(Debug, Subcommand)]
-pub(crate) enum ExperimentsCommand {
+enum ExperimentsCommand {
     /// List the eviction models under evaluation, whether in a simulated cache or on a share of real keys.
-    List,
+    List {
+        /// Also list the models that have been promoted or rejected.
+        #[arg(long)]
+        all: bool,
+    },
+    /// Show both arms of an experiment, the lift with its confidence interval over time, and the reason for the verdict.
+    Show {
+        /// The model's ID, or a unique prefix of it. By default, the newest model.
+        id: Option<String>,
+    },
     /// Start an experiment with a model, or change the share of a running one.
     #[command(after_help = crate::examples::EXPERIMENTS_START)]
     Start {
@@ -50,14 +74,29 @@ pub fn share(text: &str) -> Result<u32, &'static str> {
 }
 
 /// Runs an `experiments` subcommand.
-pub(crate) async fn run(session: &Session, command: &ExperimentsCommand) -> Result<Answer, Failure> {
+pub(crate) async fn run(session: &Session, args: &ExperimentsArgs) -> Result<Answer, Failure> {
     let mut client = ModelsClient::new(session.channel.clone());
     let refused = |status| session.failure(&status);
-    let (id, words) = match command {
-        ExperimentsCommand::List => {
-            let mut models = client.list(ListModelsRequest {}).await.map_err(refused)?.into_inner().models;
-            models.retain(|model| matches!(model.status(), ModelStatus::Candidate | ModelStatus::Trial));
-            return Ok(listed(&models));
+    let (id, words) = match args.command.as_ref().unwrap_or(&ExperimentsCommand::List { all: true }) {
+        ExperimentsCommand::List { all } => {
+            let mut experiments = fetch(session, &mut client).await?;
+            experiments.retain(|experiment| *all || is_under_test(experiment.model.status()));
+            return Ok(report::list(&experiments));
+        }
+        ExperimentsCommand::Show { id: None } => {
+            let newest = fetch(session, &mut client).await?.pop();
+            return newest
+                .as_ref()
+                .map(report::show)
+                .ok_or_else(|| Failure::failed(anyhow!("there is no model yet")));
+        }
+        ExperimentsCommand::Show { id: Some(id) } => {
+            let id = find(session, &mut client, id).await?;
+            let experiments = fetch(session, &mut client).await?;
+            let found = experiments.iter().find(|experiment| experiment.model.id == id);
+            return found
+                .map(report::show)
+                .ok_or_else(|| Failure::failed(anyhow!("there is no model {id:?}")));
         }
         ExperimentsCommand::Start { id, share, max_duration } => {
             let id = find(session, &mut client, id).await?;
@@ -81,6 +120,20 @@ pub(crate) async fn run(session: &Session, command: &ExperimentsCommand) -> Resu
         }
     };
     Ok(Answer::new(format!("model {} {words}", short(&id)), json!({ "model": id })))
+}
+
+/// Returns all models, oldest first, with the trainer's reports on them.
+async fn fetch(
+    session: &Session,
+    client: &mut ModelsClient<AdminChannel>,
+) -> Result<Vec<Experiment>, Failure> {
+    let listed = client.list(ListModelsRequest {}).await.map_err(|status| session.failure(&status))?;
+    let reports = match client.experiments(ListExperimentsRequest::default()).await {
+        Ok(reply) => Some(reply.into_inner()),
+        Err(status) if status.code() == Code::Unimplemented => None,
+        Err(status) => return Err(session.failure(&status)),
+    };
+    Ok(listed.into_inner().models.into_iter().map(|model| Experiment::new(model, reports.as_ref())).collect())
 }
 
 #[cfg(test)]

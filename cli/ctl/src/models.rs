@@ -17,7 +17,7 @@ use predis_model::document::{Document, Draft, short, sign};
 use predis_proto::admin::{
     AddModelRequest, ListModelsRequest, Model, ModelStatus, RollBackModelRequest, models_client::ModelsClient,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::PathBuf;
 
 /// The default for `--reason`.
@@ -151,36 +151,42 @@ async fn learn(session: &Session, args: &LearnArgs) -> Result<String, Failure> {
 }
 
 /// Formats models as a table and as JSON.
-pub(crate) fn listed(models: &[Model]) -> Answer {
+fn listed(models: &[Model]) -> Answer {
     let head = ["ID", "TENANT", "STATUS", "KEYS", "SINCE", "REASON"];
     let row = |model: &Model| {
-        let share = match (&model.trial, model.status()) {
-            (Some(trial), _) => format!("{}%", f64::from(trial.share) / 100.0),
-            (None, ModelStatus::Production) => "100%".to_owned(),
-            _ => "-".to_owned(),
-        };
         let reason = if model.reason.is_empty() { "-" } else { &model.reason };
         vec![
             short(&model.id).to_owned(),
             model.tenant.clone(),
             model.status.clone(),
-            share,
+            managed_keys(model),
             utc(model.changed_at_ms),
             reason.to_owned(),
         ]
     };
     let text = table::render(&head, &models.iter().map(row).collect::<Vec<_>>());
-    let json = |model: &Model| {
-        let trial = model.trial.as_ref().map(|trial| {
-            json!({ "share": trial.share, "began_at_ms": trial.began_at_ms, "ends_at_ms": trial.ends_at_ms })
-        });
-        let read = Document::read(&model.document).ok();
-        let (signer, draft) = (read.as_ref().map(|read| &read.signer), read.as_ref().map(|read| &read.draft));
-        json!({
-            "signer": signer, "source": draft.map(|draft| &draft.source), "parent": draft.map(|draft| &draft.parent),
-            "id": model.id, "tenant": model.tenant, "status": model.status, "reason": model.reason,
-            "trial": trial, "added_at_ms": model.added_at_ms, "changed_at_ms": model.changed_at_ms,
-        })
-    };
-    Answer::new(text, json!({ "models": models.iter().map(json).collect::<Vec<_>>() }))
+    Answer::new(text, json!({ "models": models.iter().map(model_json).collect::<Vec<_>>() }))
+}
+
+/// Formats the share of the keys that a model manages.
+pub(crate) fn managed_keys(model: &Model) -> String {
+    match (&model.trial, model.status()) {
+        (Some(trial), _) => format!("{}%", f64::from(trial.share) / 100.0),
+        (None, ModelStatus::Production) => "100%".to_owned(),
+        _ => "-".to_owned(),
+    }
+}
+
+/// Returns the JSON object that describes a model in a list.
+pub(crate) fn model_json(model: &Model) -> Value {
+    let trial = model.trial.as_ref().map(|trial| {
+        json!({ "share": trial.share, "began_at_ms": trial.began_at_ms, "ends_at_ms": trial.ends_at_ms })
+    });
+    let read = Document::read(&model.document).ok();
+    let (signer, draft) = (read.as_ref().map(|read| &read.signer), read.as_ref().map(|read| &read.draft));
+    json!({
+        "signer": signer, "source": draft.map(|draft| &draft.source), "parent": draft.map(|draft| &draft.parent),
+        "id": model.id, "tenant": model.tenant, "status": model.status, "reason": model.reason,
+        "trial": trial, "added_at_ms": model.added_at_ms, "changed_at_ms": model.changed_at_ms,
+    })
 }
