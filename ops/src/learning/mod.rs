@@ -1,0 +1,135 @@
+//! What the cluster has learned: shadow policies, drift, models and their experiments.
+//!
+//! ```text
+//!   metrics of each node --> readings --> measure: series
+//!                               '-------> events: drift and fallbacks --.
+//!   models, the trainer's reports ------> lineage ----------------------+--> markers, views --> routes
+//! ```
+//! The cluster keeps only a model's present status, and forgets its origin when it is rejected. Events and lineage are
+//! therefore kept in the store.
+
+mod events;
+mod lineage;
+mod measure;
+mod readings;
+mod routes;
+#[cfg(test)]
+mod tests;
+mod views;
+
+pub(crate) use measure::measure;
+pub(crate) use routes::routes;
+
+use crate::{
+    markers::Marker,
+    series::{TimeRange, UnixSeconds},
+    snapshot::{Snapshot, with_timeout},
+    store::Store,
+};
+use events::Events;
+use lineage::Lineage;
+use predis_client::AdminChannel;
+use predis_model::drift::Thresholds;
+use predis_proto::admin::{
+    GetConfigReply, GetConfigRequest, ListExperimentsRequest, config_client::ConfigClient,
+    models_client::ModelsClient,
+};
+use predis_types::lock;
+use serde::Serialize;
+use std::sync::Mutex;
+use tonic::Code;
+
+/// The cluster setting that holds the thresholds of the drift tests.
+const THRESHOLDS_SETTING: &str = "drift-thresholds";
+
+/// Whether a trainer is at work on the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Trainer {
+    Active,
+    Absent,
+    /// No node has been asked yet, or the node runs a release that cannot tell.
+    Unknown,
+}
+
+struct State {
+    events: Events,
+    lineage: Lineage,
+    trainer: Trainer,
+    /// `None` until the setting has been read.
+    thresholds: Option<Thresholds>,
+}
+
+/// Follows a cluster's learning from poll to poll.
+pub(crate) struct Learning(Mutex<State>);
+
+impl Learning {
+    pub(crate) fn open(store: &Store) -> Learning {
+        Learning(Mutex::new(State {
+            events: Events::open(store),
+            lineage: Lineage::open(store),
+            trainer: Trainer::Unknown,
+            thresholds: None,
+        }))
+    }
+
+    /// Records what has happened since the previous snapshot. What cannot be fetched now stays as it was.
+    pub(crate) async fn observe(&self, channel: &AdminChannel, snapshot: &Snapshot) {
+        let known = lock(&self.0).lineage.report_versions();
+        let mut models = ModelsClient::new(channel.clone());
+        let mut config = ConfigClient::new(channel.clone());
+        // Reading the settings needs a majority, and would delay every poll while there is none.
+        let settings = async {
+            if snapshot.has_lease() { with_timeout(config.get(GetConfigRequest {})).await.ok() } else { None }
+        };
+        let (reports, settings) =
+            tokio::join!(with_timeout(models.experiments(ListExperimentsRequest { known })), settings);
+
+        let mut state = lock(&self.0);
+        state.thresholds = settings.as_ref().and_then(thresholds_in).or(state.thresholds);
+        state.observe(snapshot);
+        match reports {
+            Ok(reply) => {
+                state.trainer = if reply.has_trainer { Trainer::Active } else { Trainer::Absent };
+                state.lineage.add_reports(&reply.reports, snapshot.at);
+            }
+            Err(error) if error.code() == Code::Unimplemented => state.trainer = Trainer::Unknown,
+            Err(error) => tracing::debug!("cannot fetch the reports on experiments: {}", error.message()),
+        }
+    }
+
+    /// Returns the events of all tenants in a range, oldest first.
+    pub(crate) fn markers(&self, range: TimeRange, now: UnixSeconds) -> Vec<Marker> {
+        lock(&self.0).markers(None, range, now)
+    }
+}
+
+impl State {
+    fn observe(&mut self, snapshot: &Snapshot) {
+        self.events.observe(snapshot.at, &readings::read(snapshot), self.thresholds);
+        self.lineage.update(&snapshot.models, snapshot.at);
+    }
+
+    /// Returns the events of one tenant, or of all with their tenants' names, oldest first.
+    fn markers(&self, tenant: Option<&str>, range: TimeRange, now: UnixSeconds) -> Vec<Marker> {
+        let select = |(owner, mut marker): (&str, Marker)| {
+            if tenant.is_some_and(|tenant| tenant != owner)
+                || !range.overlaps(marker.at, marker.until.unwrap_or(marker.at))
+            {
+                return None;
+            }
+            if tenant.is_none() {
+                marker.text = format!("Tenant {owner}: {}", marker.text);
+            }
+            Some(marker)
+        };
+        let mut markers: Vec<Marker> =
+            self.events.markers(now).chain(self.lineage.markers()).filter_map(select).collect();
+        markers.sort_by(|first, second| first.at.total_cmp(&second.at));
+        markers
+    }
+}
+
+fn thresholds_in(reply: &GetConfigReply) -> Option<Thresholds> {
+    reply.settings.iter().find(|setting| setting.name == THRESHOLDS_SETTING)?.value.parse().ok()
+}
