@@ -1,48 +1,155 @@
-//! The file of `predis ops`: where things are sent, and the rules. Credentials lie in files of their own.
+//! The configuration file of `predis ops`: export destinations and remediation rules.
+//!
+//! The file holds no credentials, only the paths of files that do. `docs/reference/ops-toml.md` describes every field.
 
-use crate::rules::Rule;
+use crate::incident::Rule;
 use serde::Deserialize;
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// See `ops.toml`, which is used without one.
+/// CloudWatch allows 30 dimensions for a metric, and the exporters add a few of their own.
+const MAX_TAGS: usize = 25;
+
+/// Names and values that are attached to exported items.
+pub(crate) type Tags = BTreeMap<String, String>;
+
+/// A parsed and validated `ops.toml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     #[serde(default)]
-    pub(crate) tags: BTreeMap<String, String>,
-    #[serde(default)]
-    pub(crate) export: Vec<Export>,
+    pub(crate) tags: Tags,
+    #[serde(default, rename = "export")]
+    pub(crate) destinations: Vec<Destination>,
     #[serde(default)]
     pub(crate) rule: Vec<Rule>,
-    /// Whose certificates the far sides have; the system's without it.
+    /// The CA certificates that the destinations' certificates are verified against. The default is the system's.
     #[serde(alias = "authorities_file")]
     pub(crate) ca_file: Option<PathBuf>,
 }
 
-/// A far side. `url` stands in for a vendor's own.
-#[derive(Clone, Deserialize)]
-#[serde(tag = "to", rename_all = "lowercase", deny_unknown_fields)]
-pub(crate) enum Export {
-    Otlp { url: String, token_file: Option<PathBuf> },
-    Datadog { key_file: PathBuf, url: Option<String> },
-    Newrelic { key_file: PathBuf, account: u64, url: Option<String> },
-    Cloudwatch { region: String, credentials_file: PathBuf, alarm_topic: Option<String>, url: Option<String> },
-    Webhook { url_file: PathBuf },
+/// A monitoring system that receives exported items.
+#[derive(Deserialize)]
+#[serde(tag = "to", rename_all = "lowercase")]
+pub(crate) enum Destination {
+    Otlp(OtlpConfig),
+    Datadog(DatadogConfig),
+    NewRelic(NewRelicConfig),
+    CloudWatch(CloudWatchConfig),
+    Webhook(WebhookConfig),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OtlpConfig {
+    /// The collector's base URL, without `/v1/metrics`.
+    pub(crate) url: String,
+    /// Contains a bearer token.
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DatadogConfig {
+    /// Contains an API key.
+    pub(crate) key_file: PathBuf,
+    /// Replaces the base URL of Datadog's US1 site.
+    pub(crate) url: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewRelicConfig {
+    /// Contains a license key.
+    pub(crate) key_file: PathBuf,
+    /// The id of the account that receives events.
+    pub(crate) account: u64,
+    /// Replaces the base URLs of all three of New Relic's APIs.
+    pub(crate) url: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CloudWatchConfig {
+    pub(crate) region: String,
+    /// An AWS credentials file with one profile.
+    pub(crate) credentials_file: PathBuf,
+    /// The ARN of the SNS topic that the alarm notifies.
+    pub(crate) alarm_topic: Option<String>,
+    /// Replaces the URL of the region's endpoint.
+    pub(crate) url: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WebhookConfig {
+    /// Contains the URL, which is a secret for most chat services.
+    pub(crate) url_file: PathBuf,
 }
 
 impl Config {
-    /// Nothing is sent, and every rule is a dry run.
+    /// The configuration that applies without a file: nothing is exported, and every rule is a dry run.
     pub const DEFAULT: &str = include_str!("../ops.toml");
 
-    /// Reads a file's text.
+    /// Parses and validates the text of a configuration file.
     ///
     /// # Errors
-    /// What is wrong, and where.
+    /// Returns a message for the user that names the invalid field or rule.
     pub fn parse(text: &str) -> Result<Config, String> {
         let config: Config = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
-        if config.tags.len() > 25 {
-            return Err(format!("at most 25 tags are allowed, got {}", config.tags.len()));
+        if config.tags.len() > MAX_TAGS {
+            return Err(format!("at most {MAX_TAGS} tags are allowed, got {}", config.tags.len()));
         }
-        config.rule.iter().try_for_each(Rule::check).map(|()| config)
+        for rule in &config.rule {
+            rule.check()?;
+        }
+        Ok(config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn error_of(text: &str) -> String {
+        Config::parse(text).err().expect("the configuration is invalid")
+    }
+
+    #[test]
+    fn the_default_exports_nothing() {
+        let config = Config::parse(Config::DEFAULT).unwrap();
+        assert!(config.destinations.is_empty());
+        assert!(!config.rule.is_empty());
+    }
+
+    #[test]
+    fn every_example_in_the_reference_is_valid() {
+        let page = include_str!("../../docs/reference/ops-toml.md");
+        let blocks = page.split("```toml\n").skip(1);
+        let examples: Vec<&str> = blocks.filter_map(|block| block.split("```").next()).collect();
+        assert!(examples.len() > 5);
+        for example in examples {
+            assert_eq!(Config::parse(example).err(), None, "{example}");
+        }
+    }
+
+    #[test]
+    fn the_old_name_of_ca_file_is_accepted() {
+        let config = Config::parse("authorities_file = 'ca.pem'").unwrap();
+        assert_eq!(config.ca_file, Some(PathBuf::from("ca.pem")));
+    }
+
+    #[test]
+    fn errors_name_their_cause() {
+        for (text, cause) in [
+            ("export = [{ to = 'statsd' }]", "unknown variant `statsd`"),
+            ("export = [{ to = 'datadog' }]", "missing field `key_file`"),
+            ("export = [{ to = 'webhook', url = 'https://example.com' }]", "unknown field `url`"),
+            ("exports = []", "unknown field `exports`"),
+        ] {
+            let error = error_of(text);
+            assert!(error.contains(cause) && error.contains("line 1"), "{error}");
+        }
+        let tags: String = (0..=MAX_TAGS).map(|number| format!("tags.t{number} = 'x'\n")).collect();
+        assert_eq!(error_of(&tags), "at most 25 tags are allowed, got 26");
     }
 }
