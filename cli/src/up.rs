@@ -15,6 +15,7 @@ use predis_node::{Founding, Start, config::TenantPlacement, system::SystemClock}
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 use tokio::runtime::Runtime;
 
@@ -25,6 +26,9 @@ const METRICS_OFFSET: u16 = 300;
 
 /// How many client connections each node takes, where the system's limits allow it.
 const CLIENTS: usize = 10_000;
+
+/// How often the console polls the cluster.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Run a local cluster in one process until Ctrl-C.
 #[derive(Debug, Args)]
@@ -50,6 +54,9 @@ pub(crate) struct UpArgs {
     /// that commands may combine any keys.
     #[arg(long, value_name = "PLACEMENT", value_parser = |text: &str| text.parse::<TenantPlacement>())]
     placement: Option<TenantPlacement>,
+    /// Port of the web console on 127.0.0.1 [default: 8889, or any free port if that is in use].
+    #[arg(long, value_name = "PORT")]
+    console_port: Option<u16>,
     /// Configuration file for exporters and remediation rules, as for `predis ops --config`.
     #[arg(long, value_name = "FILE")]
     ops_config: Option<PathBuf>,
@@ -62,6 +69,7 @@ pub(crate) struct UpArgs {
 pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
     logging::init(args.log_format)?;
     let config = crate::ops::config(args.ops_config.as_deref())?;
+    let console = crate::ops::bind_loopback(args.console_port)?;
     let main = Runtime::new().context("cannot start threads").map_err(Failure::failed)?;
     // Before there is a directory: a signal that killed the process would leave it behind.
     let mut signals = main.block_on(async { Signals::install() }).map_err(Failure::failed)?;
@@ -84,7 +92,7 @@ pub(crate) fn run(args: UpArgs) -> Result<(), Failure> {
     let result = match ended {
         Ok(None) => check_placement(&args, &nodes[0])
             .and_then(|()| begin_training(&args, &main, &root))
-            .and_then(|()| main.block_on(watch(&args, config, &root, signals.next()))),
+            .and_then(|()| main.block_on(watch(&args, config, console, &root, signals.next()))),
         Ok(Some(_)) => Ok(()),
         Err(error) => Err(Failure::failed(error)),
     };
@@ -167,22 +175,19 @@ fn welcome(args: &UpArgs, console: &str) -> String {
     )
 }
 
-/// Says how to connect, and serves the console until the end; at any port, where another cluster has the usual one.
+/// Prints how to connect, and serves the console until `end`.
 async fn watch(
     args: &UpArgs,
     config: predis_ops::Config,
+    listener: std::net::TcpListener,
     root: &Path,
     end: impl Future,
 ) -> Result<(), Failure> {
     let cluster = predis_ops::Cluster { addr: grpc(args, 1), tls: None, token: None, token_file: None };
-    let ops = predis_ops::Ops::new(cluster, config, root.join("ops.json"))
-        .map_err(|why| Failure::usage(anyhow::anyhow!(why)))?;
-    let ports = [crate::ops::CONSOLE, "127.0.0.1:0"]
-        .iter()
-        .flat_map(|addr| addr.parse())
-        .collect::<Vec<std::net::SocketAddr>>();
-    let listener = tokio::net::TcpListener::bind(&ports[..]).await.map_err(Failure::failed)?;
+    let ops = predis_ops::Ops::open(cluster, config, &root.join("ops.json"), POLL_INTERVAL)
+        .map_err(Failure::usage)?;
+    let listener = tokio::net::TcpListener::from_std(listener).map_err(Failure::failed)?;
     output::print(welcome(args, &listener.local_addr().map_err(Failure::failed)?.to_string()))?;
-    ops.run(listener, std::time::Duration::from_secs(2), end).await;
+    ops.run(listener, predis_ops::ConsoleOptions::default(), end).await;
     Ok(())
 }

@@ -10,15 +10,20 @@ use predis_cli_common::logging;
 use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
 use predis_ctl::{members::ClusterArgs, time::parse_duration};
-use predis_ops::{Config, Ops};
+use predis_ops::{Config, ConsoleOptions, ConsoleTls, HostName, Ops};
 use std::{
+    io::ErrorKind,
+    net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
     time::Duration,
 };
 use tokio::net::TcpListener;
 
-/// Where the console is unless something else is said.
-pub(crate) const CONSOLE: &str = "127.0.0.1:8889";
+/// The console's port unless a flag gives another.
+const DEFAULT_PORT: u16 = 8889;
+
+/// The shortest interval between polls.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `predis ops`.
 #[derive(Debug, Args)]
@@ -26,6 +31,8 @@ pub(crate) const CONSOLE: &str = "127.0.0.1:8889";
   predis ops --addr 127.0.0.1:7379     # serve the console at http://127.0.0.1:8889
   predis ops example > ops.toml
   predis ops --token-file operator.token --config ops.toml
+  predis ops --listen 0.0.0.0:8889 --allow-host console.example.com \\
+      --console-certificate console.crt --console-key console.key
   predis ops forecast memory.csv")]
 pub(crate) struct OpsArgs {
     #[command(subcommand)]
@@ -35,18 +42,65 @@ pub(crate) struct OpsArgs {
     /// Configuration file for exporters and remediation rules; `predis ops example` prints a template.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// HTTP address of the console.
-    #[arg(long, value_name = "HOST:PORT", default_value = CONSOLE)]
-    listen: String,
-    /// Allow a non-loopback --listen address even though the console has no TLS.
-    #[arg(long)]
-    insecure: bool,
     /// File that stores the metric history, incidents and cost assumptions.
     #[arg(long, value_name = "FILE", default_value = "predis-ops.json")]
     state: PathBuf,
     /// Interval at which the cluster is polled.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     every: Duration,
+    #[command(flatten)]
+    console: ConsoleArgs,
+}
+
+/// How the console can be reached.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Console")]
+struct ConsoleArgs {
+    /// Address of the console. Beyond loopback it needs TLS and a login; if the cluster has no users, it is read-only.
+    #[arg(long, value_name = "HOST:PORT", default_value_t = format!("127.0.0.1:{DEFAULT_PORT}"))]
+    listen: String,
+    /// Allow the console to be opened at this host name, besides localhost and IP addresses. Repeat the flag, or
+    /// separate names with commas. The console then counts as reachable beyond loopback.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    allow_host: Vec<HostName>,
+    /// Serve HTTPS with the PEM certificate chain in this file. A renewed certificate is used without a restart.
+    #[arg(long, alias = "console-cert", value_name = "FILE", requires = "console_key")]
+    console_certificate: Option<PathBuf>,
+    /// The private key of --console-certificate.
+    #[arg(long, value_name = "FILE", requires = "console_certificate")]
+    console_key: Option<PathBuf>,
+    /// Allow a non-loopback --listen address without TLS, as behind a proxy that terminates TLS. A login is still required.
+    #[arg(long)]
+    insecure: bool,
+}
+
+impl ConsoleArgs {
+    /// Validates the flags, and loads the certificate.
+    fn options(&self) -> Result<ConsoleOptions, Failure> {
+        let listen = &self.listen;
+        let Some(host) = bind::host(listen) else {
+            return Err(Failure::usage(anyhow!(
+                "--listen must be HOST:PORT, such as 127.0.0.1:8889, got {listen:?}"
+            )));
+        };
+        let files = self.console_certificate.as_deref().zip(self.console_key.as_deref());
+        let tls = files
+            .map(|(certificate, key)| ConsoleTls::load(certificate, key))
+            .transpose()
+            .map_err(Failure::usage)?;
+        if bind::is_exposed(listen) && tls.is_none() && !self.insecure {
+            return Err(Failure::usage(anyhow!(
+                "--listen {listen} is not a loopback address, so tokens would be sent unencrypted: pass \
+                 --console-certificate and --console-key, use a tunnel, or pass --insecure"
+            )));
+        }
+        let mut allowed_hosts = self.allow_host.clone();
+        // The name that the console listens on needs no flag of its own.
+        if bind::is_exposed(listen) && host.parse::<IpAddr>().is_err() {
+            allowed_hosts.extend(host.parse::<HostName>().ok());
+        }
+        Ok(ConsoleOptions { tls, allowed_hosts })
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -59,7 +113,23 @@ enum OpsCommand {
     Forecast(series::SeriesArgs),
 }
 
-/// The configuration in a file, or the default.
+/// Binds the port of the console of `predis up` or `predis demo`. Without a `port`, it is the default one, or any free one if
+/// another console has that.
+pub(crate) fn bind_loopback(port: Option<u16>) -> Result<std::net::TcpListener, Failure> {
+    let bind = |port| std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+    let bound = match bind(port.unwrap_or(DEFAULT_PORT)) {
+        Err(error) if port.is_none() && error.kind() == ErrorKind::AddrInUse => bind(0),
+        bound => bound,
+    };
+    bound
+        .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
+        .with_context(|| {
+            format!("the console cannot listen on port {} (--console-port)", port.unwrap_or(DEFAULT_PORT))
+        })
+        .map_err(Failure::failed)
+}
+
+/// Reads the configuration from a file, or returns the default.
 pub(crate) fn config(path: Option<&Path>) -> Result<Config, Failure> {
     let text = path
         .map_or(Ok(Config::DEFAULT.to_owned()), std::fs::read_to_string)
@@ -68,7 +138,7 @@ pub(crate) fn config(path: Option<&Path>) -> Result<Config, Failure> {
         .map_err(|why| Failure::usage(anyhow!("{}: {why}", path.unwrap_or(Path::new("")).display())))
 }
 
-/// Watches until a signal.
+/// Runs a subcommand, or watches the cluster until a signal.
 pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
     match &args.command {
         Some(OpsCommand::Example) => return output::print(Config::DEFAULT.trim_end()),
@@ -76,22 +146,71 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
         Some(OpsCommand::Forecast(args)) => return series::forecast(args),
         None => logging::init(logging::Format::Text)?,
     }
-    if bind::is_exposed(&args.listen) && !args.insecure {
-        return Err(Failure::usage(anyhow!(
-            "--listen {} is not a loopback address, so tokens would be sent unencrypted: use a tunnel, or pass --insecure",
-            args.listen
-        )));
-    }
-    let ops = Ops::new(args.cluster.watched()?, config(args.config.as_deref())?, args.state.clone())
-        .map_err(|why| Failure::usage(anyhow!(why)))?;
+    let options = args.console.options()?;
+    let poll_interval = args.every.max(MIN_POLL_INTERVAL);
+    let ops = Ops::open(args.cluster.watched()?, config(args.config.as_deref())?, &args.state, poll_interval)
+        .map_err(Failure::usage)?;
     predis_cli_common::runtime::block_on(async {
         let mut signals = Signals::install()?;
-        let listener = TcpListener::bind(&args.listen)
-            .await
-            .with_context(|| format!("cannot listen on {}", args.listen))?;
-        tracing::info!("the console is at http://{}", listener.local_addr()?);
-        ops.run(listener, args.every.max(Duration::from_millis(100)), signals.next()).await;
+        let listen = &args.console.listen;
+        let listener =
+            TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
+        tracing::info!("the console is at {}", options.url(listener.local_addr()?));
+        ops.run(listener, options, signals.next()).await;
         anyhow::Ok(())
     })?
     .map_err(Failure::failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        console: ConsoleArgs,
+    }
+
+    /// Returns the allowed host names, or the error.
+    fn hosts(flags: &str) -> Result<Vec<String>, String> {
+        let words = std::iter::once("ops").chain(flags.split_whitespace());
+        let flags = Flags::try_parse_from(words).map_err(|error| error.to_string())?;
+        let options = flags.console.options().map_err(|failure| failure.to_string())?;
+        Ok(options.allowed_hosts.iter().map(HostName::to_string).collect())
+    }
+
+    #[test]
+    fn host_names_come_from_the_flag_and_from_the_address() {
+        assert!(hosts("--listen localhost:8889").unwrap().is_empty());
+        assert!(hosts("--listen 0.0.0.0:8889 --insecure").unwrap().is_empty());
+        assert_eq!(
+            hosts("--allow-host a.example,B.example --allow-host c").unwrap(),
+            ["a.example", "b.example", "c"]
+        );
+        assert_eq!(hosts("--listen ops.example:8889 --insecure").unwrap(), ["ops.example"]);
+    }
+
+    #[test]
+    fn bad_flags_are_explained() {
+        let cases = [
+            ("--listen 0.0.0.0:8889", "--console-certificate"),
+            ("--listen 8889", "HOST:PORT"),
+            ("--allow-host https://a.example", "without a scheme"),
+            ("--console-certificate a.crt", "--console-key"),
+            ("--console-certificate missing.crt --console-key missing.key", "cannot read missing.crt"),
+        ];
+        for (flags, explanation) in cases {
+            let error = hosts(flags).unwrap_err();
+            assert!(error.contains(explanation), "{flags}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_port_that_was_asked_for_is_not_replaced() {
+        let taken = bind_loopback(Some(0)).unwrap();
+        let failure = bind_loopback(Some(taken.local_addr().unwrap().port())).unwrap_err();
+        assert!(failure.to_string().contains("--console-port"), "{failure}");
+    }
 }
