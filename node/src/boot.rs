@@ -112,6 +112,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         stop: stopped,
         planes,
         loaded_scripts: BTreeMap::new(),
+        counters: predis_server::InheritedCounters::default(),
     };
     let living = JoinSet::from_iter([lives.run(incarnation)]);
     tasks.spawn(fail_with(meta.clone(), device));
@@ -144,6 +145,7 @@ fn spawn_tasks(
     stopped: &watch::Receiver<bool>,
 ) -> Tasks {
     let grpc::Shared { meta, desk, status, access, round_trip_ms, .. } = shared.clone();
+    let gate_log = status.gate_log.clone();
     let mut tasks = Tasks::new();
     let served = grpc::serve(shared, grpc, data.clone(), stopped.clone());
     tasks.spawn_on(async { served.await.map_err(|error| format!("gRPC: {error}")) }, control);
@@ -153,7 +155,7 @@ fn spawn_tasks(
     tasks.spawn_on(quietly(links::watch(meta.clone(), round_trip_ms)), control);
     tasks.spawn(quietly(access.follow(meta.watch())));
     tasks.spawn(quietly(warn_of_being_given_up(meta.clone(), profile.propose)));
-    tasks.spawn(quietly(steer(meta, io.clock.clone(), profile)));
+    tasks.spawn(quietly(steer(meta, io.clock.clone(), profile, gate_log)));
     tasks
 }
 

@@ -29,7 +29,7 @@ use predis_meta::{Action, Addresses, MetaCommand};
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_server::standalone::Standalone;
 use predis_server::topology;
-use predis_server::{Channels, ListenerKind, NodeContext, Subscribers, Tracking};
+use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_types::{
     Incarnation, NodeId, Replica, Rng, SplitMix64, TenantId,
     planted::{self, Bug},
@@ -82,6 +82,8 @@ pub struct Lives {
     pub planes: Planes,
     /// The scripts of SCRIPT LOAD that the last incarnation left for the next one.
     pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
+    /// The counters that the last incarnation left for the next one.
+    pub counters: InheritedCounters,
 }
 
 /// How a node's lives ended.
@@ -197,7 +199,7 @@ impl Lives {
     /// One life; returns when it is over, with whether the node stops.
     async fn live(&mut self, serving: Arc<NodeState>) -> Result<bool, String> {
         let incarnation = serving.identity.incarnation;
-        let server = serving.new_server();
+        let server = serving.new_server(std::mem::take(&mut self.counters));
         server.restore_loaded_scripts(std::mem::take(&mut self.loaded_scripts));
         let mut agents = self.agents(&serving);
         let (over, life) = watch::channel(false);
@@ -240,6 +242,7 @@ impl Lives {
         while accepting.join_next().await.is_some() {}
         self.loaded_scripts = server.loaded_scripts();
         agents.shutdown().await;
+        self.counters = server.counters_to_inherit();
         agent::retain_replicas(&serving).await;
         match ended {
             None => Ok(true),

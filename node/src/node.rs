@@ -12,6 +12,7 @@ use crate::tls::{Tls, TlsError};
 use arc_swap::ArcSwapOption;
 use predis_meta::Addresses;
 use predis_raft::MetaRaft;
+use predis_rollout::GateLog;
 use predis_server::Server;
 use predis_server::standalone::Standalone;
 use predis_server::tunables::Tunables;
@@ -53,6 +54,10 @@ pub struct Status {
     running: ArcSwapOption<Running>,
     /// The latest incarnation, even if it has ended. It has the replicas that the next one inherits, or that a stop saves.
     pub(crate) latest: ArcSwapOption<NodeState>,
+    /// What the health gate has measured in the last rollout that this node drove as the Raft leader.
+    pub(crate) gate_log: Arc<Mutex<GateLog>>,
+    /// The exported counters whose sources can restart.
+    pub(crate) continued_counters: Mutex<metrics::ContinuedCounters>,
     doing: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
@@ -69,6 +74,8 @@ impl Status {
             standalone: None,
             running: ArcSwapOption::empty(),
             latest: ArcSwapOption::empty(),
+            gate_log: Arc::default(),
+            continued_counters: Mutex::default(),
             startup: Mutex::default(),
             doing: Mutex::new("starting"),
             retiring: AtomicBool::new(false),

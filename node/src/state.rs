@@ -2,7 +2,7 @@
 //! use.
 
 use crate::{agent::Library, saving::Saves};
-use predis_server::{NodeContext, Server};
+use predis_server::{InheritedCounters, NodeContext, Server};
 use std::{
     ops::Deref,
     sync::{
@@ -38,8 +38,8 @@ impl NodeState {
     }
 
     /// Creates a RESP server for this incarnation.
-    pub(crate) fn new_server(self: &Arc<Self>) -> Arc<Server> {
-        Server::new(self.context.clone(), self.clone())
+    pub(crate) fn new_server(self: &Arc<Self>, counters: InheritedCounters) -> Arc<Server> {
+        Server::new(self.context.clone(), self.clone(), counters)
     }
 }
 

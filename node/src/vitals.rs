@@ -22,7 +22,7 @@ pub(crate) fn of(Running { server, serving }: &Running) -> VitalsReply {
     let rejected: u64 = CommandId::ALL.iter().map(|id| stats.command(*id).rejected).sum();
     let errors: u64 =
         stats.errors().iter().filter(|(code, _)| !CLIENTS_OWN.contains(code)).map(|(_, count)| count).sum();
-    let reads = serving.engine.memory.counters().map(|(id, counters)| Reads {
+    let reads = serving.engine.memory.counters().into_iter().map(|(id, counters)| Reads {
         partition: id.0.into(),
         keys: counters.hits + counters.misses,
         misses: counters.misses,

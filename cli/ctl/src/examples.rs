@@ -185,8 +185,11 @@ pub(crate) const EXPERIMENTS: &str = "\
 Examples:
   # Test the model whose ID starts with 3fa9, then promote it
   predis ctl experiments start 3fa9
-  predis ctl experiments list
-  predis ctl experiments promote 3fa9";
+  predis ctl experiments show 3fa9
+  predis ctl experiments promote 3fa9
+
+  # List the results of all experiments
+  predis ctl experiments";
 
 pub(crate) const EXPERIMENTS_START: &str = "\
 Examples:
@@ -223,6 +226,11 @@ Examples:
 
   # Show the largest keys in use
   predis ctl hotkeys --big";
+
+pub(crate) const WHOAMI: &str = "\
+Examples:
+  # Check which user the current context acts as
+  predis ctl whoami";
 
 pub(crate) const AUDIT: &str = "\
 Examples:

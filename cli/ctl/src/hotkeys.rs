@@ -3,8 +3,8 @@
 use super::{answer::Answer, session::Session, table};
 use clap::Args;
 use predis_cli_common::failure::Failure;
-use predis_proto::admin::{InsightsRequest, cluster_client::ClusterClient};
-use serde_json::json;
+use predis_proto::admin::{InsightsRequest, SampledKey, cluster_client::ClusterClient};
+use serde_json::{Value, json};
 
 /// The arguments of `hotkeys`.
 #[derive(Debug, Args)]
@@ -23,14 +23,40 @@ pub(crate) async fn run(session: &Session, args: &HotkeysArgs) -> Result<Answer,
     let mut keys = asked.map_err(|status| session.failure(&status))?.into_inner().keys;
     if args.big {
         keys.sort_by_key(|key| std::cmp::Reverse(key.bytes));
+    } else {
+        keys.retain(|key| key.calls_per_second > 0.0);
     }
-    let shown = keys.into_iter().take(args.count).map(|one| {
-        let json = json!({"node": one.node_id, "tenant": one.tenant, "key": one.key, "calls_per_second": one.calls_per_second, "bytes": one.bytes});
-        (vec![format!("{:.0}", one.calls_per_second), one.bytes.to_string(), one.node_id.to_string(), one.tenant, one.key], json)
-    });
-    let (rows, json): (Vec<_>, Vec<_>) = shown.unzip();
-    Ok(Answer::new(
-        table::render(&["CALLS/S", "BYTES", "NODE", "TENANT", "KEY"], &rows),
-        json!({"keys": json}),
-    ))
+    keys.truncate(args.count);
+    let text = if keys.is_empty() && !args.big {
+        "no key is hot: none had more than about 64 calls per second in the last 20 seconds".to_owned()
+    } else {
+        let rows: Vec<_> = keys.iter().map(row).collect();
+        table::render(&["CALLS/S", "RANGE", "BYTES", "NODE", "TENANT", "KEY"], &rows)
+    };
+    Ok(Answer::new(text, json!({"keys": keys.iter().map(to_json).collect::<Vec<_>>()})))
+}
+
+fn row(key: &SampledKey) -> Vec<String> {
+    let known = |value: f64, text: String| if value > 0.0 { text } else { "-".to_owned() };
+    let (low, high) = (key.calls_per_second_low, key.calls_per_second_high);
+    vec![
+        known(key.calls_per_second, format!("{:.0}", key.calls_per_second)),
+        known(high, format!("{low:.0}-{high:.0}")),
+        key.bytes.to_string(),
+        key.node_id.to_string(),
+        key.tenant.clone(),
+        key.key.clone(),
+    ]
+}
+
+fn to_json(key: &SampledKey) -> Value {
+    json!({
+        "node": key.node_id,
+        "tenant": key.tenant,
+        "key": key.key,
+        "calls_per_second": key.calls_per_second,
+        "calls_per_second_low": key.calls_per_second_low,
+        "calls_per_second_high": key.calls_per_second_high,
+        "bytes": key.bytes,
+    })
 }

@@ -44,6 +44,7 @@ mod token;
 mod topology;
 mod users;
 mod wait;
+mod whoami;
 pub mod words;
 
 #[cfg(test)]
@@ -83,12 +84,15 @@ enum CtlCommand {
     Tenants(tenants::TenantsCommand),
     #[command(subcommand, after_help = examples::USERS)]
     Users(users::UsersCommand),
+    /// Show the user, tenant and role that the token belongs to.
+    #[command(after_help = examples::WHOAMI)]
+    Whoami,
     #[command(subcommand, after_help = examples::CONFIG)]
     Config(config::ConfigCommand),
     #[command(subcommand, after_help = examples::MODELS)]
     Models(models::ModelsCommand),
-    #[command(subcommand, after_help = examples::EXPERIMENTS)]
-    Experiments(experiments::ExperimentsCommand),
+    #[command(after_help = examples::EXPERIMENTS)]
+    Experiments(experiments::ExperimentsArgs),
     #[command(subcommand, after_help = examples::ROLLOUTS)]
     Rollouts(rollouts::RolloutsCommand),
     /// Show the metrics of all nodes.
@@ -135,9 +139,10 @@ async fn ask(session: &Session, command: &CtlCommand) -> Result<Option<Answer>, 
         CtlCommand::Partitions(args) => partitions::run(session, args).await?,
         CtlCommand::Tenants(command) => tenants::run(session, command).await?,
         CtlCommand::Users(command) => users::run(session, command).await?,
+        CtlCommand::Whoami => whoami::run(session).await?,
         CtlCommand::Config(command) => config::run(session, command).await?,
         CtlCommand::Models(command) => models::run(session, command).await?,
-        CtlCommand::Experiments(command) => experiments::run(session, command).await?,
+        CtlCommand::Experiments(args) => experiments::run(session, args).await?,
         CtlCommand::Rollouts(command) => rollouts::run(session, command).await?,
         CtlCommand::Metrics(args) => metrics::run(session, args).await?,
         CtlCommand::Hotkeys(args) => hotkeys::run(session, args).await?,

@@ -1,5 +1,7 @@
 //! `predis ctl rollouts`: moves the partitions from one group of nodes to another in steps.
 
+mod gate;
+
 use super::{
     answer::Answer,
     bar::Steps,
@@ -11,8 +13,8 @@ use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use predis_cli_common::failure::Failure;
 use predis_proto::admin::{
-    GetRolloutReply, GetRolloutRequest, Rollout, RolloutPhase, RolloutTerms, StartRolloutRequest,
-    SteerRolloutRequest, rollouts_client::RolloutsClient,
+    GateRequest, GetRolloutReply, GetRolloutRequest, Rollout, RolloutPhase, RolloutTerms,
+    StartRolloutRequest, SteerRolloutRequest, rollouts_client::RolloutsClient,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -48,7 +50,7 @@ pub(crate) enum RolloutsCommand {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Show the latest rollout and the group that holds the partitions.
+    /// Show the latest rollout, what its health gate measured, and the group that holds the partitions.
     Status,
     /// Wait until the rollout is done, paused or rolled back. Exits with 1 if it rolled back.
     Wait,
@@ -113,6 +115,10 @@ pub(crate) async fn run(session: &Session, command: &RolloutsCommand) -> Result<
         RolloutsCommand::Status | RolloutsCommand::Wait => {}
     }
     let mut now = client.get(GetRolloutRequest {}).await.map_err(refused)?.into_inner();
+    if matches!(command, RolloutsCommand::Status) {
+        let gate = client.gate(GateRequest::default()).await.map(tonic::Response::into_inner);
+        return Ok(gate::add(answer(&now), now.last.as_ref(), gate));
+    }
     if !matches!(command, RolloutsCommand::Start { no_wait: false, .. } | RolloutsCommand::Wait) {
         return Ok(answer(&now));
     }

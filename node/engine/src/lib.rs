@@ -102,7 +102,7 @@ impl Engine {
         Engine::after(None, config, clock, lease, rng)
     }
 
-    /// Creates an engine that inherits the tenants and the [retained replicas](Replicas::retain_all) of the node's `previous`
+    /// Creates an engine that inherits the tenants, the counters and the [retained replicas](Replicas::retain_all) of the node's `previous`
     /// incarnation, if there was one.
     pub fn after(
         previous: Option<&Engine>,
@@ -131,7 +131,12 @@ impl Engine {
             rng,
             previous.map(|previous| &*previous.partitions),
         ));
-        let replication = Arc::new(Replication::new(partitions.clone(), stream, sink));
+        let replication = Arc::new(Replication::new(
+            partitions.clone(),
+            stream,
+            sink,
+            previous.map(|previous| &*previous.replication),
+        ));
         let memory = Arc::new(Memory::new(
             partitions.clone(),
             replication.clone(),
@@ -152,7 +157,7 @@ impl Engine {
                 memory.clone(),
                 switchover.hold_us,
             ),
-            tiers: Tiers::new(memory.clone()),
+            tiers: Tiers::new(memory.clone(), previous.map(|previous| &previous.tiers)),
             backup: Backup::new(partitions.clone(), &replication),
             partitions,
             replication,

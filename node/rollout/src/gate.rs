@@ -3,12 +3,15 @@
 //! A window counts against it when its share of bad calls exceeds the old group's by more than is allowed, and by three
 //! standard errors. Several must: slow calls come in bursts.
 
+use crate::evaluation::{Check, Measure, Proportion};
 use predis_types::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The gate fails when so many of the last windows count against the new group.
-const STRIKES: usize = 3;
-const WINDOWS: usize = 5;
+/// The gate fails when this many of the last [`WINDOWS`] windows have exceeded a limit.
+pub const STRIKES_TO_FAIL: usize = 3;
+
+/// The number of windows over which strikes are counted.
+pub const WINDOWS: usize = 5;
 
 /// A call is slow beyond four times the old group's p99, and never within this bucket: 8 ms.
 const QUICK_BUCKET: usize = 13;
@@ -55,45 +58,37 @@ impl Vitals {
     }
 }
 
-/// So many bad ones of so many.
-#[derive(Clone, Copy)]
-struct Share(f64, f64);
-
-impl Share {
-    fn of(bad: u64, all: u64) -> Share {
-        Share(bad.min(all) as f64, all as f64)
-    }
-
-    fn ratio(self) -> f64 {
-        self.0 / self.1.max(1.0)
-    }
-
-    /// With one bad and one good more (Agresti and Caffo), so that a few calls prove nothing.
-    fn variance(self) -> f64 {
-        let ratio = (self.0 + 1.0) / (self.1 + 2.0);
-        ratio * (1.0 - ratio) / (self.1 + 2.0)
-    }
-
-    /// In words, if it is worse than the other by more than is allowed.
-    fn worse(self, other: Share, allowed: f64, what: &str) -> Option<String> {
-        // One bad call of one is beyond three standard errors, and still chance.
-        let is_worse = self.0 > 1.0
-            && self.ratio() - other.ratio() - allowed > 3.0 * (self.variance() + other.variance()).sqrt();
-        is_worse
-            .then(|| format!("{:.1}% of {what}, against {:.1}%", 100.0 * self.ratio(), 100.0 * other.ratio()))
-    }
+/// Compares how many events of two histograms were slow. Slow means four times the old histogram's `quantile`. Returns `None` if
+/// the old histogram has no buckets.
+fn slowness(
+    new: &[u64],
+    old: &[u64],
+    tolerance: f64,
+    quantile: f64,
+    measure: impl Fn(u64) -> Measure,
+) -> Option<Check> {
+    let beyond = |counts: &[u64], bucket: usize| {
+        Proportion::of(counts.iter().skip(bucket + 1).sum(), counts.iter().sum())
+    };
+    let usual = (0..old.len()).find(|bucket| beyond(old, *bucket).ratio() <= 1.0 - quantile)?;
+    let bucket = (usual + 2).clamp(QUICK_BUCKET, 32);
+    Some(Check::new(measure(1 << bucket), beyond(new, bucket), beyond(old, bucket), tolerance))
 }
 
-fn slower(new: &[u64], old: &[u64], (allowed, usual): (f64, f64), what: &str) -> Option<String> {
-    let beyond =
-        |counts: &[u64], bucket: usize| Share::of(counts.iter().skip(bucket + 1).sum(), counts.iter().sum());
-    let bucket = ((0..old.len()).find(|bucket| beyond(old, *bucket).ratio() <= 1.0 - usual)? + 2)
-        .clamp(QUICK_BUCKET, 32);
-    beyond(new, bucket).worse(
-        beyond(old, bucket),
-        allowed,
-        &format!("{what} took over {} ms", (1u64 << bucket) / 1000),
-    )
+/// The result of one window or step.
+pub(crate) struct Outcome {
+    /// The comparisons in which the new group had any events.
+    pub(crate) checks: Vec<Check>,
+    /// The comparison that makes the gate fail, if it does.
+    pub(crate) failure: Option<Check>,
+}
+
+impl Outcome {
+    /// Creates an outcome that fails with the first check that is exceeded.
+    fn of(checks: impl IntoIterator<Item = Option<Check>>) -> Outcome {
+        let checks: Vec<Check> = checks.into_iter().flatten().filter(|check| check.new.total > 0.0).collect();
+        Outcome { failure: checks.iter().copied().find(Check::is_exceeded), checks }
+    }
 }
 
 /// Watches one rollout.
@@ -107,7 +102,8 @@ pub struct Gate {
     probes: BTreeMap<NodeId, (Side, [u64; 24])>,
     /// The old group before anything moved.
     baseline: Option<Vitals>,
-    strikes: VecDeque<Option<String>>,
+    /// For each of the latest windows, newest first, the first check that it exceeded.
+    strikes: VecDeque<Option<Check>>,
 }
 
 impl Gate {
@@ -126,43 +122,51 @@ impl Gate {
         self.last.insert(node, now);
     }
 
-    /// Ends a window; why the gate fails, if it does.
-    pub(crate) fn end_window(&mut self, health: f64) -> Option<String> {
+    /// Ends a window. It fails the gate only if enough earlier windows exceeded a limit too.
+    pub(crate) fn end_window(&mut self, health: f64) -> Outcome {
         let window = std::mem::take(&mut self.window);
-        let strike = self.baseline.as_ref().and_then(|baseline| {
+        let traffic = self.baseline.as_ref().map(|baseline| {
             let [old, new] = &window;
-            errors(&window, baseline, health)
-                .or_else(|| {
-                    slower(&new.latency, &busier(old, baseline).latency, (1.0 - health, 0.99), "its calls")
-                })
-                .or_else(|| misses(&window, baseline, health))
+            let measure = |threshold_us| Measure::Latency { threshold_us };
+            let latency = slowness(&new.latency, &busier(old, baseline).latency, 1.0 - health, 0.99, measure);
+            [Some(errors(&window, baseline, health)), latency, misses(&window, baseline, health)]
         });
-        let strike = strike.or(self.slow_node(health));
+        let mut outcome = Outcome::of(traffic.into_iter().flatten().chain([self.slowest_node(health)]));
         self.strikes.truncate(WINDOWS - 1);
-        self.strikes.push_front(strike.clone());
-        strike.filter(|_| self.strikes.iter().flatten().count() >= STRIKES)
+        self.strikes.push_front(outcome.failure);
+        outcome.failure.take_if(|_| self.strikes() < STRIKES_TO_FAIL);
+        outcome
     }
 
-    /// Whether one of the last two windows counted against the new group: then no step is taken.
-    pub(crate) fn has_doubts(&self) -> bool {
-        self.strikes.iter().take(2).any(Option::is_some)
+    /// Returns how many of the latest windows exceeded a limit.
+    pub(crate) fn strikes(&self) -> usize {
+        self.strikes.iter().flatten().count()
     }
 
-    /// Ends a step, whose sums show what is too rare for a window; why the gate fails, if it does.
-    pub(crate) fn end_step(&mut self, health: f64) -> Option<String> {
+    /// Returns a check that one of the last two windows exceeded. No step is taken while there is one.
+    pub(crate) fn doubt(&self) -> Option<Check> {
+        self.strikes.iter().take(2).flatten().next().copied()
+    }
+
+    /// Ends a step, whose sums show what is too rare for a window.
+    pub(crate) fn end_step(&mut self, health: f64) -> Outcome {
         let step = std::mem::take(&mut self.step);
         let baseline = self.baseline.get_or_insert_with(|| step[0].clone());
-        errors(&step, baseline, health).or_else(|| misses(&step, baseline, health))
+        Outcome::of([Some(errors(&step, baseline, health)), misses(&step, baseline, health)])
     }
 
-    fn slow_node(&mut self, health: f64) -> Option<String> {
+    /// Compares the probes of each new node with those of the old group, and returns the worst result.
+    fn slowest_node(&mut self, health: f64) -> Option<Check> {
         let (old, new): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.probes).into_iter().partition(|(_, (side, _))| *side == Side::Old);
         let old: [u64; 24] =
             std::array::from_fn(|bucket| old.iter().map(|(_, (_, counts))| counts[bucket]).sum());
-        // There are too few probes for a p99.
-        new.iter().find_map(|(node, (_, counts))| {
-            slower(counts, &old, (1.0 - health, 0.9), &format!("node {node}'s replies"))
+        let checks = new.iter().filter_map(|&(node, (_, counts))| {
+            // There are too few probes for a p99.
+            slowness(&counts, &old, 1.0 - health, 0.9, |threshold_us| Measure::Probes { node, threshold_us })
+        });
+        checks.max_by(|a, b| {
+            a.is_exceeded().cmp(&b.is_exceeded()).then(a.new.ratio().total_cmp(&b.new.ratio()))
         })
     }
 }
@@ -172,34 +176,37 @@ fn busier<'v>(old: &'v Vitals, baseline: &'v Vitals) -> &'v Vitals {
     if old.latency.iter().any(|count| *count > 0) { old } else { baseline }
 }
 
-fn errors([old, new]: &[Vitals; 2], baseline: &Vitals, health: f64) -> Option<String> {
-    let share = |vitals: &Vitals| Share::of(vitals.errors, vitals.calls);
+fn errors([old, new]: &[Vitals; 2], baseline: &Vitals, health: f64) -> Check {
+    let failed = |vitals: &Vitals| Proportion::of(vitals.errors, vitals.calls);
     // An old group that nobody has called would excuse anything: it is taken to have failed none of as many.
     let usual =
-        Some(busier(old, baseline)).filter(|old| old.calls > 0).map_or(Share::of(0, new.calls), share);
-    share(new).worse(usual, 1.0 - health, "its calls failed")
+        Some(busier(old, baseline)).filter(|old| old.calls > 0).map_or(Proportion::of(0, new.calls), failed);
+    Check::new(Measure::Errors, failed(new), usual, 1.0 - health)
 }
 
 /// Holds each partition to its own ratio before it moved, and to how the old group's have changed since.
-fn misses(sides: &[Vitals; 2], baseline: &Vitals, health: f64) -> Option<String> {
+fn misses(sides: &[Vitals; 2], baseline: &Vitals, health: f64) -> Option<Check> {
     let [(old, old_before), (new, new_before)] = sides.each_ref().map(|side| {
-        let (mut now, mut expected, mut known) = (Share(0.0, 0.0), 0.0, 0.0);
+        let (mut now, mut expected, mut known) = (Proportion::default(), 0.0, 0.0);
         for (partition, &(reads, missed)) in side.reads.iter().filter(|(_, (reads, _))| *reads > 0) {
             let Some(&(then, missed_then)) = baseline.reads.get(partition).filter(|(then, _)| *then > 0)
             else {
                 continue;
             };
-            now = Share(now.0 + missed.min(reads) as f64, now.1 + reads as f64);
-            expected += reads as f64 * Share::of(missed_then, then).ratio();
+            now.bad += missed.min(reads) as f64;
+            now.total += reads as f64;
+            expected += reads as f64 * Proportion::of(missed_then, then).ratio();
             known += then as f64;
         }
-        (now, Share(known * expected / now.1.max(1.0), known))
+        (now, Proportion { bad: known * expected / now.total.max(1.0), total: known })
     });
     // Without the old group nothing tells a change of the traffic from a fault.
-    let expected = (old.1 > 0.0).then(|| new_before.ratio() + (old.ratio() - old_before.ratio()).max(0.0))?;
+    let expected =
+        (old.total > 0.0).then(|| new_before.ratio() + (old.ratio() - old_before.ratio()).max(0.0))?;
     // A few reads before the move may all have hit by chance, and would count in every window.
-    let count = Some(new_before.1.min(old.1)).filter(|count| *count >= 30.0)?;
-    new.worse(Share(expected.min(1.0) * count, count), MISS_FACTOR * (1.0 - health), "its reads missed")
+    let total = Some(new_before.total.min(old.total)).filter(|total| *total >= 30.0)?;
+    let usual = Proportion { bad: expected.min(1.0) * total, total };
+    Some(Check::new(Measure::Misses, new, usual, MISS_FACTOR * (1.0 - health)))
 }
 
 #[cfg(test)]
@@ -233,7 +240,9 @@ mod tests {
                 });
                 gate.heard(NodeId(side as u64), side, nodes[side as usize].clone());
             }
-            gate.end_window(0.99).or_else(|| (window % 20 == 4).then(|| gate.end_step(0.99))?)
+            let failure = gate.end_window(0.99).failure;
+            let failure = failure.or_else(|| (window % 20 == 4).then(|| gate.end_step(0.99))?.failure);
+            failure.map(|check| check.to_string())
         })
     }
 
@@ -243,6 +252,29 @@ mod tests {
             assert_eq!(verdict(seed, calls, [WELL; 2]), None);
             assert_eq!(verdict(seed, calls, [[100, 200, 300, 500]; 2]), None);
         }
+    }
+
+    #[test]
+    fn a_window_reports_what_each_group_counted() {
+        let mut gate = Gate::default();
+        let mut window = |old: (u64, u64), new: (u64, u64)| {
+            for (side, (calls, errors)) in [(Side::Old, old), (Side::New, new)] {
+                let vitals = Vitals { calls, errors, latency: vec![calls - errors], ..Vitals::default() };
+                gate.heard(NodeId(side as u64), side, vitals);
+            }
+            let outcome = gate.end_window(0.99);
+            gate.end_step(0.99);
+            outcome
+        };
+        assert_eq!(window((500, 5), (0, 0)).checks, []);
+        let outcome = window((2_500, 25), (1_000, 100));
+        let errors = outcome.checks[0];
+        assert_eq!(
+            (errors.measure, errors.old, errors.new),
+            (Measure::Errors, Proportion::of(20, 2_000), Proportion::of(100, 1_000))
+        );
+        assert!(errors.is_exceeded() && outcome.failure.is_none());
+        assert_eq!((gate.strikes(), gate.doubt()), (1, Some(errors)));
     }
 
     #[test]

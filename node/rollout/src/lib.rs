@@ -6,15 +6,17 @@
 //! What is agreed lies in entries of the metadata's configuration, which every version reads. Knows no placement and no
 //! network.
 
+mod evaluation;
 mod gate;
 mod labels;
 mod rollout;
 mod steering;
 
-pub use gate::{Gate, Side, Vitals};
+pub use evaluation::{Check, Evaluation, GateLog, Measure, Period, Proportion, Verdict};
+pub use gate::{Gate, STRIKES_TO_FAIL, Side, Vitals, WINDOWS};
 pub use labels::{DEFAULT_GROUP, Labels, members_of, serving_group};
 pub use rollout::{Order, Phase, ROLLOUT, Rollout, Terms};
-pub use steering::Steering;
+pub use steering::{Decision, Now, Steering};
 
 use predis_meta::{Action, ClusterState, Expect};
 

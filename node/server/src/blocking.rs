@@ -51,7 +51,7 @@ pub(crate) async fn execute(
     };
 
     // Time spent blocked does not count as the command's latency.
-    connection.started_us = connection.now_us();
+    connection.restart_timer();
     let args = &blocked.command.args;
     insight::measure(connection, 1, 0, |_| Some(Executed { spec, args, reply: &[] }));
     connection.complete(spec, result.map(|reply| spec.shape(args.len(), reply, caller.protocol))).await

@@ -631,6 +631,12 @@ impl Connection {
         self.started_us = self.received_us.take().unwrap_or_else(|| self.now_us());
     }
 
+    /// Excludes the time until now from the current command's latency, because the client has waited on purpose.
+    pub(crate) fn restart_timer(&mut self) {
+        self.received_us = None;
+        self.started_us = self.now_us();
+    }
+
     /// Returns the nanoseconds since the current command started, and starts timing the next one from `now_us`.
     pub(crate) fn lap_ns(&mut self, now_us: u64) -> u64 {
         now_us.saturating_sub(std::mem::replace(&mut self.started_us, now_us)).saturating_mul(1000)
@@ -638,7 +644,10 @@ impl Connection {
 
     /// Counts `calls` executions of a command, each of which took `nanos`.
     pub(crate) fn record_calls(&self, id: CommandId, calls: u64, nanos: u64) {
-        self.server.stats.stripe(self.session.id).record_calls(id, calls, nanos);
+        let (stats, client_id) = (&self.server.stats, self.session.id);
+        let is_internal = self.session.is_from_proxy.load(Relaxed);
+        let stripe = if is_internal { stats.internal_stripe(client_id) } else { stats.stripe(client_id) };
+        stripe.record_calls(id, calls, nanos);
     }
 
     /// Counts a command as failed if its reply, which begins at byte `start` of the output, is an error.

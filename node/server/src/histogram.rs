@@ -25,9 +25,9 @@ impl Histogram {
         self.0[bucket_index(nanos)].fetch_add(count, Relaxed);
     }
 
-    /// Sets all counts to zero.
-    pub(crate) fn reset(&self) {
-        self.0.iter().for_each(|count| count.store(0, Relaxed));
+    /// Returns the number of events in each bucket.
+    pub(crate) fn counts(&self) -> &[AtomicU64; BUCKETS] {
+        &self.0
     }
 }
 
@@ -49,14 +49,16 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// Adds the events of `histogram`, whose total duration is `sum_ns`.
-    pub(crate) fn merge(&mut self, histogram: &Histogram, sum_ns: u64) {
-        for (bucket, count) in self.buckets.iter_mut().zip(&histogram.0) {
-            let count = count.load(Relaxed);
-            *bucket += count;
-            self.count += count;
-        }
-        self.sum_ns += sum_ns;
+    /// Creates a snapshot of events whose total duration is `sum_ns`.
+    pub(crate) fn new(buckets: [u64; BUCKETS], sum_ns: u64) -> Latency {
+        Latency { buckets, count: buckets.iter().sum(), sum_ns }
+    }
+
+    /// Returns the events of both snapshots.
+    #[must_use]
+    pub fn merged(&self, other: &Latency) -> Latency {
+        let buckets = std::array::from_fn(|bucket| self.buckets[bucket] + other.buckets[bucket]);
+        Latency::new(buckets, self.sum_ns + other.sum_ns)
     }
 
     /// Returns a latency percentile in microseconds, rounded up to a bucket bound, or 0 if there are no events. The
@@ -92,9 +94,8 @@ mod tests {
         histogram.add(900, 98);
         histogram.add(3_000, 1);
         histogram.add(900_000, 1);
-        let mut latency = Latency::default();
-        assert_eq!(latency.percentile_us(50.0), 0);
-        latency.merge(&histogram, 7);
+        assert_eq!(Latency::default().percentile_us(50.0), 0);
+        let latency = Latency::new(histogram.counts().each_ref().map(|count| count.load(Relaxed)), 7);
         assert_eq!((latency.count, latency.sum_ns), (100, 7));
         let percentile = |percent| latency.percentile_us(percent);
         assert_eq!([50.0, 98.0, 99.0, 99.9].map(percentile), [1, 1, 4, 1024]);

@@ -29,6 +29,7 @@ mod dispatch;
 mod error;
 mod glob;
 mod histogram;
+mod inheritance;
 mod insight;
 mod libraries;
 pub mod listener;
@@ -57,6 +58,7 @@ mod wakeups;
 
 pub use channels::Channels;
 pub use context::NodeContext;
+pub use inheritance::{BufferCounts, InheritedCounters};
 pub use loading::reject_all_commands;
 pub use proxy::{Failovers, PROXY_DISCONNECT};
 pub use server::Server;

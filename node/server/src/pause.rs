@@ -91,6 +91,7 @@ pub(crate) async fn wait_if_paused(
         if spec.id == CommandId::Exec { connection.transaction.commands().collect() } else { vec![&command] };
     let writes = any_writes(&connection.server, tenant, commands).await;
     wait_until_over(connection, writes).await?;
+    connection.restart_timer();
     // A read that runs while writes are still paused must not remove expired keys.
     connection
         .session

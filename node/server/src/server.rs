@@ -7,6 +7,7 @@ use crate::{
     collector::Collector,
     connection::{self, Connection},
     error::Error,
+    inheritance::{BufferCounts, InheritedCounters},
     insight::Insight,
     listener::{Incoming, Listener, Peer},
     pause::Pauses,
@@ -15,7 +16,7 @@ use crate::{
     session::{ListenerKind, Session},
     snapshots::Snapshots,
     standalone::auth,
-    stats::Stats,
+    stats::{Counts, Stats},
     subscriber_input::SubscriberInput,
 };
 use predis_access::{Denial, DenialReason, OverQuota};
@@ -59,9 +60,9 @@ pub struct Server {
     pub(crate) snapshots: Arc<dyn Snapshots>,
     pub(crate) clients: Arc<Clients>,
     /// The counts of clients that were disconnected for their use of memory.
-    pub client_limits: ClientLimits,
+    pub client_limits: Arc<ClientLimits>,
     pub(crate) proxy: Proxy,
-    pub(crate) stats: Stats,
+    pub(crate) stats: Arc<Stats>,
     pub(crate) scripts: Scripts,
     pub(crate) pauses: Pauses,
     pub(crate) subscriber_input: Arc<SubscriberInput>,
@@ -70,7 +71,9 @@ pub struct Server {
     /// The sample of commands from which the access log is exported.
     pub collector: Collector,
     /// The number of keys that PREDIS.LOOKUP has served from each of the [`LOOKUP_SOURCES`].
-    pub(crate) looked_up: [AtomicU64; 3],
+    pub(crate) looked_up: Arc<[AtomicU64; 3]>,
+    /// The counts of the buffers of earlier incarnations.
+    pub(crate) earlier_buffers: BufferCounts,
     /// The slow log, key samples, trace spans and monitors.
     pub insight: Insight,
     /// The local address of each kind of listener.
@@ -81,19 +84,24 @@ pub struct Server {
 
 impl Server {
     /// Creates a server. It accepts no connections until [`Server::serve`] is called.
-    pub fn new(context: Arc<NodeContext>, snapshots: Arc<dyn Snapshots>) -> Arc<Server> {
+    pub fn new(
+        context: Arc<NodeContext>,
+        snapshots: Arc<dyn Snapshots>,
+        counters: InheritedCounters,
+    ) -> Arc<Server> {
         let server = Arc::new(Server {
             proxy: Proxy::new(context.clone()),
             context,
             snapshots,
             clients: Arc::default(),
-            client_limits: ClientLimits::default(),
-            stats: Stats::default(),
+            client_limits: counters.client_limits,
+            stats: counters.stats,
             scripts: Scripts::default(),
             pauses: Pauses::default(),
             ignored_parameters: Mutex::default(),
             collector: Collector::default(),
-            looked_up: Default::default(),
+            looked_up: counters.looked_up,
+            earlier_buffers: counters.buffers,
             insight: Insight::default(),
             subscriber_input: Arc::default(),
             listening: Default::default(),
@@ -119,9 +127,9 @@ impl Server {
         })
     }
 
-    /// Returns the counters of commands, errors and connections.
-    pub fn stats(&self) -> &Stats {
-        &self.stats
+    /// Returns the counts of commands, errors and connections since the process started.
+    pub fn stats(&self) -> Counts<'_> {
+        self.stats.cumulative()
     }
 
     /// Returns the number of connected clients.

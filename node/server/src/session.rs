@@ -140,6 +140,8 @@ pub struct Session {
     pub(crate) no_touch: AtomicBool,
     /// Whether this is a connection that another node's proxy shares between its clients. It must never block.
     pub(crate) is_shared: AtomicBool,
+    /// Whether this is a connection of another node's proxy, shared or not. That node counts the commands as its clients'.
+    pub(crate) is_from_proxy: AtomicBool,
     /// Whether this is a shared connection for pipelines, which halts when a command has to be retried.
     pub(crate) is_ordered: AtomicBool,
     /// Whether this ordered connection has halted, so that it executes no further command.
@@ -214,8 +216,7 @@ impl Session {
             is_local: AtomicBool::new(false),
             ring: ArcSwapOption::empty(),
             is_monitor: AtomicBool::new(false),
-            // Connections start at different offsets, so that short-lived ones are sampled too.
-            commands_until_sample: AtomicU64::new(id % 128),
+            commands_until_sample: AtomicU64::new(crate::insight::sampling_gap(id)),
             identity: ArcSwapOption::empty(),
             proxy_state: Mutex::default(),
             permit: Mutex::default(),
@@ -232,6 +233,7 @@ impl Session {
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             is_shared: AtomicBool::new(false),
+            is_from_proxy: AtomicBool::new(false),
             is_ordered: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),

@@ -5,20 +5,27 @@
 //! ```
 //! Counters are spread over stripes, so that connections on different cores rarely contend for a cache line. Counting
 //! takes no lock, except for an error with a custom code. Keyspace hits and misses are counted by the shards, not here.
+//!
+//! The counters never fall. CONFIG RESETSTAT only records their values as a baseline, which INFO subtracts and metrics do not.
 
 pub use crate::histogram::{BUCKETS, Latency, bound_us};
 pub use crate::rates::Totals;
 
 use crate::histogram::Histogram;
 use crate::rates::Rates;
+use arc_swap::ArcSwapOption;
 use predis_resp::CommandId;
 use predis_types::lock;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::{array, collections::BTreeMap};
 
 /// The number of sets of counters. It is enough to spread the cores of one machine over them.
 const STRIPES: usize = 8;
+
+/// The number of further stripes for *internal* calls: those that another node's proxy or a script makes on behalf of a client's
+/// command, which is counted too.
+const INTERNAL_STRIPES: usize = 4;
 
 /// The error codes that have a counter of their own. Any other code is counted under the last one, `OTHER`.
 const ERROR_CODES: [&str; 22] = [
@@ -70,6 +77,8 @@ struct CommandCounters {
     nanos: AtomicU64,
     failed: AtomicU64,
     rejected: AtomicU64,
+    /// The errors because the keys were in different slots.
+    cross_slot: AtomicU64,
     latency: Histogram,
 }
 
@@ -79,6 +88,7 @@ impl CommandCounters {
             nanos: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
+            cross_slot: AtomicU64::new(0),
             latency: Histogram::new(),
         }
     }
@@ -99,6 +109,10 @@ pub(crate) struct Stripe {
     /// The number of times that buffered replies were written to a socket.
     pub(crate) writes: AtomicU64,
     processed: AtomicU64,
+    connections: AtomicU64,
+    rejected_connections: AtomicU64,
+    query_buffer_disconnections: AtomicU64,
+    forwarded: AtomicU64,
 }
 
 impl Stripe {
@@ -112,6 +126,10 @@ impl Stripe {
             reads: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             processed: AtomicU64::new(0),
+            connections: AtomicU64::new(0),
+            rejected_connections: AtomicU64::new(0),
+            query_buffer_disconnections: AtomicU64::new(0),
+            forwarded: AtomicU64::new(0),
         }
     }
 
@@ -153,50 +171,43 @@ impl Stripe {
         }
     }
 
-    fn reset(&self) {
-        lock(&self.custom_errors).clear();
-        for counters in &self.commands {
-            counters.latency.reset();
-            for counter in [&counters.nanos, &counters.failed, &counters.rejected] {
-                counter.store(0, Relaxed);
-            }
-        }
-        let totals = [&self.net_in, &self.net_out, &self.reads, &self.writes, &self.processed];
-        for counter in self.errors.iter().chain(totals) {
-            counter.store(0, Relaxed);
-        }
+    /// Returns all counters, in the same order for every stripe.
+    fn counters(&self) -> impl Iterator<Item = &AtomicU64> {
+        let of_commands = self.commands.iter().flat_map(|command| {
+            let CommandCounters { nanos, failed, rejected, cross_slot, latency } = command;
+            [nanos, failed, rejected, cross_slot].into_iter().chain(latency.counts())
+        });
+        of_commands.chain(&self.errors).chain([
+            &self.net_in,
+            &self.net_out,
+            &self.reads,
+            &self.writes,
+            &self.processed,
+            &self.connections,
+            &self.rejected_connections,
+            &self.query_buffer_disconnections,
+            &self.forwarded,
+        ])
     }
 }
 
-/// The errors of one command whose keys were in different slots.
-#[derive(Default)]
-struct CrossSlotErrors {
-    count: AtomicU64,
-    /// Whether there has ever been one. CONFIG RESETSTAT does not clear this.
-    has_occurred: AtomicBool,
-}
-
-/// All statistics of one server.
+/// All statistics of one node. They outlive its incarnations.
 pub struct Stats {
+    /// [`STRIPES`] stripes for clients, followed by [`INTERNAL_STRIPES`].
     stripes: Box<[Stripe]>,
-    connections: AtomicU64,
-    rejected_connections: AtomicU64,
-    query_buffer_disconnections: AtomicU64,
-    forwarded: AtomicU64,
-    /// Indexed by [`CommandId`].
-    cross_slot: Box<[CrossSlotErrors]>,
+    /// The sums of the stripes at the last CONFIG RESETSTAT.
+    baseline: ArcSwapOption<Stripe>,
+    /// Whether a command has ever failed because its keys were in different slots, indexed by [`CommandId`].
+    has_crossed_slots: Box<[AtomicBool]>,
     rates: Mutex<Rates>,
 }
 
 impl Default for Stats {
     fn default() -> Self {
         Stats {
-            stripes: (0..STRIPES).map(|_| Stripe::new()).collect(),
-            connections: AtomicU64::new(0),
-            rejected_connections: AtomicU64::new(0),
-            query_buffer_disconnections: AtomicU64::new(0),
-            forwarded: AtomicU64::new(0),
-            cross_slot: CommandId::ALL.iter().map(|_| CrossSlotErrors::default()).collect(),
+            stripes: (0..STRIPES + INTERNAL_STRIPES).map(|_| Stripe::new()).collect(),
+            baseline: ArcSwapOption::empty(),
+            has_crossed_slots: CommandId::ALL.iter().map(|_| AtomicBool::new(false)).collect(),
             rates: Mutex::default(),
         }
     }
@@ -208,43 +219,104 @@ impl Stats {
         &self.stripes[(client_id % STRIPES as u64) as usize]
     }
 
+    /// Returns the stripe in which a connection's [internal calls](INTERNAL_STRIPES) are counted.
+    pub(crate) fn internal_stripe(&self, client_id: u64) -> &Stripe {
+        &self.stripes[STRIPES + (client_id % INTERNAL_STRIPES as u64) as usize]
+    }
+
     /// Counts an accepted connection.
     pub(crate) fn count_connection(&self) {
-        self.connections.fetch_add(1, Relaxed);
+        self.stripes[0].connections.fetch_add(1, Relaxed);
     }
 
     /// Counts a connection that was rejected because of a connection limit.
     pub(crate) fn count_rejected_connection(&self) {
-        self.rejected_connections.fetch_add(1, Relaxed);
+        self.stripes[0].rejected_connections.fetch_add(1, Relaxed);
     }
 
     /// Counts a client that was disconnected for exceeding the query buffer limit.
     pub(crate) fn count_query_buffer_disconnection(&self) {
-        self.query_buffer_disconnections.fetch_add(1, Relaxed);
+        self.stripes[0].query_buffer_disconnections.fetch_add(1, Relaxed);
     }
 
     /// Counts commands that the proxy forwarded.
     pub(crate) fn count_forwarded(&self, commands: u64) {
-        self.forwarded.fetch_add(commands, Relaxed);
+        self.stripes[0].forwarded.fetch_add(commands, Relaxed);
     }
 
     /// Counts a command that failed because its keys were in different slots. Returns true the first time for each command.
     pub(crate) fn count_cross_slot(&self, id: CommandId) -> bool {
-        let errors = &self.cross_slot[id as usize];
-        errors.count.fetch_add(1, Relaxed);
-        !errors.has_occurred.swap(true, Relaxed)
+        self.stripes[0].commands[id as usize].cross_slot.fetch_add(1, Relaxed);
+        !self.has_crossed_slots[id as usize].swap(true, Relaxed)
+    }
+
+    /// Returns the counts since the process started, which never fall.
+    pub(crate) fn cumulative(&self) -> Counts<'_> {
+        Counts { stripes: &self.stripes, baseline: None }
+    }
+
+    /// Returns the counts since the last CONFIG RESETSTAT.
+    pub(crate) fn since_reset(&self) -> Counts<'_> {
+        Counts { stripes: &self.stripes, baseline: self.baseline.load_full() }
+    }
+
+    /// Returns the commands, received bytes and sent bytes per second, averaged over the most recent samples.
+    pub fn per_second(&self) -> Totals {
+        lock(&self.rates).per_second()
+    }
+
+    /// Takes a sample for [`Stats::per_second`].
+    pub(crate) fn sample(&self, now_us: u64) {
+        let counts = self.cumulative();
+        let totals = Totals {
+            commands: counts.commands_processed(),
+            net_in_bytes: counts.net_in_bytes(),
+            net_out_bytes: counts.net_out_bytes(),
+        };
+        lock(&self.rates).sample(now_us, totals);
+    }
+
+    /// Makes [`Stats::since_reset`] count from now (CONFIG RESETSTAT).
+    pub(crate) fn reset(&self) {
+        let baseline = Arc::new(Stripe::new());
+        for stripe in &self.stripes {
+            lock(&stripe.custom_errors).clear();
+            for (sum, counter) in baseline.counters().zip(stripe.counters()) {
+                sum.fetch_add(counter.load(Relaxed), Relaxed);
+            }
+        }
+        self.baseline.store(Some(baseline));
+        *lock(&self.rates) = Rates::default();
+    }
+}
+
+/// A view of [`Stats`], whose methods read the current sums.
+pub struct Counts<'s> {
+    stripes: &'s [Stripe],
+    /// What is subtracted from the sums.
+    baseline: Option<Arc<Stripe>>,
+}
+
+impl<'s> Counts<'s> {
+    /// Splits the cumulative counts into those of this node's own clients and those of internal calls, in
+    /// that order. Only the numbers and times of calls are told apart.
+    pub fn split_by_origin(&self) -> [Counts<'s>; 2] {
+        let (of_clients, internal) = self.stripes.split_at(STRIPES);
+        [of_clients, internal].map(|stripes| Counts { stripes, baseline: None })
+    }
+
+    /// Returns the sum of one counter over the stripes.
+    fn sum(&self, counter: impl Fn(&Stripe) -> &AtomicU64) -> u64 {
+        let sum: u64 = self.stripes.iter().map(|stripe| counter(stripe).load(Relaxed)).sum();
+        sum.saturating_sub(self.baseline.as_ref().map_or(0, |baseline| counter(baseline).load(Relaxed)))
     }
 
     /// Returns each command that has failed because its keys were in different slots, and how often.
     pub fn cross_slot_errors(&self) -> Vec<(CommandId, u64)> {
-        let counted =
-            CommandId::ALL.iter().map(|id| (*id, self.cross_slot[*id as usize].count.load(Relaxed)));
+        let counted = CommandId::ALL
+            .iter()
+            .map(|id| (*id, self.sum(|stripe| &stripe.commands[*id as usize].cross_slot)));
         counted.filter(|(_, count)| *count > 0).collect()
-    }
-
-    /// Returns the sum of one counter over all stripes.
-    fn sum(&self, counter: impl Fn(&Stripe) -> &AtomicU64) -> u64 {
-        self.stripes.iter().map(|stripe| counter(stripe).load(Relaxed)).sum()
     }
 
     /// Returns the statistics of one command.
@@ -260,12 +332,10 @@ impl Stats {
 
     /// Returns the latency histogram of one command. The duration of a batch is divided evenly among its commands.
     pub fn latency(&self, id: CommandId) -> Latency {
-        let mut latency = Latency::default();
-        for stripe in &self.stripes {
-            let counters = &stripe.commands[id as usize];
-            latency.merge(&counters.latency, counters.nanos.load(Relaxed));
-        }
-        latency
+        let index = id as usize;
+        let buckets =
+            array::from_fn(|bucket| self.sum(|stripe| &stripe.commands[index].latency.counts()[bucket]));
+        Latency::new(buckets, self.sum(|stripe| &stripe.commands[index].nanos))
     }
 
     /// Returns the count of each error code that has occurred, in a fixed order. Custom codes are combined as `OTHER`.
@@ -277,7 +347,7 @@ impl Stats {
         counted.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Like [`Stats::errors`], but lists custom codes by name. Users choose those names, so they must not become metric
+    /// Like [`Counts::errors`], but lists custom codes by name. Users choose those names, so they must not become metric
     /// labels.
     pub(crate) fn errors_by_name(&self) -> BTreeMap<String, u64> {
         let mut all: BTreeMap<String, u64> =
@@ -304,22 +374,22 @@ impl Stats {
 
     /// Returns the number of connections accepted.
     pub fn connections_received(&self) -> u64 {
-        self.connections.load(Relaxed)
+        self.sum(|stripe| &stripe.connections)
     }
 
     /// Returns the number of connections that were rejected because of a connection limit.
     pub fn connections_rejected(&self) -> u64 {
-        self.rejected_connections.load(Relaxed)
+        self.sum(|stripe| &stripe.rejected_connections)
     }
 
     /// Returns the number of clients that were disconnected for sending too much without reading their replies.
     pub fn query_buffer_disconnections(&self) -> u64 {
-        self.query_buffer_disconnections.load(Relaxed)
+        self.sum(|stripe| &stripe.query_buffer_disconnections)
     }
 
     /// Returns the number of commands that the proxy has forwarded.
     pub fn forwarded(&self) -> u64 {
-        self.forwarded.load(Relaxed)
+        self.sum(|stripe| &stripe.forwarded)
     }
 
     /// Returns the number of bytes received from clients.
@@ -341,36 +411,6 @@ impl Stats {
     pub fn writes(&self) -> u64 {
         self.sum(|stripe| &stripe.writes)
     }
-
-    /// Returns the commands, received bytes and sent bytes per second, averaged over the most recent samples.
-    pub fn per_second(&self) -> Totals {
-        lock(&self.rates).per_second()
-    }
-
-    /// Takes a sample for [`Stats::per_second`].
-    pub(crate) fn sample(&self, now_us: u64) {
-        let totals = self.totals();
-        lock(&self.rates).sample(now_us, totals);
-    }
-
-    fn totals(&self) -> Totals {
-        Totals {
-            commands: self.commands_processed(),
-            net_in_bytes: self.net_in_bytes(),
-            net_out_bytes: self.net_out_bytes(),
-        }
-    }
-
-    /// Resets all statistics to zero (CONFIG RESETSTAT).
-    pub(crate) fn reset(&self) {
-        self.stripes.iter().for_each(Stripe::reset);
-        self.connections.store(0, Relaxed);
-        self.rejected_connections.store(0, Relaxed);
-        self.query_buffer_disconnections.store(0, Relaxed);
-        self.forwarded.store(0, Relaxed);
-        self.cross_slot.iter().for_each(|errors| errors.count.store(0, Relaxed));
-        *lock(&self.rates) = Rates::default();
-    }
 }
 
 #[cfg(test)]
@@ -382,9 +422,9 @@ mod tests {
         let stats = Stats::default();
         let is_new = [CommandId::Mget, CommandId::Mget, CommandId::Exec].map(|id| stats.count_cross_slot(id));
         assert_eq!(is_new, [true, false, true]);
-        assert!(stats.cross_slot_errors().contains(&(CommandId::Mget, 2)));
+        assert!(stats.since_reset().cross_slot_errors().contains(&(CommandId::Mget, 2)));
         stats.reset();
-        assert_eq!(stats.cross_slot_errors(), []);
+        assert_eq!(stats.since_reset().cross_slot_errors(), []);
         assert!(!stats.count_cross_slot(CommandId::Mget));
     }
 
@@ -397,13 +437,38 @@ mod tests {
             stats.stripe(client_id).record_rejection(CommandId::Set, Some("MOVED 1 a:1"));
             stats.stripe(client_id).record_error("STRANGE thing");
         }
-        let get = stats.command(CommandId::Get);
+        let get = stats.since_reset().command(CommandId::Get);
         assert_eq!(get, CommandTotals { calls: 200, usec: 300, failed: 100, rejected: 0 });
-        assert_eq!(stats.command(CommandId::Set).rejected, 100);
-        assert_eq!(stats.errors(), [("MOVED", 100), ("WRONGTYPE", 100), ("OTHER", 100)]);
-        assert_eq!((stats.error_replies(), stats.commands_processed()), (300, 200));
+        assert_eq!(stats.since_reset().command(CommandId::Set).rejected, 100);
+        assert_eq!(stats.since_reset().errors(), [("MOVED", 100), ("WRONGTYPE", 100), ("OTHER", 100)]);
+        assert_eq!(
+            (stats.since_reset().error_replies(), stats.since_reset().commands_processed()),
+            (300, 200)
+        );
         stats.reset();
-        assert_eq!((stats.error_replies(), stats.commands_processed()), (0, 0));
-        assert_eq!(stats.command(CommandId::Get), CommandTotals::default());
+        assert_eq!((stats.since_reset().error_replies(), stats.since_reset().commands_processed()), (0, 0));
+        assert_eq!(stats.since_reset().command(CommandId::Get), CommandTotals::default());
+    }
+
+    #[test]
+    fn a_reset_leaves_the_cumulative_counts_alone() {
+        let stats = Stats::default();
+        let count = || {
+            stats.stripe(1).record_calls(CommandId::Get, 3, 1_000);
+            stats.internal_stripe(1).record_calls(CommandId::Get, 1, 1_000);
+            stats.count_connection();
+            stats.count_forwarded(2);
+        };
+        let read = |counts: Counts<'_>| {
+            (counts.latency(CommandId::Get).count, counts.connections_received(), counts.forwarded())
+        };
+        for _ in 0..2 {
+            count();
+            stats.reset();
+        }
+        count();
+        assert_eq!(read(stats.since_reset()), (4, 1, 2));
+        assert_eq!(read(stats.cumulative()), (12, 3, 6));
+        assert_eq!(stats.cumulative().split_by_origin().map(|counts| read(counts).0), [9, 3]);
     }
 }

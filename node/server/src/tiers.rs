@@ -36,9 +36,9 @@ pub fn families(server: &Server) -> Vec<MetricFamily> {
     let counts = device.counts();
     // Shards count both tiers together, so the host's share is the total minus the device's share.
     let mut counters = predis_shard::Counters::default();
+    engine.memory.counters().into_iter().for_each(|(_, of_partition)| counters += of_partition);
     let mut total_bytes = 0;
     for tenant in engine.memory.tenants() {
-        counters += engine.memory.stats(tenant).counters;
         total_bytes +=
             engine.memory.budget(tenant).map_or(0, |budget| budget.used_bytes + budget.replica_bytes);
     }

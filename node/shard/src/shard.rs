@@ -275,7 +275,10 @@ impl Shard {
     pub fn apply(&mut self, cx: &Context<'_>, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let hash = effect.key().map_or(0, |key| self.hasher.hash(key));
         self.with_store(cx, &mut Effects::new(), |store| {
-            store.keyspace.apply(&store.cx, hash, effect, owned)
+            // The primary has counted the expiry or eviction, so a sum over all nodes must not get it again.
+            let counters = store.keyspace.counters;
+            store.keyspace.apply(&store.cx, hash, effect, owned);
+            store.keyspace.counters = counters;
         });
     }
 
@@ -364,11 +367,12 @@ impl Shard {
         self.tenants.get(tenant).map(|keyspace| keyspace.stats()).unwrap_or_default()
     }
 
-    /// Sets the tenant's counters to zero (CONFIG RESETSTAT).
-    pub fn reset_counters(&mut self, tenant: TenantId) {
-        if let Some(keyspace) = self.tenants.get_mut(tenant) {
-            keyspace.counters = Counters::default();
-        }
+    /// Returns the tenant's counters and sets them to zero.
+    pub fn take_counters(&mut self, tenant: TenantId) -> Counters {
+        self.tenants
+            .get_mut(tenant)
+            .map(|keyspace| std::mem::take(&mut keyspace.counters))
+            .unwrap_or_default()
     }
 
     /// Executes FLUSHALL for this partition. The removed entries are returned so that the caller can free them after

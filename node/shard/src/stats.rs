@@ -2,7 +2,7 @@
 
 use crate::effect::DeleteReason;
 
-/// Events since the keyspace was made or the counters were reset.
+/// Counts of the events in a keyspace. Replicated changes are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Keys that a reading command found.

@@ -21,7 +21,8 @@ use predis_proto::{
         AcceptLossReply, AcceptLossRequest, Event, ForgetReply, ForgetRequest, InsightsReply,
         InsightsRequest, MetricsReply, MetricsRequest, RecoverMajorityReply, RecoverMajorityRequest,
         RecoverReply, RecoverRequest, RemediateReply, RemediateRequest, SetModeReply, SetModeRequest,
-        SetWeightReply, SetWeightRequest, StatusReply, StatusRequest, WatchRequest, cluster_server,
+        SetWeightReply, SetWeightRequest, StatusReply, StatusRequest, WatchRequest, WhoAmIReply,
+        WhoAmIRequest, cluster_server,
     },
     node::HeardReply,
 };
@@ -87,6 +88,21 @@ impl cluster_server::Cluster for Cluster {
         let token =
             self.admin.hold_role(&Permit::of(&request)?, "remediator", request.get_ref().token).await?;
         Ok(Response::new(RemediateReply { token }))
+    }
+
+    async fn who_am_i(&self, request: Request<WhoAmIRequest>) -> Result<Response<WhoAmIReply>, Status> {
+        let identity = Permit::of(&request)?.identity;
+        let shared = &self.admin.shared;
+        Ok(Response::new(WhoAmIReply {
+            user: identity.user.to_string(),
+            tenant: identity.tenant_state.name.to_string(),
+            role: identity.role.name().to_owned(),
+            is_anonymous: identity.is_anonymous(),
+            has_cluster_scope: identity.has_cluster_scope(),
+            requires_auth: shared.access.is_auth_required(),
+            has_users: !shared.meta.published().state.users().is_empty(),
+            expires_at_ms: identity.expires_at_ms,
+        }))
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

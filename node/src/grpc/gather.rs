@@ -38,6 +38,8 @@ pub(super) async fn insights(shared: &Shared, take_spans: bool) -> InsightsReply
         let is_same = (&later.tenant, &later.key) == (&kept.tenant, &kept.key);
         if is_same {
             kept.calls_per_second += later.calls_per_second;
+            kept.calls_per_second_low += later.calls_per_second_low;
+            kept.calls_per_second_high += later.calls_per_second_high;
             kept.bytes = kept.bytes.max(later.bytes);
         }
         is_same

@@ -46,7 +46,7 @@ const fn row(service: &'static str, name: &'static str, role: Role, scope: Scope
 }
 
 /// All methods of the admin API.
-pub(super) static METHODS: [Method; 45] = [
+pub(super) static METHODS: [Method; 49] = [
     row("Cluster", "Status", Role::Operator, Scope::Cluster),
     row("Cluster", "Watch", Role::Operator, Scope::Cluster),
     row("Cluster", "SetMode", Role::Admin, Scope::Cluster),
@@ -58,7 +58,9 @@ pub(super) static METHODS: [Method; 45] = [
     row("Cluster", "Metrics", Role::Operator, Scope::Cluster),
     row("Cluster", "Insights", Role::Operator, Scope::Cluster),
     row("Cluster", "Remediate", Role::Admin, Scope::Cluster),
+    row("Cluster", "WhoAmI", Role::Any, Scope::Tenant),
     row("Rollouts", "Get", Role::Operator, Scope::Cluster),
+    row("Rollouts", "Gate", Role::Operator, Scope::Cluster),
     row("Rollouts", "Start", Role::Admin, Scope::Cluster),
     row("Rollouts", "Steer", Role::Admin, Scope::Cluster),
     row("Topology", "Follow", Role::Any, Scope::Tenant),
@@ -83,6 +85,8 @@ pub(super) static METHODS: [Method; 45] = [
     row("Models", "Refuse", Role::Admin, Scope::Cluster),
     row("Models", "RollBack", Role::Admin, Scope::Cluster),
     row("Models", "Train", Role::Admin, Scope::Cluster),
+    row("Models", "Experiments", Role::Operator, Scope::Cluster),
+    row("Models", "Report", Role::Admin, Scope::Cluster),
     row("Models", "Collect", Role::Admin, Scope::Cluster),
     row("Audit", "List", Role::Admin, Scope::Cluster),
     row("Backup", "Begin", Role::Admin, Scope::Cluster),

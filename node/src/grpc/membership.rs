@@ -10,9 +10,10 @@ use crate::{
 };
 use predis_meta::{Action, Addresses, ClusterState, Member, MetaCommand, NewMember, Outcome, VERSION};
 use predis_proto::node::{
-    Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest, InsightsReply, InsightsRequest,
-    JoinReply, JoinRequest, MetricsReply, MetricsRequest, Move, Peer, Refused, RenewReply, RenewRequest,
-    VitalsReply, VitalsRequest, node_client::NodeClient, node_server::Node, renew_reply,
+    GateReply, GateRequest, Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest,
+    InsightsReply, InsightsRequest, JoinReply, JoinRequest, MetricsReply, MetricsRequest, Move, Peer,
+    Refused, RenewReply, RenewRequest, VitalsReply, VitalsRequest, node_client::NodeClient,
+    node_server::Node, renew_reply,
 };
 use predis_raft::{CallError, Channels, ProposeError};
 use predis_replica::Renewal;
@@ -261,6 +262,11 @@ impl Node for Membership {
             spans,
         };
         Ok(Response::new(InsightsReply { encoded: prost::Message::encode_to_vec(&reply).into() }))
+    }
+
+    async fn gate(&self, request: Request<GateRequest>) -> Result<Response<GateReply>, Status> {
+        let reply = super::gate::local(&self.0, request.get_ref().after_ms);
+        Ok(Response::new(GateReply { encoded: prost::Message::encode_to_vec(&reply).into() }))
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {

@@ -13,6 +13,7 @@ mod config;
 mod copying;
 mod data_plane;
 mod events;
+mod gate;
 mod gather;
 mod guard;
 mod majority;
@@ -147,7 +148,7 @@ pub async fn serve(
     let tenants = TenantsServer::new(tenants::Tenants(admin.clone()));
     let users = UsersServer::new(users::Users(admin.clone()));
     let config = ConfigServer::new(config::Config(admin.clone()));
-    let models = ModelsServer::new(models::Models(admin.clone()));
+    let models = ModelsServer::new(models::Models::new(admin.clone()));
     let rollouts = RolloutsServer::new(rollouts::Rollouts(admin.clone()));
     let backup = BackupServer::new(backup::Backup::new(admin, stop.clone()));
     let audit = AuditServer::new(audit::Audit(shared.clone()));

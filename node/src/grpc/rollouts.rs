@@ -1,11 +1,11 @@
 //! The admin API's `Rollouts` service. The leader steers what is started here.
 
-use super::{change::Admin, guard::Permit};
+use super::{change::Admin, gate, guard::Permit};
 use crate::vitals;
 use futures_util::future::join_all;
 use predis_proto::admin::{
-    self, Event, GetRolloutReply, GetRolloutRequest, RolloutTerms, StartRolloutReply, StartRolloutRequest,
-    SteerRolloutReply, SteerRolloutRequest, rollouts_server,
+    self, Event, GateReply, GateRequest, GetRolloutReply, GetRolloutRequest, RolloutTerms, StartRolloutReply,
+    StartRolloutRequest, SteerRolloutReply, SteerRolloutRequest, rollouts_server,
 };
 use predis_rollout::{Order, Rollout, Terms, serving_group};
 use tonic::{Request, Response, Status};
@@ -38,6 +38,10 @@ impl rollouts_server::Rollouts for Rollouts {
             }
         });
         Ok(Response::new(GetRolloutReply { serving_group: serving_group(&state), last }))
+    }
+
+    async fn gate(&self, request: Request<GateRequest>) -> Result<Response<GateReply>, Status> {
+        gate::from_leader(&self.0.shared, request.get_ref().after_ms).await.map(Response::new)
     }
 
     async fn start(

@@ -104,7 +104,20 @@ fn node(
         furthest_us: heard.map_or(0, |heard| heard.furthest_us),
         left_out_until_ms: None,
         group: predis_rollout::Labels::of(state, member.id).group,
+        last_clean_stop: Some(last_clean_stop(state, member)),
     }
+}
+
+/// Returns the member's latest incarnation that stopped cleanly, or 0. The flag `stopping` is cleared by the next start, but
+/// the audit log still shows that the node declared itself down, whereas after a crash the supervisor does that.
+fn last_clean_stop(state: &ClusterState, member: &Member) -> u64 {
+    if member.stopping {
+        return member.incarnation.0;
+    }
+    let actor = format!("node:{}", member.id);
+    let subject = format!("node {}/", member.id);
+    let own = state.audit().iter().rev().filter(|entry| entry.action == "node_down" && entry.actor == actor);
+    own.filter_map(|entry| entry.subject.strip_prefix(&subject)?.parse().ok()).next().unwrap_or(0)
 }
 
 fn partition(count: PartitionCount, id: PartitionId, partition: &PartitionState) -> admin::Partition {

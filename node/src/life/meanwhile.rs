@@ -42,7 +42,7 @@ impl Lives {
         let Ok(serving) = serving else {
             return predis_server::reject_all_commands(listeners()).await;
         };
-        let server = serving.new_server();
+        let server = serving.new_server(predis_server::InheritedCounters::default());
         // Nobody tells it to stop: it is dropped.
         let (_stop, stopped) = watch::channel(false);
         let mut doors = JoinSet::new();

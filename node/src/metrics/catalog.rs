@@ -53,6 +53,9 @@ catalog! {
             "Always 1. The labels give the Predis version and the id of this node.";
         UPTIME_SECONDS = Gauge("predis_uptime_seconds", "seconds", [])
             "Time since this incarnation of the node started serving.";
+        PROCESS_ID = Gauge("predis_process_id", "none", [])
+            "Id of the process. Nodes on one host with the same id report the same CPU time and resident \
+             memory.";
         CPU_SECONDS_TOTAL = Counter("predis_cpu_seconds_total", "seconds", [])
             "User and system CPU time used by the process.";
         RESIDENT_MEMORY_BYTES = Gauge("predis_resident_memory_bytes", "bytes", [])
@@ -120,9 +123,9 @@ catalog! {
         KEYSPACE_MISSES_TOTAL = Counter("predis_keyspace_misses_total", "keys", ["tenant"])
             "Key lookups by read commands that did not find the key.";
         EXPIRED_KEYS_TOTAL = Counter("predis_expired_keys_total", "keys", ["tenant"])
-            "Keys removed because they expired.";
+            "Keys that this node removed as their primary because they expired.";
         EVICTED_KEYS_TOTAL = Counter("predis_evicted_keys_total", "keys", ["tenant"])
-            "Keys evicted to free memory.";
+            "Keys that this node evicted as their primary to free memory.";
     }
 
     "Memory" {
@@ -193,8 +196,13 @@ catalog! {
 
     "Commands" {
         COMMAND_DURATION_SECONDS = Histogram("predis_command_duration_seconds", "seconds", ["command"])
-            "Time from parsing a command to its reply. The time of a batch of pipelined commands is divided \
-             evenly among them. Buckets range from 1 microsecond to 4.194304 seconds.";
+            "Time from parsing a command to its reply, without the time spent blocked or paused. The time of \
+             a batch of pipelined commands is divided evenly among them. Buckets range from 1 microsecond to \
+             4.194304 seconds.";
+        INTERNAL_COMMAND_DURATION_SECONDS =
+            Histogram("predis_internal_command_duration_seconds", "seconds", ["command"])
+            "The part of predis_command_duration_seconds that scripts and the proxies of other nodes called. \
+             Subtract it to count each command of a client once.";
         ERRORS_TOTAL = Counter("predis_errors_total", "replies", ["code"])
             "Error replies by error code, such as MOVED or OOM.";
         CROSSSLOT_ERRORS_TOTAL = Counter("predis_crossslot_errors_total", "commands", ["command"])
@@ -217,8 +225,19 @@ catalog! {
             "Hit ratio that the tenant would have had under this policy, as estimated by a shadow cache.";
         SHADOW_GAIN_RATIO = Gauge("predis_shadow_gain_ratio", "ratio", ["tenant", "policy"])
             "How much higher the tenant's recent hit ratio would have been under this policy.";
+        SHADOW_EXTRA_HITS = Gauge("predis_shadow_extra_hits", "hits", ["tenant", "policy"])
+            "How many more hits the tenant would have had under this policy; negative if fewer. Its change \
+             divided by the lookups of the same period is the gain in that period.";
         SHADOW_REQUESTS_TOTAL = Counter("predis_shadow_requests_total", "reads", ["tenant", "policy"])
             "Sampled reads on which the shadow cache's estimate is based.";
+        SHADOW_BASELINE_HITS_TOTAL =
+            Counter("predis_shadow_baseline_hits_total", "reads", ["tenant", "policy", "memory"])
+            "Hits that a simulated cache (lru or redis-lfu) would have had with this multiple of the \
+             tenant's memory. Compare it only with the policy actual, which counts the real hits on the \
+             same sample of keys.";
+        SHADOW_LRU_MEMORY_RATIO = Gauge("predis_shadow_lru_memory_ratio", "ratio", ["tenant"])
+            "Multiple of the tenant's memory that LRU would need for the same recent hit ratio. The range \
+             is 0.25 (or less) to 8 (or more). Absent until enough reads have been sampled.";
         SHADOW_ENTRIES = Gauge("predis_shadow_entries", "entries", ["tenant"])
             "Number of entries that a shadow cache holds.";
         SHADOW_DROPPED_TOTAL = Counter("predis_shadow_dropped_total", "requests", ["tenant"])
@@ -227,9 +246,14 @@ catalog! {
         POLICY_STANDS_IN = Gauge("predis_policy_stands_in", "0 or 1", ["tenant"])
             "1 while a fallback policy evicts instead of the learned policy because it has a better hit \
              ratio.";
+        ACTIVE_POLICY = Gauge("predis_active_policy", "1", ["tenant", "policy"])
+            "Names the policy that evicts for a tenant whose configured policy is learned: learned, a \
+             fallback policy, or lru while the node has no lease.";
         DRIFT_SCORE = Gauge("predis_drift_score", "none", ["tenant", "test"])
             "How far the traffic has moved from its baseline, by drift test: ages, sizes, stability, \
              predictions or loss.";
+        DRIFT_DETECTED_SCORE = Gauge("predis_drift_detected_score", "none", ["tenant", "test"])
+            "The drift scores at the moment when drift was last detected. Absent before the first drift.";
         DRIFTS_TOTAL = Counter("predis_drifts_total", "events", ["tenant"])
             "Times that the drift tests detected a change in the traffic.";
         MODEL_KEYS_RATIO = Gauge("predis_model_keys_ratio", "ratio", ["tenant", "model", "status"])

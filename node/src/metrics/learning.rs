@@ -1,21 +1,17 @@
 //! What other policies would have scored, whether the traffic has changed, and which models decide.
 
-use super::{catalog, page::Page};
+use super::{ContinuedCounters, catalog, page::Page};
 use crate::node::Running;
 use predis_engine::ShadowReport;
 use predis_meta::ClusterState;
-use predis_model::{document::short, shadows::Score};
+use predis_model::{document::short, drift::Scores, shadows::Score};
 
 /// Writes it, of tenants that have shadows or models.
-pub(super) fn write(page: &mut Page, running: &Running) {
+pub(super) fn write(page: &mut Page, running: &Running, continued: &mut ContinuedCounters) {
     let memory = &running.serving.engine.memory;
     let state = running.serving.meta.published().state;
     models(page, running, &state);
-    let events = running.server.collector.counts();
-    page.family(
-        &catalog::ACCESS_EVENTS_TOTAL,
-        &[([("result", "taken")], events.drained), ([("result", "dropped")], events.dropped)],
-    );
+    continued.retain_tenants(|name| state.tenants().values().any(|tenant| tenant.name == name));
     let judged =
         state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.shadow_report(tenant.id)?)));
     let judged: Vec<(&str, ShadowReport)> = judged.collect();
@@ -23,24 +19,68 @@ pub(super) fn write(page: &mut Page, running: &Running) {
         return;
     }
     scores(page, &judged);
+    counters(page, &judged, continued);
     drift(page, &judged);
     let by_tenant = |value: fn(&ShadowReport) -> u64| -> Vec<([(&str, &str); 1], u64)> {
         judged.iter().map(|(name, of)| ([("tenant", *name)], value(of))).collect()
     };
-    page.family(&catalog::DRIFTS_TOTAL, &by_tenant(|of| of.drift.1));
     page.family(&catalog::POLICY_STANDS_IN, &by_tenant(|of| u64::from(of.fallback.is_some())));
     page.family(&catalog::SHADOW_ENTRIES, &by_tenant(|of| of.entries as u64));
-    page.family(&catalog::SHADOW_DROPPED_TOTAL, &by_tenant(|of| of.dropped));
+    let lru_memory = judged
+        .iter()
+        .filter_map(|(tenant, report)| Some(([("tenant", *tenant)], report.baselines.recent_lru_memory?)));
+    page.family(&catalog::SHADOW_LRU_MEMORY_RATIO, &lru_memory.collect::<Vec<_>>());
+}
+
+fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut ContinuedCounters) {
+    let (mut drifts, mut dropped, mut requests, mut baselines) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut extra_hits = Vec::new();
+    for (tenant, report) in reports {
+        let label = ("tenant", *tenant);
+        drifts.push(([label], continued.next(&catalog::DRIFTS_TOTAL, tenant, &[], report.drift.1 as f64)));
+        dropped.push((
+            [label],
+            continued.next(&catalog::SHADOW_DROPPED_TOTAL, tenant, &[], report.dropped as f64),
+        ));
+        for (score, _) in &report.scores {
+            let policy = score.who.name();
+            let total =
+                continued.next(&catalog::SHADOW_REQUESTS_TOTAL, tenant, &[policy], score.requests as f64);
+            requests.push(([label, ("policy", policy)], total));
+            // The difference of two continued counters does not jump when the shadow caches restart.
+            let gained =
+                continued.next(&catalog::SHADOW_EXTRA_HITS, tenant, &[policy, "gained"], score.gained_hits);
+            let lost =
+                continued.next(&catalog::SHADOW_EXTRA_HITS, tenant, &[policy, "lost"], score.lost_hits);
+            extra_hits.push(([label, ("policy", policy)], gained - lost));
+        }
+        for row in report.baselines.hits.rows() {
+            let metric = &catalog::SHADOW_BASELINE_HITS_TOTAL;
+            let total = continued.next(metric, tenant, &[row.policy, row.memory], row.hits);
+            baselines.push(([label, ("policy", row.policy), ("memory", row.memory)], total));
+        }
+    }
+    page.family(&catalog::DRIFTS_TOTAL, &drifts);
+    page.family(&catalog::SHADOW_DROPPED_TOTAL, &dropped);
+    page.family(&catalog::SHADOW_REQUESTS_TOTAL, &requests);
+    page.family(&catalog::SHADOW_EXTRA_HITS, &extra_hits);
+    page.family(&catalog::SHADOW_BASELINE_HITS_TOTAL, &baselines);
 }
 
 fn models(page: &mut Page, running: &Running, state: &ClusterState) {
     let memory = &running.serving.engine.memory;
-    let in_force = state
-        .tenants()
-        .values()
-        .filter_map(|tenant| Some((&*tenant.name, memory.active_models(tenant.id)?.models)));
+    let in_force =
+        state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.active_models(tenant.id)?)));
     let in_force: Vec<_> = in_force.collect();
-    let samples = in_force.iter().flat_map(|(tenant, models)| {
+    let policies = in_force
+        .iter()
+        .map(|(tenant, active)| ([("tenant", *tenant), ("policy", active.policy.name())], 1u64));
+    if !in_force.is_empty() {
+        page.family(&catalog::ACTIVE_POLICY, &policies.collect::<Vec<_>>());
+    }
+    let samples = in_force.iter().flat_map(|(tenant, active)| {
+        let models = &active.models;
         let share = models.experiment.as_ref().map_or(0.0, |tried| f64::from(tried.share) / 10_000.0);
         let tried = models.experiment.as_ref().map(|tried| &tried.treatment);
         let all = [
@@ -68,20 +108,26 @@ fn scores(page: &mut Page, judged: &[(&str, ShadowReport)]) {
     };
     page.family(&catalog::SHADOW_HIT_RATIO, &by_policy(|(_, ratio)| *ratio));
     page.family(&catalog::SHADOW_GAIN_RATIO, &by_policy(|(score, _)| score.recent_gain));
-    page.family(&catalog::SHADOW_REQUESTS_TOTAL, &by_policy(|(score, _)| score.requests as f64));
 }
 
 fn drift(page: &mut Page, judged: &[(&str, ShadowReport)]) {
-    let scores = judged.iter().flat_map(|(tenant, of)| {
-        let scores = of.drift.0;
-        let tests = [
-            ("ages", scores.ages),
-            ("sizes", scores.sizes),
-            ("stability", scores.stability),
-            ("predictions", scores.predictions),
-            ("loss", scores.loss),
-        ];
-        tests.map(|(test, score)| ([("tenant", *tenant), ("test", test)], score))
-    });
-    page.family(&catalog::DRIFT_SCORE, &scores.collect::<Vec<_>>());
+    let by_test = |scores_of: fn(&ShadowReport) -> Option<Scores>| -> Vec<([(&str, &str); 2], f64)> {
+        let tenants = judged.iter().filter_map(|(tenant, report)| Some((*tenant, scores_of(report)?)));
+        let samples = tenants.flat_map(|(tenant, scores)| {
+            let tests = [
+                ("ages", scores.ages),
+                ("sizes", scores.sizes),
+                ("stability", scores.stability),
+                ("predictions", scores.predictions),
+                ("loss", scores.loss),
+            ];
+            tests.map(|(test, score)| ([("tenant", tenant), ("test", test)], score))
+        });
+        samples.collect()
+    };
+    page.family(&catalog::DRIFT_SCORE, &by_test(|report| Some(report.drift.0)));
+    let detected = by_test(|report| report.detected_scores);
+    if !detected.is_empty() {
+        page.family(&catalog::DRIFT_DETECTED_SCORE, &detected);
+    }
 }

@@ -1,14 +1,17 @@
 //! The metrics page of a node: reads the current value of every family that [`catalog`] declares.
 //!
 //! Names follow Prometheus's conventions: base units, `_total` for counters, one prefix. What is not known at a
-//! moment (a node that does not serve yet) is left out, never shown as zero.
+//! moment (a node that does not serve yet) is left out, never shown as zero. No counter falls while the process runs.
 
 mod catalog;
+mod continued;
 mod device;
 mod learning;
 mod page;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use continued::ContinuedCounters;
 
 use crate::links;
 use crate::node::{Running, Status};
@@ -18,8 +21,8 @@ use page::Page;
 use predis_engine::Budget;
 use predis_resp::CommandId;
 use predis_server::process;
-use predis_server::stats::{BUCKETS, bound_us};
-use predis_types::{NodeId, TenantId};
+use predis_server::stats::{BUCKETS, Latency, bound_us};
+use predis_types::{NodeId, TenantId, lock};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The page as of now.
@@ -38,10 +41,9 @@ pub fn render(status: &Status) -> String {
         serving(&mut page, &running);
         replication(&mut page, &running);
         keys(&mut page, &running);
-        learning::write(&mut page, &running);
+        learning::write(&mut page, &running, &mut lock(&status.continued_counters));
         device::write(&mut page, &running.serving, &running.server);
-        let dropped = running.server.insight.spans.dropped.load(std::sync::atomic::Ordering::Relaxed);
-        page.family(&catalog::SPANS_DROPPED_TOTAL, &[([], dropped)]);
+        buffers(&mut page, &running);
         clients(&mut page, &running);
         commands(&mut page, &running);
     }
@@ -51,6 +53,7 @@ pub fn render(status: &Status) -> String {
 fn resources(page: &mut Page, status: &Status) {
     let one = |value: Option<f64>| Vec::from_iter(value.map(|value| ([], value)));
     let seconds = process::cpu_ticks().map(|(system, user)| (system + user) as f64 / 100.0);
+    page.family(&catalog::PROCESS_ID, &[([], std::process::id())]);
     page.family(&catalog::CPU_SECONDS_TOTAL, &one(seconds));
     page.family(&catalog::RESIDENT_MEMORY_BYTES, &one(process::resident_bytes().map(|bytes| bytes as f64)));
     if let Some(bytes) = status.tunables().memory_bytes() {
@@ -174,7 +177,7 @@ fn keys(page: &mut Page, running: &Running) {
     let serving = &running.serving;
     let state = serving.meta.published().state;
     let tenants: Vec<(TenantId, &str)> = state.tenants().values().map(|t| (t.id, t.name.as_str())).collect();
-    let stats: Vec<_> = tenants.iter().map(|(id, _)| serving.engine.memory.stats(*id)).collect();
+    let stats: Vec<_> = tenants.iter().map(|(id, _)| serving.engine.memory.cumulative_stats(*id)).collect();
     let labels: Vec<[(&str, &str); 1]> = tenants.iter().map(|(_, name)| [("tenant", *name)]).collect();
     let of = |value: fn(&predis_shard::Stats) -> u64| -> Vec<_> {
         labels.iter().map(|label| &label[..]).zip(stats.iter().map(value)).collect()
@@ -219,9 +222,18 @@ fn budgets(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
     }
 }
 
+fn buffers(page: &mut Page, running: &Running) {
+    let counts = running.server.buffer_counts();
+    page.family(&catalog::SPANS_DROPPED_TOTAL, &[([], counts.spans_dropped)]);
+    page.family(&catalog::NOTES_DROPPED_TOTAL, &[([], counts.bus_messages_dropped)]);
+    page.family(
+        &catalog::ACCESS_EVENTS_TOTAL,
+        &[([("result", "taken")], counts.events_drained), ([("result", "dropped")], counts.events_dropped)],
+    );
+}
+
 fn clients(page: &mut Page, running: &Running) {
     let stats = running.server.stats();
-    page.family(&catalog::NOTES_DROPPED_TOTAL, &[(&[][..], running.serving.channels.bus.dropped())]);
     page.family(&catalog::CONNECTED_CLIENTS, &[(&[][..], running.server.client_count())]);
     page.family(
         &catalog::CONNECTIONS_TOTAL,
@@ -256,15 +268,20 @@ fn clients(page: &mut Page, running: &Running) {
 }
 
 fn commands(page: &mut Page, running: &Running) {
-    let metric = &catalog::COMMAND_DURATION_SECONDS;
-    let stats = running.server.stats();
+    let [of_clients, internal] = running.server.stats().split_by_origin();
+    // Both families come from one read of the internal calls, so that their difference never falls either.
+    let internal: Vec<Latency> = CommandId::ALL.iter().map(|id| internal.latency(*id)).collect();
+    let all = CommandId::ALL.iter().zip(&internal).map(|(id, part)| of_clients.latency(*id).merged(part));
+    latencies(page, &catalog::COMMAND_DURATION_SECONDS, all);
+    latencies(page, &catalog::INTERNAL_COMMAND_DURATION_SECONDS, internal.into_iter());
+}
+
+/// Writes a histogram with a series for each command that has been called. `latencies` is in the order of [`CommandId::ALL`].
+fn latencies(page: &mut Page, metric: &Metric, latencies: impl Iterator<Item = Latency>) {
     page.header(metric);
-    for id in CommandId::ALL.iter().copied() {
-        let latency = stats.latency(id);
-        if latency.count > 0 {
-            let bounds = (0..BUCKETS).map(|bucket| bound_us(bucket).map(|us| us as f64 / 1e6));
-            let buckets = bounds.zip(latency.buckets);
-            page.series(metric, &[("command", id.name())], buckets, latency.sum_ns as f64 / 1e9);
-        }
+    for (id, latency) in CommandId::ALL.iter().zip(latencies).filter(|(_, latency)| latency.count > 0) {
+        let bounds = (0..BUCKETS).map(|bucket| bound_us(bucket).map(|us| us as f64 / 1e6));
+        let buckets = bounds.zip(latency.buckets);
+        page.series(metric, &[("command", id.name())], buckets, latency.sum_ns as f64 / 1e9);
     }
 }

@@ -19,6 +19,7 @@ const CONDITIONAL: &[&str] = &[
     "predis_drift",
     "predis_policy_",
     "predis_model_",
+    "predis_active_policy",
 ];
 
 fn metrics() -> impl Iterator<Item = &'static Metric> {

@@ -158,7 +158,7 @@ impl Rig {
             Arc::new(crate::saving::Saves::new(Arc::new(MemoryDisk::new()), 0)),
         ));
         agent::apply(&serving, &published);
-        let server = serving.new_server();
+        let server = serving.new_server(predis_server::InheritedCounters::default());
         let (door, doors) = mpsc::unbounded_channel();
         let (stop, stopping) = watch::channel(false);
         let served =

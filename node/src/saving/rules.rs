@@ -17,8 +17,7 @@ pub(super) fn is_due(serving: &NodeState, since_attempt_s: u64) -> bool {
         && ensure_allowed(&serving.meta.published().state).is_ok()
         && (!status.has_failed || since_attempt_s >= RETRY_DELAY_S);
     let effects = serving.engine.replication.effect_counts().total();
-    // A new incarnation counts from 0 again.
-    let changes = effects.checked_sub(status.effects_at_last_save).unwrap_or(effects);
+    let changes = effects.saturating_sub(status.effects_at_last_save);
     let since_save_s = (serving.clock.wall_ms() / 1000).saturating_sub(status.last_save_s);
     may_save && is_any_met(&standalone.settings().save, since_save_s, changes)
 }

@@ -5,9 +5,12 @@ use crate::{config::Profile, vitals};
 use futures_util::future::join_all;
 use predis_meta::MetaCommand;
 use predis_raft::MetaRaft;
-use predis_rollout::{Phase, Rollout, Steering};
-use predis_types::Clock;
-use std::{sync::Arc, time::Duration};
+use predis_rollout::{GateLog, Now, Phase, Rollout, Steering};
+use predis_types::{Clock, lock};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 
 /// A window of the gate is half a step, and this at most, in milliseconds.
@@ -17,8 +20,8 @@ const WINDOW_MS: u64 = 2_000;
 const PROBES: u32 = 20;
 const ANSWER: Duration = Duration::from_millis(500);
 
-/// Steers whenever this member leads.
-pub async fn steer(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile) {
+/// Steers whenever this member leads, and records the gate's evaluations in `log`.
+pub async fn steer(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile, log: Arc<Mutex<GateLog>>) {
     let (mut published, mut steering) = (meta.watch(), None);
     while published.wait_for(|now| Rollout::of(&now.state).is_some_and(|last| !last.is_over())).await.is_ok()
     {
@@ -45,7 +48,9 @@ pub async fn steer(meta: MetaRaft, clock: Arc<dyn Clock>, profile: Profile) {
             continue;
         };
         let due = state.partitions().iter().map(copies_due(&state)).sum();
-        if let Some(action) = steering.decide(&state, now, due, (clock.mono_us() / 1_000, at_ms)) {
+        let decision = steering.decide(&state, now, due, Now { mono_ms: clock.mono_us() / 1_000, at_ms });
+        lock(&log).extend(steering.number, decision.evaluations);
+        if let Some(action) = decision.action {
             let command = MetaCommand { at_ms, actor: ACTOR.to_owned(), action };
             match meta.propose_in_term(&command, *term, profile.propose).await {
                 Ok(_) => say(Rollout::of(&meta.published().state)),

@@ -11,12 +11,12 @@ use tokio::{
     net::TcpStream,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node and the address of its proxy endpoint.
-struct Member {
-    node: Node,
-    proxy: String,
+pub(crate) struct Member {
+    pub(crate) node: Node,
+    pub(crate) proxy: String,
 }
 
 impl Member {
@@ -50,7 +50,7 @@ impl Member {
     }
 
     /// Returns true if this node has half of the primaries, and every partition has its replica in sync.
-    fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         let Some(running) = self.node.status().running() else { return false };
         let topology = running.serving.topology.load();
         let own =
@@ -69,7 +69,7 @@ impl Member {
     }
 }
 
-async fn until(condition: impl Fn() -> bool) {
+pub(crate) async fn until(condition: impl Fn() -> bool) {
     let waiting = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -78,7 +78,7 @@ async fn until(condition: impl Fn() -> bool) {
     tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
 }
 
-async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [Member; 2] {
+pub(crate) async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [Member; 2] {
     let founding = Founding { partitions: PartitionCount::new(4).unwrap(), placement, ..Founding::default() };
     let first = Member::start(directory, "first", Start::Bootstrap(founding)).await;
     let second =
@@ -87,20 +87,20 @@ async fn two_nodes(directory: &Path, placement: TenantPlacement) -> [Member; 2] 
     [first, second]
 }
 
-struct Client {
+pub(crate) struct Client {
     stream: TcpStream,
     input: BytesMut,
     decoder: ReplyDecoder,
 }
 
 impl Client {
-    async fn connect(addr: &str) -> Client {
+    pub(crate) async fn connect(addr: &str) -> Client {
         let stream = TcpStream::connect(addr).await.unwrap();
         Client { stream, input: BytesMut::new(), decoder: ReplyDecoder::default() }
     }
 
     /// Sends commands in one write, and returns their replies.
-    async fn pipeline(&mut self, lines: &[&str]) -> Vec<Reply> {
+    pub(crate) async fn pipeline(&mut self, lines: &[&str]) -> Vec<Reply> {
         let mut request = BytesMut::new();
         for line in lines {
             encode_command(&line.split(' ').collect::<Vec<_>>(), &mut request);
@@ -119,12 +119,12 @@ impl Client {
         replies
     }
 
-    async fn call(&mut self, line: &str) -> Reply {
+    pub(crate) async fn call(&mut self, line: &str) -> Reply {
         self.pipeline(&[line]).await.remove(0)
     }
 
     /// Returns the values of some fields of INFO.
-    async fn info<const N: usize>(&mut self, names: [&str; N]) -> [String; N] {
+    pub(crate) async fn info<const N: usize>(&mut self, names: [&str; N]) -> [String; N] {
         let Reply::Bulk(text) = self.call("INFO").await else { panic!("INFO replies with a string") };
         let text = String::from_utf8_lossy(&text);
         names.map(|name| {

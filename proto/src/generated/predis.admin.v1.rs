@@ -170,6 +170,11 @@ pub struct Node {
     /// The member's group, which rollouts refer to.
     #[prost(string, tag = "21")]
     pub group: ::prost::alloc::string::String,
+    /// The latest incarnation that ended, or is ending, with a clean stop such as by SIGTERM, or 0 if none is known. A
+    /// member that is down has stopped cleanly if this equals `incarnation`. Absent if the node that replied runs a release
+    /// that does not report it.
+    #[prost(uint64, optional, tag = "22")]
+    pub last_clean_stop: ::core::option::Option<u64>,
 }
 /// A range of hash slots and the nodes that hold it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -872,7 +877,7 @@ pub struct JudgeModelsReply {
     /// The active models of each tenant whose policy is `learned`.
     #[prost(message, repeated, tag = "3")]
     pub in_force: ::prost::alloc::vec::Vec<ModelsInForce>,
-    /// The number of commands on keys since the node's counters were last reset.
+    /// The number of commands on keys since the node's process started.
     #[prost(uint64, tag = "4")]
     pub commands: u64,
     /// The total time that those commands took, in nanoseconds.
@@ -1051,6 +1056,161 @@ pub struct TrainReply {
     #[prost(uint64, tag = "1")]
     pub token: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListExperimentsRequest {
+    /// The reports that the caller already has. They are omitted from the reply unless they have changed.
+    #[prost(message, repeated, tag = "1")]
+    pub known: ::prost::alloc::vec::Vec<ReportVersion>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListExperimentsReply {
+    /// At most one report for each model of the cluster.
+    #[prost(message, repeated, tag = "1")]
+    pub reports: ::prost::alloc::vec::Vec<ExperimentReport>,
+    /// True if a trainer holds the trainer lease.
+    #[prost(bool, tag = "2")]
+    pub has_trainer: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportExperimentsRequest {
+    /// The reports to store. Each replaces the previous report on its model.
+    #[prost(message, repeated, tag = "1")]
+    pub reports: ::prost::alloc::vec::Vec<ExperimentReport>,
+    /// The token of the current trainer lease.
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportExperimentsReply {
+    /// All reports that the node now holds.
+    #[prost(message, repeated, tag = "1")]
+    pub held: ::prost::alloc::vec::Vec<ReportVersion>,
+}
+/// Identifies one state of a report.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportVersion {
+    #[prost(string, tag = "1")]
+    pub model_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub updated_at_ms: u64,
+}
+/// The state of the sequential test with which the trainer compares a model with its control.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExperimentReport {
+    #[prost(string, tag = "1")]
+    pub model_id: ::prost::alloc::string::String,
+    /// When the report last changed.
+    #[prost(uint64, tag = "2")]
+    pub updated_at_ms: u64,
+    /// When the trainer began the test. A trainer that takes over begins it again.
+    #[prost(uint64, tag = "3")]
+    pub began_at_ms: u64,
+    /// When the model began to evict for a share of the real keys. Absent if it has run only in shadow caches.
+    #[prost(uint64, optional, tag = "4")]
+    pub trial_began_at_ms: ::core::option::Option<u64>,
+    /// When the model was promoted or rejected. Absent while the test runs.
+    #[prost(uint64, optional, tag = "5")]
+    pub ended_at_ms: ::core::option::Option<u64>,
+    /// The result of the test: `open` (none yet), `better`, `worse`, or `alike` (not better by the minimum gain).
+    #[prost(string, tag = "6")]
+    pub verdict: ::prost::alloc::string::String,
+    /// What the result rests on, as text.
+    #[prost(string, tag = "7")]
+    pub explanation: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "8")]
+    pub criteria: ::core::option::Option<ExperimentCriteria>,
+    /// The figures at several times, oldest first. The last point is the present state of the test.
+    #[prost(message, repeated, tag = "9")]
+    pub history: ::prost::alloc::vec::Vec<ExperimentPoint>,
+    /// The number of blocks that were compared while the model evicted for real keys.
+    #[prost(uint64, tag = "10")]
+    pub trial_blocks: u64,
+    /// How many more hits than the control the model had in those blocks.
+    #[prost(sint64, tag = "11")]
+    pub trial_extra_hits: i64,
+    /// Where the model came from. The model's document has the same facts, but is deleted when the model is rejected.
+    #[prost(message, optional, tag = "12")]
+    pub origin: ::core::option::Option<ModelOrigin>,
+    /// What the trainer needs before its next step, as text. Empty once the experiment has ended.
+    #[prost(string, tag = "13")]
+    pub waiting_for: ::prost::alloc::string::String,
+}
+/// What the trainer requires for a decision.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ExperimentCriteria {
+    /// The lift that a model must reach, as a difference of hit ratios from 0 to 1.
+    #[prost(double, tag = "1")]
+    pub min_gain: f64,
+    /// The probability, from 0 to 1, that one confidence interval contains the true value at all times.
+    #[prost(double, tag = "2")]
+    pub confidence: f64,
+    /// The number of blocks before the first confidence interval.
+    #[prost(uint64, tag = "3")]
+    pub min_blocks: u64,
+    /// The minimum number of reads in a block.
+    #[prost(uint64, tag = "4")]
+    pub min_block_reads: u64,
+    /// The number of blocks for which a model must evict for real keys before it is promoted.
+    #[prost(uint64, tag = "5")]
+    pub min_trial_blocks: u64,
+    /// How long a model may take to prove itself, in shadow caches and again on real keys, in milliseconds.
+    #[prost(uint64, tag = "6")]
+    pub max_duration_ms: u64,
+}
+/// The figures of an experiment at one time. All counts are totals since the test began.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ExperimentPoint {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The sampled reads. The shadow caches of both arms see all of them.
+    #[prost(uint64, tag = "2")]
+    pub reads: u64,
+    #[prost(uint64, tag = "3")]
+    pub control_hits: u64,
+    #[prost(uint64, tag = "4")]
+    pub treatment_hits: u64,
+    /// The number of blocks into which the reads were grouped.
+    #[prost(uint64, tag = "5")]
+    pub blocks: u64,
+    /// The blocks in which the treatment had more hits than the control.
+    #[prost(uint64, tag = "6")]
+    pub blocks_won: u64,
+    /// The blocks in which the treatment had fewer hits than the control.
+    #[prost(uint64, tag = "7")]
+    pub blocks_lost: u64,
+    /// The treatment's hit ratio minus the control's. Absent before `min_blocks` blocks.
+    #[prost(message, optional, tag = "8")]
+    pub lift: ::core::option::Option<ConfidenceInterval>,
+    /// The share of blocks won minus the share of blocks lost. Absent before `min_blocks` blocks.
+    #[prost(message, optional, tag = "9")]
+    pub win_margin: ::core::option::Option<ConfidenceInterval>,
+}
+/// An estimate and its bounds.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ConfidenceInterval {
+    #[prost(double, tag = "1")]
+    pub mean: f64,
+    #[prost(double, tag = "2")]
+    pub low: f64,
+    #[prost(double, tag = "3")]
+    pub high: f64,
+}
+/// What a model was trained on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ModelOrigin {
+    /// The id of the model that it was made to replace. Empty if there was none.
+    #[prost(string, tag = "1")]
+    pub parent: ::prost::alloc::string::String,
+    /// The traffic or trace that it was trained on, as free text.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+    /// The number of reuse intervals that it was trained on.
+    #[prost(uint64, tag = "3")]
+    pub intervals: u64,
+    /// The public key that signed it, as 64 hexadecimal digits.
+    #[prost(string, tag = "4")]
+    pub signer: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CollectRequest {
     /// The sampling rate: one in this many requests is sampled. It must be from 1 to 1000000.
@@ -1183,6 +1343,84 @@ pub struct GetRolloutReply {
     #[prost(message, optional, tag = "2")]
     pub last: ::core::option::Option<Rollout>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GateRequest {
+    /// Only evaluations after this time are returned. With 0, all are.
+    #[prost(uint64, tag = "1")]
+    pub after_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GateReply {
+    /// The number of the rollout that the evaluations belong to, or 0 if the leader has evaluated none.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The evaluations of whole steps and of the latest 300 windows, oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub evaluations: ::prost::alloc::vec::Vec<GateEvaluation>,
+    /// The gate fails when this many of the latest `windows` windows have exceeded a limit.
+    #[prost(uint32, tag = "3")]
+    pub strikes_to_fail: u32,
+    #[prost(uint32, tag = "4")]
+    pub windows: u32,
+}
+/// What the health gate measured in one period, and what it decided.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GateEvaluation {
+    /// The end of the period.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// True if the period is a whole step. Otherwise it is a window of at most two seconds.
+    #[prost(bool, tag = "2")]
+    pub is_step: bool,
+    /// The percentage of the partitions whose primaries should have been on the new group.
+    #[prost(uint32, tag = "3")]
+    pub share: u32,
+    /// `baseline` (the old group is measured before anything moves), `moving` (partitions or replicas are not in place yet),
+    /// `observing`, `doubtful` (a recent window exceeded a limit, so no step is taken), `paused`, `passed` or `failed`.
+    #[prost(string, tag = "4")]
+    pub verdict: ::prost::alloc::string::String,
+    /// The reason for the verdict, as text.
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// How many of the latest windows exceeded a limit.
+    #[prost(uint32, tag = "6")]
+    pub strikes: u32,
+    /// The comparisons for which there was enough data.
+    #[prost(message, repeated, tag = "7")]
+    pub checks: ::prost::alloc::vec::Vec<GateCheck>,
+}
+/// One comparison of the new group with the old group. Ratios are from 0 to 1, and lower is better.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GateCheck {
+    /// `errors` (calls that failed), `latency` (commands on keys that took longer than `threshold_us`), `misses` (reads that
+    /// missed), or `probes` (the leader's requests to the worst node of the new group that took longer than `threshold_us`).
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(double, tag = "2")]
+    pub new_ratio: f64,
+    /// The number of events on which `new_ratio` is based.
+    #[prost(uint64, tag = "3")]
+    pub new_count: u64,
+    /// The ratio to compare with. It is the old group's, from before the first step if that group serves no keys now. For
+    /// `misses`, it is what the moved partitions missed before, plus any increase that the old group has seen since.
+    #[prost(double, tag = "4")]
+    pub old_ratio: f64,
+    /// The number of events on which `old_ratio` is based.
+    #[prost(uint64, tag = "5")]
+    pub old_count: u64,
+    /// The highest acceptable `new_ratio`: `old_ratio`, plus the tolerance that `health` sets, plus three standard errors.
+    #[prost(double, tag = "6")]
+    pub limit: f64,
+    /// True if `new_ratio` is above the limit and stands for more than one event.
+    #[prost(bool, tag = "7")]
+    pub is_exceeded: bool,
+    /// For `latency` and `probes`, the time beyond which a request counts as slow, in microseconds.
+    #[prost(uint64, tag = "8")]
+    pub threshold_us: u64,
+    /// For `probes`, the id of the node.
+    #[prost(uint64, tag = "9")]
+    pub node_id: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StartRolloutRequest {
     #[prost(message, optional, tag = "1")]
@@ -1212,7 +1450,7 @@ pub struct InsightsReply {
     #[prost(message, repeated, tag = "2")]
     pub spans: ::prost::alloc::vec::Vec<Span>,
 }
-/// A key that appeared in a sample of the commands of the last few seconds.
+/// A key that appeared in a sample of the commands of the last 20 seconds.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SampledKey {
     #[prost(uint64, tag = "1")]
@@ -1222,11 +1460,19 @@ pub struct SampledKey {
     /// The first 256 bytes of the key, escaped to ASCII.
     #[prost(string, tag = "3")]
     pub key: ::prost::alloc::string::String,
+    /// The estimated rate of commands whose first key this is, or 0 if the key was sampled too rarely for an estimate. It
+    /// covers the last 2 to 20 seconds: the hotter the key, the shorter the period.
     #[prost(double, tag = "4")]
     pub calls_per_second: f64,
     /// The size of the largest value that was written to the key or read from it.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// The bounds of the 99.9% confidence interval of `calls_per_second`. Both are 0 if there is no estimate, or if the node
+    /// runs a release that does not report them.
+    #[prost(double, tag = "6")]
+    pub calls_per_second_low: f64,
+    #[prost(double, tag = "7")]
+    pub calls_per_second_high: f64,
 }
 /// A span of a distributed trace. Its trace, span and parent ids are hexadecimal.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1259,6 +1505,35 @@ pub struct RemediateReply {
     /// The token of the remediation lease.
     #[prost(uint64, tag = "1")]
     pub token: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WhoAmIRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WhoAmIReply {
+    /// The name of the user, which is `default` for a caller without a token.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The name of the user's tenant.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// `read_only`, `read_write`, `operator` or `admin`.
+    #[prost(string, tag = "3")]
+    pub role: ::prost::alloc::string::String,
+    /// True if the caller sent no token.
+    #[prost(bool, tag = "4")]
+    pub is_anonymous: bool,
+    /// True if the user belongs to the default tenant, and so may call the methods that affect the whole cluster.
+    #[prost(bool, tag = "5")]
+    pub has_cluster_scope: bool,
+    /// True if the node that replied rejects callers without a token.
+    #[prost(bool, tag = "6")]
+    pub requires_auth: bool,
+    /// True if the cluster has at least one user.
+    #[prost(bool, tag = "7")]
+    pub has_users: bool,
+    /// When the caller's token expires. Absent if it never does.
+    #[prost(uint64, optional, tag = "8")]
+    pub expires_at_ms: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod cluster_client {
@@ -1615,6 +1890,28 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Cluster", "Remediate"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the caller's user, tenant and role, from the local metadata of the node that is called. Role: any user.
+        pub async fn who_am_i(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WhoAmIRequest>,
+        ) -> std::result::Result<tonic::Response<super::WhoAmIReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Cluster/WhoAmI",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Cluster", "WhoAmI"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1706,6 +2003,11 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::RemediateRequest>,
         ) -> std::result::Result<tonic::Response<super::RemediateReply>, tonic::Status>;
+        /// Returns the caller's user, tenant and role, from the local metadata of the node that is called. Role: any user.
+        async fn who_am_i(
+            &self,
+            request: tonic::Request<super::WhoAmIRequest>,
+        ) -> std::result::Result<tonic::Response<super::WhoAmIReply>, tonic::Status>;
     }
     /// Inspects the cluster, and manages its members and its recovery from failures.
     #[derive(Debug)]
@@ -2264,6 +2566,49 @@ pub mod cluster_server {
                     };
                     Box::pin(fut)
                 }
+                "/predis.admin.v1.Cluster/WhoAmI" => {
+                    #[allow(non_camel_case_types)]
+                    struct WhoAmISvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::WhoAmIRequest>
+                    for WhoAmISvc<T> {
+                        type Response = super::WhoAmIReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WhoAmIRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::who_am_i(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WhoAmISvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -2421,6 +2766,29 @@ pub mod rollouts_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Rollouts", "Get"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns what the health gate of the latest rollout has measured and decided. The figures are kept in the memory of
+        /// the Raft leader, so a new leader has none. Role: operator.
+        pub async fn gate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GateRequest>,
+        ) -> std::result::Result<tonic::Response<super::GateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Rollouts/Gate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Rollouts", "Gate"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Starts a rollout, unless another one is in progress. Role: admin.
         pub async fn start(
             &mut self,
@@ -2491,6 +2859,12 @@ pub mod rollouts_server {
             &self,
             request: tonic::Request<super::GetRolloutRequest>,
         ) -> std::result::Result<tonic::Response<super::GetRolloutReply>, tonic::Status>;
+        /// Returns what the health gate of the latest rollout has measured and decided. The figures are kept in the memory of
+        /// the Raft leader, so a new leader has none. Role: operator.
+        async fn gate(
+            &self,
+            request: tonic::Request<super::GateRequest>,
+        ) -> std::result::Result<tonic::Response<super::GateReply>, tonic::Status>;
         /// Starts a rollout, unless another one is in progress. Role: admin.
         async fn start(
             &self,
@@ -2615,6 +2989,49 @@ pub mod rollouts_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Rollouts/Gate" => {
+                    #[allow(non_camel_case_types)]
+                    struct GateSvc<T: Rollouts>(pub Arc<T>);
+                    impl<T: Rollouts> tonic::server::UnaryService<super::GateRequest>
+                    for GateSvc<T> {
+                        type Response = super::GateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollouts>::gate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4943,6 +5360,57 @@ pub mod models_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Models", "Train"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the trainer's reports on running and finished experiments, as held by the node that is called.
+        /// Role: operator.
+        pub async fn experiments(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListExperimentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListExperimentsReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Models/Experiments",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Models", "Experiments"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores the trainer's reports on experiments in the memory of the node that is called. Role: admin.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportExperimentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportExperimentsReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Models/Report",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Models", "Report"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns and removes the sampled commands that the node has buffered, and keeps sampling on for ten minutes.
         /// Role: admin.
         pub async fn collect(
@@ -5041,6 +5509,23 @@ pub mod models_server {
             &self,
             request: tonic::Request<super::TrainRequest>,
         ) -> std::result::Result<tonic::Response<super::TrainReply>, tonic::Status>;
+        /// Returns the trainer's reports on running and finished experiments, as held by the node that is called.
+        /// Role: operator.
+        async fn experiments(
+            &self,
+            request: tonic::Request<super::ListExperimentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListExperimentsReply>,
+            tonic::Status,
+        >;
+        /// Stores the trainer's reports on experiments in the memory of the node that is called. Role: admin.
+        async fn report(
+            &self,
+            request: tonic::Request<super::ReportExperimentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportExperimentsReply>,
+            tonic::Status,
+        >;
         /// Returns and removes the sampled commands that the node has buffered, and keeps sampling on for ten minutes.
         /// Role: admin.
         async fn collect(
@@ -5505,6 +5990,96 @@ pub mod models_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Models/Experiments" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExperimentsSvc<T: Models>(pub Arc<T>);
+                    impl<
+                        T: Models,
+                    > tonic::server::UnaryService<super::ListExperimentsRequest>
+                    for ExperimentsSvc<T> {
+                        type Response = super::ListExperimentsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListExperimentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Models>::experiments(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExperimentsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Models/Report" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportSvc<T: Models>(pub Arc<T>);
+                    impl<
+                        T: Models,
+                    > tonic::server::UnaryService<super::ReportExperimentsRequest>
+                    for ReportSvc<T> {
+                        type Response = super::ReportExperimentsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportExperimentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Models>::report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

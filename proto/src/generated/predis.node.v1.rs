@@ -236,6 +236,18 @@ pub struct InsightsReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub encoded: ::prost::bytes::Bytes,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GateRequest {
+    /// See predis.admin.v1.GateRequest.
+    #[prost(uint64, tag = "1")]
+    pub after_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GateReply {
+    /// An encoded predis.admin.v1.GateReply.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub encoded: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 pub mod node_client {
     #![allow(
@@ -478,6 +490,25 @@ pub mod node_client {
                 .insert(GrpcMethod::new("predis.node.v1.Node", "Insights"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the evaluations of a rollout's health gate that the node has made as the Raft leader.
+        pub async fn gate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GateRequest>,
+        ) -> std::result::Result<tonic::Response<super::GateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/predis.node.v1.Node/Gate");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("predis.node.v1.Node", "Gate"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -529,6 +560,11 @@ pub mod node_server {
             &self,
             request: tonic::Request<super::InsightsRequest>,
         ) -> std::result::Result<tonic::Response<super::InsightsReply>, tonic::Status>;
+        /// Returns the evaluations of a rollout's health gate that the node has made as the Raft leader.
+        async fn gate(
+            &self,
+            request: tonic::Request<super::GateRequest>,
+        ) -> std::result::Result<tonic::Response<super::GateReply>, tonic::Status>;
     }
     /// Membership and leases. Any member can be called, and forwards to the Raft leader what only the leader can do.
     #[derive(Debug)]
@@ -893,6 +929,49 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = InsightsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.node.v1.Node/Gate" => {
+                    #[allow(non_camel_case_types)]
+                    struct GateSvc<T: Node>(pub Arc<T>);
+                    impl<T: Node> tonic::server::UnaryService<super::GateRequest>
+                    for GateSvc<T> {
+                        type Response = super::GateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::gate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

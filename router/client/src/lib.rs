@@ -47,6 +47,7 @@ pub use admin::{AdminChannel, Bearer, ConnectError, connect_admin};
 pub use client::{Client, Parts};
 pub use command::Command;
 pub use commands::{Expiry, SetOptions};
+pub use connection::EXCLUSIVE_CONNECTION;
 pub use credentials::Credentials;
 pub use error::{CallError, Setback};
 pub use exchange::{exchange, http_get};

@@ -282,8 +282,7 @@ impl Upstream {
             let shaken = tls.resp(&self.addr, stream).await;
             stream = shaken.map_err(|error| unreachable(format!("TLS: {error}")))?;
         }
-        let is_shared = self.reach.is_proxy && mode != Mode::Exclusive;
-        let greeting = Greeting { login, mode, database: self.reach.database, is_shared };
+        let greeting = Greeting { login, mode, database: self.reach.database, is_proxy: self.reach.is_proxy };
         shake_hands(stream, &greeting).await.map_err(|error| match error {
             HandshakeError::Auth(line) => NoConnection::Auth(line),
             HandshakeError::Refused(line) => {

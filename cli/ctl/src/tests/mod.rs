@@ -47,6 +47,7 @@ const ROWS: &[Row] = &[
     Row("users rotate ann --overlap 10m", &["Users/AddToken"]),
     Row("users token add ann --token-id second", &["Users/AddToken"]),
     Row("users token revoke ann second", &["Users/RevokeToken"]),
+    Row("whoami", &["Cluster/WhoAmI"]),
     Row("config get", &["Config/Get"]),
     Row("config set require-auth yes", &["Config/Set"]),
     Row("config unset require-auth", &["Config/Set"]),
@@ -63,12 +64,13 @@ const ROWS: &[Row] = &[
         "rollouts start --from blue --to green --step 5% --health 99.9%",
         &["Rollouts/Get", "Rollouts/Start"],
     ),
-    Row("rollouts status", &["Rollouts/Get"]),
+    Row("rollouts status", &["Rollouts/Get", "Rollouts/Gate"]),
     Row("rollouts wait", &["Rollouts/Get"]),
     Row("rollouts pause", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("rollouts resume", &["Rollouts/Get", "Rollouts/Steer"]),
     Row("rollouts back", &["Rollouts/Get", "Rollouts/Steer"]),
-    Row("experiments list", &["Models/List"]),
+    Row("experiments list", &["Models/List", "Models/Experiments"]),
+    Row("experiments show ab", &["Models/List", "Models/Experiments"]),
     Row("experiments start ab --share 5% --max-duration 2h", &["Models/List", "Models/Try"]),
     Row("experiments promote ab --reason better", &["Models/List", "Models/Promote"]),
     Row("experiments stop ab", &["Models/List", "Models/Refuse"]),
@@ -146,7 +148,7 @@ fn described() -> BTreeSet<String> {
 #[test]
 fn every_method_has_a_command_and_every_command_a_row() {
     // Processes of their own call these.
-    let others = ["Cluster/Remediate", "Models/Train", "Models/Collect"];
+    let others = ["Cluster/Remediate", "Models/Train", "Models/Collect", "Models/Report"];
     let called: BTreeSet<String> =
         ROWS.iter().flat_map(|row| row.1).chain(&others).map(|&method| method.to_owned()).collect();
     assert_eq!(called, described());

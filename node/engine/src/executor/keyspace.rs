@@ -56,8 +56,6 @@ pub enum KeyspaceCommand {
     },
     /// Reads the tenant's statistics. Returns [`KeyspaceReply::Stats`].
     Stats,
-    /// Resets the tenant's counters to zero. Returns [`KeyspaceReply::Done`].
-    ResetCounters,
 }
 
 /// The result of a [`KeyspaceCommand`].
@@ -205,10 +203,6 @@ impl KeyspaceCommand {
                 KeyspaceReply::Keys(shard.keys_in_slot(cx, database, *slot, *limit, effects))
             }
             KeyspaceCommand::Stats => KeyspaceReply::Stats(shard.stats(cx.tenant)),
-            KeyspaceCommand::ResetCounters => {
-                shard.reset_counters(cx.tenant);
-                KeyspaceReply::Done
-            }
         };
         Ok((reply, None))
     }

@@ -19,6 +19,7 @@
 mod admission;
 mod backpressure;
 mod budget_split;
+mod counters;
 mod evict;
 mod expire;
 mod models;
@@ -44,8 +45,9 @@ use crate::{
 };
 use admission::SyncAdmission;
 use backpressure::UtilizationByTenant;
+use counters::CounterTotals;
 use predis_policy::{PolicyKind, Pool};
-use predis_shard::{Counters, Discarded, Shard};
+use predis_shard::{Discarded, Shard};
 use predis_types::{Replica, TenantId, lock};
 use shadows::TenantShadows;
 use std::{
@@ -82,16 +84,17 @@ pub struct Memory {
     /// The tenants whose expired keys are not removed in the background.
     expiry_paused: Mutex<BTreeSet<TenantId>>,
     /// The shadow caches, which estimate how other policies would perform on each tenant's traffic.
-    shadows: Mutex<BTreeMap<TenantId, TenantShadows>>,
+    shadows: Arc<Mutex<BTreeMap<TenantId, TenantShadows>>>,
     /// Whether [`Memory::learn`] is called by an external driver instead of the node's background task.
     is_learning_manual: AtomicBool,
-    /// The accumulated counters of the shards that have been cleared.
-    cleared_counters: Mutex<BTreeMap<TenantId, Counters>>,
+    /// The counts that have been collected from shards, in this incarnation and earlier ones.
+    counters: Arc<Mutex<CounterTotals>>,
 }
 
 impl Memory {
     /// Creates the memory manager with a limit of `memory_bytes`, where `None` means unlimited. If there is a `previous`
-    /// incarnation, its tenants and limit are inherited instead, because their pools account for the retained replicas.
+    /// incarnation, its tenants and limit are inherited instead, because their pools account for the retained replicas. So
+    /// are its counters, and the shadow caches whose results are relative to them.
     pub(crate) fn new(
         partitions: Arc<Partitions>,
         replication: Arc<Replication>,
@@ -108,9 +111,9 @@ impl Memory {
             needs_eviction: AtomicBool::new(false),
             needs_migration: AtomicBool::new(false),
             expiry_paused: Mutex::default(),
-            shadows: Mutex::default(),
+            shadows: previous.map(|previous| previous.shadows.clone()).unwrap_or_default(),
             is_learning_manual: AtomicBool::new(false),
-            cleared_counters: Mutex::default(),
+            counters: previous.map(|previous| previous.counters.clone()).unwrap_or_default(),
         }
     }
 
@@ -155,7 +158,7 @@ impl Memory {
             drop(locked);
             drop(garbage);
         }
-        lock(&self.cleared_counters).remove(&tenant);
+        lock(&self.counters).by_tenant.remove(&tenant);
     }
 
     /// Sets the memory limit for all shards together, in bytes; `None` removes the limit. Excess keys are evicted as
@@ -352,8 +355,7 @@ impl Memory {
         let pool = pools.remove(tenant)?;
         let now = self.partitions.now();
         let cx = now.context(tenant, 0, &pool);
-        let counters = shard.stats(tenant).counters;
-        *lock(&self.cleared_counters).entry(tenant).or_default() += counters;
+        lock(&self.counters).collect(shard, tenant);
         Some(shard.drop_tenant(&cx))
     }
 }

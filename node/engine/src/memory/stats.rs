@@ -1,31 +1,48 @@
 //! Sums up the statistics of this node's shards for INFO, metrics and tests.
 //!
 //! Partitions are read one after another, so a sum is not a snapshot of a single moment, and it omits any partition whose
-//! lock cannot be taken in time. Reading statistics does not require a lease.
+//! lock cannot be taken in time. That only delays counters, which never fall. Reading statistics does not require a lease.
 
 use super::Memory;
+use crate::partitions::LocalReplica;
 use predis_shard::{Counters, DatabaseStats, Stats};
 use predis_types::{Database, PartitionId, TenantId, lock};
 
 impl Memory {
-    /// Returns a tenant's statistics over all partitions of which this node is the primary. The counters cover the time
-    /// since boot or since [`Memory::reset_counters`], and include shards that have been cleared.
+    /// Returns a tenant's statistics over all partitions of which this node is the primary. The counters cover everything that
+    /// this node has done since its process started or since [`Memory::reset_counters`].
     pub fn stats(&self, tenant: TenantId) -> Stats {
+        let stats = self.collect_stats(tenant);
+        Stats { counters: lock(&self.counters).of(tenant).since_reset, ..stats }
+    }
+
+    /// Works like [`Memory::stats`], but the counters ignore [`Memory::reset_counters`], so they never fall.
+    pub fn cumulative_stats(&self, tenant: TenantId) -> Stats {
+        let stats = self.collect_stats(tenant);
+        Stats { counters: lock(&self.counters).of(tenant).total, ..stats }
+    }
+
+    /// Collects a tenant's counts from all local replicas, and returns the other statistics of its primaries.
+    fn collect_stats(&self, tenant: TenantId) -> Stats {
         let mut sum = Stats::default();
         let mut expiry_sum_ms = 0u128;
         for partition in self.partitions.all() {
-            let locked = partition.lock_unless_busy().filter(|locked| locked.primary().is_some());
-            let Some(stats) = locked.map(|locked| locked.stats(tenant)) else { continue };
+            let Some(mut locked) = partition.lock_unless_busy() else { continue };
+            if let Some(replica) = &mut locked.replica {
+                lock(&self.counters).collect(&mut replica.shard, tenant);
+            }
+            if locked.primary().is_none() {
+                continue;
+            }
+            let stats = locked.stats(tenant);
             sum.keys += stats.keys;
             sum.expiring += stats.expiring;
             sum.cost += stats.cost;
             // Each partition's mean expiry time is weighted by its number of expiring keys.
             expiry_sum_ms += u128::from(stats.mean_expire_at_ms.unwrap_or(0)) * u128::from(stats.expiring);
-            sum.counters += stats.counters;
         }
         let mean = expiry_sum_ms.checked_div(u128::from(sum.expiring));
         sum.mean_expire_at_ms = mean.and_then(|mean| u64::try_from(mean).ok());
-        sum.counters += lock(&self.cleared_counters).get(&tenant).copied().unwrap_or_default();
         sum
     }
 
@@ -41,24 +58,34 @@ impl Memory {
         sums
     }
 
-    /// Returns the counters of each partition that this node stores, summed over all tenants.
-    pub fn counters(&self) -> impl Iterator<Item = (PartitionId, Counters)> + '_ {
-        self.partitions.all().iter().filter_map(|partition| {
-            let locked = partition.lock_unless_busy().filter(|locked| locked.replica.is_some())?;
-            let mut sum = Counters::default();
-            locked.tenants().into_iter().for_each(|tenant| sum += locked.stats(tenant).counters);
-            Some((partition.id, sum))
-        })
+    /// Returns what this node has counted in each partition since its process started, summed over all tenants.
+    pub fn counters(&self) -> Vec<(PartitionId, Counters)> {
+        for mut locked in self.partitions.all().iter().filter_map(|partition| partition.lock_unless_busy()) {
+            if let Some(replica) = &mut locked.replica {
+                self.collect_counters(replica);
+            }
+        }
+        lock(&self.counters).by_partition.iter().map(|(id, counters)| (*id, *counters)).collect()
     }
 
-    /// Resets a tenant's counters on this node to zero, as CONFIG RESETSTAT requires.
+    /// Adds a replica's counts to the node's totals. Call it before the replica leaves its partition.
+    pub(crate) fn collect_counters(&self, replica: &mut LocalReplica) {
+        let mut totals = lock(&self.counters);
+        for (tenant, _) in replica.pools.iter() {
+            totals.collect(&mut replica.shard, tenant);
+        }
+    }
+
+    /// Resets the counters that [`Memory::stats`] returns for a tenant, as CONFIG RESETSTAT requires.
     pub fn reset_counters(&self, tenant: TenantId) {
         for partition in self.partitions.all() {
             if let Some(replica) = &mut partition.lock().replica {
-                replica.shard.reset_counters(tenant);
+                lock(&self.counters).collect(&mut replica.shard, tenant);
             }
         }
-        lock(&self.cleared_counters).insert(tenant, Counters::default());
+        if let Some(counters) = lock(&self.counters).by_tenant.get_mut(&tenant) {
+            counters.since_reset = Counters::default();
+        }
         self.reset_shadow_counters(tenant);
     }
 }

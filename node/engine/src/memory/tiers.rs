@@ -56,9 +56,9 @@ pub struct Tiers {
     /// The strings that did not fit on the device in the last sweep, warmest first.
     waiting: Mutex<Vec<Candidate>>,
     /// The number of strings that sweeps have moved from the host to the device.
-    pub promotions: AtomicU64,
+    pub promotions: Arc<AtomicU64>,
     /// The number of strings that sweeps have moved from the device to the host.
-    pub demotions: AtomicU64,
+    pub demotions: Arc<AtomicU64>,
 }
 
 /// Identifies one tenant's keys in one partition.
@@ -116,14 +116,15 @@ fn select_demotions<'c>(waiting: &[Candidate], on_device: &'c [Candidate]) -> &'
 }
 
 impl Tiers {
-    /// Creates the tier manager. It does nothing on a node without a device.
-    pub(crate) fn new(memory: Arc<Memory>) -> Tiers {
+    /// Creates the tier manager. It does nothing on a node without a device. The counters continue from those of the
+    /// `previous` incarnation.
+    pub(crate) fn new(memory: Arc<Memory>, previous: Option<&Tiers>) -> Tiers {
         Tiers {
             memory,
             next_partition: AtomicUsize::new(0),
             waiting: Mutex::default(),
-            promotions: AtomicU64::new(0),
-            demotions: AtomicU64::new(0),
+            promotions: previous.map(|previous| previous.promotions.clone()).unwrap_or_default(),
+            demotions: previous.map(|previous| previous.demotions.clone()).unwrap_or_default(),
         }
     }
 

@@ -157,6 +157,7 @@ impl Replicas {
     pub(super) fn retain(&self, id: PartitionId, locked: &mut LockedPartition) -> Vec<Discarded> {
         let saved = self.describe(locked).filter(|_| !planted::active(Bug::ReplicasDiscarded));
         let Some(mut replica) = locked.replica.take() else { return Vec::new() };
+        self.memory.collect_counters(&mut replica);
         let mut retained = lock(&self.retained);
         let is_outranked = |saved: &SavedReplica| {
             retained

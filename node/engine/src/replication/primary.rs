@@ -93,9 +93,9 @@ pub struct Replication {
     pub(super) partitions: Arc<Partitions>,
     /// The timeouts and size limits of replication streams.
     pub(crate) config: StreamConfig,
-    effect_counts: EffectCounts,
+    effect_counts: Arc<EffectCounts>,
     sink: Option<Box<dyn EffectSink>>,
-    pub(crate) counts: ReplicationCounts,
+    pub(crate) counts: Arc<ReplicationCounts>,
     /// The queue of each replica to which this node sends changes.
     queues: Mutex<BTreeMap<Replica, Arc<ReplicationQueue>>>,
     /// Publishes the keys of `queues`, so that the node can run one sender task per replica.
@@ -115,17 +115,19 @@ pub struct Replication {
 
 impl Replication {
     /// Creates the state of a node that has no replicas yet. If there is a `sink`, it receives the effects of operations.
+    /// The counters continue from those of the `previous` incarnation.
     pub(crate) fn new(
         partitions: Arc<Partitions>,
         config: StreamConfig,
         sink: Option<Box<dyn EffectSink>>,
+        previous: Option<&Replication>,
     ) -> Replication {
         Replication {
             partitions,
             config,
-            effect_counts: EffectCounts::default(),
+            effect_counts: previous.map(|previous| previous.effect_counts.clone()).unwrap_or_default(),
             sink,
-            counts: ReplicationCounts::default(),
+            counts: previous.map(|previous| previous.counts.clone()).unwrap_or_default(),
             queues: Mutex::default(),
             replicas: watch::Sender::default(),
             reply_received: Notify::new(),

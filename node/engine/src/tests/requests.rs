@@ -62,7 +62,7 @@ fn work_on_all_keys_of_a_partition() {
         panic!("no stats")
     };
     assert_eq!((stats.keys, stats.counters.hits), (1, 1));
-    assert_eq!(rig.ask(0, KeyspaceCommand::ResetCounters), [Came::Answer(KeyspaceReply::Done)]);
+    rig.engine.memory.reset_counters(TENANT);
     assert_eq!(rig.engine.memory.stats(TENANT).counters.hits, 0);
     assert_eq!(rig.ask(0, KeyspaceCommand::Flush), [Came::Answer(KeyspaceReply::Done)]);
     assert_eq!(rig.ask(0, KeyspaceCommand::Len), [Came::Answer(KeyspaceReply::Count(0))]);

@@ -106,11 +106,13 @@ pub(super) fn parse_label(value: &Bytes, name: &'static str) -> Result<Bytes, Er
 fn set_info(session: &Session, option: &Bytes, value: &Bytes) -> Result<Reply, Error> {
     if is_keyword(option, "LIB-NAME") {
         session.labels().lib_name = parse_label(value, "lib-name")?;
-        // Another node's proxy uses these library names to mark a connection that many of its clients share.
+        // Another node's proxy uses these library names to mark its connections.
         let is_marked = |name: &str| session.listener == crate::ListenerKind::Cluster && value == name;
         let is_ordered = is_marked(predis_client::ORDERED_CONNECTION);
         session.is_ordered.store(is_ordered, Relaxed);
-        session.is_shared.store(is_ordered || is_marked(predis_resp::SHARED_CONNECTION), Relaxed);
+        let is_shared = is_ordered || is_marked(predis_resp::SHARED_CONNECTION);
+        session.is_shared.store(is_shared, Relaxed);
+        session.is_from_proxy.store(is_shared || is_marked(predis_client::EXCLUSIVE_CONNECTION), Relaxed);
     } else if is_keyword(option, "LIB-VER") {
         session.labels().lib_ver = parse_label(value, "lib-ver")?;
     } else {

@@ -93,7 +93,7 @@ pub(super) fn latency(request: &Request<'_>) -> Result<Reply, Error> {
 /// Returns a command's entry in LATENCY HISTOGRAM, with cumulative counts in power-of-two buckets of microseconds.
 /// Returns `None` if no call of the command was measured.
 fn histogram(request: &Request<'_>, id: CommandId) -> Option<(Reply, Reply)> {
-    let latency = request.server.stats.latency(id);
+    let latency = request.server.stats.since_reset().latency(id);
     let mut calls = 0;
     let buckets = (0..).zip(latency.buckets).filter(|(_, count)| *count > 0).map(|(bucket, count)| {
         calls += count as i64;

@@ -1,4 +1,7 @@
-//! Finds hot keys and big keys by sampling one command in 128. Counts cover about the last 10 to 20 seconds.
+//! Finds hot keys and big keys by sampling one command in 128, and keeping the samples of the last 20 seconds.
+//!
+//! A sample stands for 128 commands only on average: a key that is used once can be sampled too. A key therefore gets a rate only
+//! when it has enough samples, and the rate comes with a confidence interval.
 
 use super::Executed;
 use crate::context::NodeContext;
@@ -15,8 +18,21 @@ use std::{
 /// On average, one command in this many is sampled.
 const SAMPLE_ONE_IN: u64 = 128;
 
-/// The time that counts cover after they have decayed. They decay when they cover twice this time.
-const WINDOW_US: u64 = 10_000_000;
+/// The number of seconds for which samples are kept, including the current one.
+const KEPT_SECONDS: usize = 20;
+
+/// The periods over which a rate can be estimated, in whole seconds before the current one.
+const PERIODS_S: [usize; 4] = [2, 5, 10, KEPT_SECONDS - 1];
+
+/// A key with fewer samples gets no rate. Over the longest period, this is about 64 calls per second.
+const MIN_SAMPLES: u32 = 10;
+
+/// A rate is estimated over the shortest period that has this many samples, so that a very hot key's rate is also current.
+const ENOUGH_SAMPLES: u32 = 30;
+
+/// The width of the confidence interval in standard errors (99.9%). It is wide because the top keys of many are those whose
+/// samples were the luckiest.
+const STANDARD_ERRORS: f64 = 3.29;
 
 /// When this many keys are counted, all but the hottest and the biggest are discarded.
 const MAX_KEYS: usize = 1024;
@@ -27,49 +43,100 @@ const MAX_KEY_BYTES: usize = 256;
 /// The number of hottest keys, and also the number of biggest keys, that are kept and reported.
 const TOP_KEYS: usize = 64;
 
+/// An estimate of calls per second, with its confidence interval.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Rate {
+    estimate: f64,
+    low: f64,
+    high: f64,
+}
+
 /// What the samples show about one key.
 #[derive(Clone, Copy, Default)]
 struct KeyStats {
-    /// The number of sampled commands, after decay.
-    samples: f64,
+    /// The number of samples in `second` and in each of the seconds before it, newest first.
+    samples: [u32; KEPT_SECONDS],
+    /// The second of the monotonic clock to which `samples[0]` belongs.
+    second: u64,
     /// The size of the largest value that a sampled command wrote or read.
     max_bytes: u64,
 }
 
-type StatsByKey = BTreeMap<(TenantId, Vec<u8>), KeyStats>;
-
-/// Returns the [`TOP_KEYS`] hottest keys and the [`TOP_KEYS`] biggest of the others.
-fn top_keys(keys: StatsByKey) -> StatsByKey {
-    let mut entries: Vec<_> = keys.into_iter().collect();
-    if entries.len() > 2 * TOP_KEYS {
-        entries.select_nth_unstable_by(TOP_KEYS, |(_, a), (_, b)| b.samples.total_cmp(&a.samples));
-        entries[TOP_KEYS..].select_nth_unstable_by_key(TOP_KEYS, |(_, stats)| Reverse(stats.max_bytes));
+impl KeyStats {
+    /// Makes the second of `now_us` the current one, and forgets the samples that are too old.
+    fn advance(&mut self, now_us: u64) {
+        let elapsed = (now_us / 1_000_000).saturating_sub(self.second);
+        self.second += elapsed;
+        let expired = elapsed.min(KEPT_SECONDS as u64) as usize;
+        self.samples.rotate_right(expired);
+        self.samples[..expired].fill(0);
     }
-    entries.into_iter().take(2 * TOP_KEYS).collect()
+
+    /// Returns the number of samples in the current second and the `seconds` before it.
+    fn samples_in(&self, seconds: usize) -> u32 {
+        self.samples[..=seconds].iter().sum()
+    }
+
+    fn all_samples(&self) -> u32 {
+        self.samples_in(KEPT_SECONDS - 1)
+    }
+
+    /// Estimates the key's rate, or returns `None` if it has too few samples. Call [`KeyStats::advance`] first.
+    fn rate(&self, now_us: u64) -> Option<Rate> {
+        let period_s = PERIODS_S.into_iter().find(|seconds| self.samples_in(*seconds) >= ENOUGH_SAMPLES);
+        let period_s = period_s.unwrap_or(KEPT_SECONDS - 1);
+        let samples = f64::from(Some(self.samples_in(period_s)).filter(|samples| *samples >= MIN_SAMPLES)?);
+        let seconds = period_s as f64 + (now_us % 1_000_000) as f64 / 1e6;
+        let per_second = |samples: f64| samples * SAMPLE_ONE_IN as f64 / seconds;
+        // The square root of a Poisson count has a standard error of one half.
+        Some(Rate {
+            estimate: per_second(samples),
+            low: per_second((samples.sqrt() - STANDARD_ERRORS / 2.0).powi(2)),
+            high: per_second(((samples + 1.0).sqrt() + STANDARD_ERRORS / 2.0).powi(2)),
+        })
+    }
 }
 
 /// The recently sampled keys.
 #[derive(Default)]
 struct Window {
-    keys: StatsByKey,
-    /// The start of the time that the counts cover.
-    since_us: u64,
+    keys: BTreeMap<(TenantId, Vec<u8>), KeyStats>,
 }
 
 impl Window {
-    /// If the counts cover more than two windows, halves them for each window beyond the first and drops the keys whose
-    /// counts become negligible.
-    fn decay(&mut self, now_us: u64) {
-        let age_us = now_us.saturating_sub(self.since_us);
-        if age_us > 2 * WINDOW_US {
-            let factor = 0.5f64.powf((age_us - WINDOW_US) as f64 / WINDOW_US as f64);
-            self.keys.retain(|_, stats| {
-                stats.samples *= factor;
-                stats.samples > 0.1
-            });
-            self.since_us = now_us - if self.keys.is_empty() { 0 } else { WINDOW_US };
+    /// Counts one sample of a key whose value has `value_bytes` bytes.
+    fn add(&mut self, tenant: TenantId, key: &[u8], value_bytes: u64, now_us: u64) {
+        if self.keys.len() >= MAX_KEYS {
+            self.keys = top_keys(std::mem::take(&mut self.keys), now_us).into_iter().collect();
         }
+        let stats = self.keys.entry((tenant, key[..key.len().min(MAX_KEY_BYTES)].to_vec())).or_default();
+        stats.advance(now_us);
+        stats.max_bytes =
+            if stats.all_samples() == 0 { value_bytes } else { stats.max_bytes.max(value_bytes) };
+        stats.samples[0] += 1;
     }
+}
+
+/// Returns the [`TOP_KEYS`] hottest keys and the [`TOP_KEYS`] biggest of the others, advanced to `now_us`.
+fn top_keys<K>(keys: impl IntoIterator<Item = (K, KeyStats)>, now_us: u64) -> Vec<(K, KeyStats)> {
+    let mut entries: Vec<_> = keys.into_iter().collect();
+    entries.retain_mut(|(_, stats)| {
+        stats.advance(now_us);
+        stats.all_samples() > 0
+    });
+    if entries.len() > 2 * TOP_KEYS {
+        entries.select_nth_unstable_by_key(TOP_KEYS, |(_, stats)| Reverse(stats.all_samples()));
+        entries[TOP_KEYS..].select_nth_unstable_by_key(TOP_KEYS, |(_, stats)| Reverse(stats.max_bytes));
+        entries.truncate(2 * TOP_KEYS);
+    }
+    entries
+}
+
+/// Returns how many commands are skipped before the next sample. The gap is geometrically distributed, so that every command has
+/// the same chance of being sampled, even in a periodic workload or on a short-lived connection.
+pub(crate) fn sampling_gap(seed: u64) -> u64 {
+    let uniform = ((mix64(seed) >> 11) + 1) as f64 / (1u64 << 53) as f64;
+    (uniform.ln() / (1.0 - 1.0 / SAMPLE_ONE_IN as f64).ln()) as u64
 }
 
 /// Samples the keys of this node's commands.
@@ -92,13 +159,14 @@ impl KeySampler {
         let mut next = session.commands_until_sample.load(Relaxed);
         while next < count as u64 {
             let now_us = context.clock.mono_us();
-            if let Some(Executed { spec, args, reply }) = command(next as usize)
+            // A client that inspects keys with CLIENT NO-TOUCH must not make them hot.
+            if !session.no_touch.load(Relaxed)
+                && let Some(Executed { spec, args, reply }) = command(next as usize)
                 && let Some(first) = spec.keys_of(args).next()
             {
                 self.record(session.tenant(), &args[first..], reply, now_us);
             }
-            // The gap is pseudo-random with a mean of `SAMPLE_ONE_IN`, so that a periodic workload does not bias the sample.
-            next += 1 + mix64(now_us ^ next << 48) % (2 * SAMPLE_ONE_IN - 1);
+            next += 1 + sampling_gap(now_us ^ next << 48 ^ session.id << 32);
         }
         session.commands_until_sample.store(next - count as u64, Relaxed);
     }
@@ -115,34 +183,108 @@ impl KeySampler {
         let arg_lengths = rest.iter().take(2).map(|arg| arg.as_ref().len() as i64);
         let value_bytes = arg_lengths.chain(reply_length).fold(0, i64::max) as u64;
 
-        let mut window = lock(&self.window);
-        window.decay(now_us);
-        if window.keys.len() >= MAX_KEYS {
-            window.keys = top_keys(std::mem::take(&mut window.keys));
-        }
-        let stats = window.keys.entry((tenant, key[..key.len().min(MAX_KEY_BYTES)].to_vec())).or_default();
-        stats.samples += 1.0;
-        stats.max_bytes = stats.max_bytes.max(value_bytes);
+        lock(&self.window).add(tenant, key, value_bytes, now_us);
     }
 
     /// Returns the hottest and the biggest keys, with their estimated rates and sizes.
     pub fn hot_and_big_keys(&self, context: &NodeContext) -> Vec<SampledKey> {
-        let mut window = lock(&self.window);
-        let now_us = context.clock.mono_us();
         let state = context.meta.published().state;
-        window.decay(now_us);
-        let seconds = (now_us.saturating_sub(window.since_us) as f64 / 1e6).max(1.0);
-        let keys = top_keys(window.keys.clone()).into_iter().filter_map(|((tenant, key), stats)| {
-            // The keys of a deleted tenant are omitted.
-            let tenant = state.tenants().get(&tenant)?.name.clone();
+        let window = lock(&self.window);
+        let now_us = context.clock.mono_us();
+        let top = top_keys(window.keys.iter().map(|(key, stats)| (key, *stats)), now_us);
+        let keys = top.into_iter().filter_map(|((tenant, key), stats)| {
+            let rate = stats.rate(now_us).unwrap_or_default();
             Some(SampledKey {
                 node_id: context.node().0,
-                tenant,
+                // The keys of a deleted tenant are omitted.
+                tenant: state.tenants().get(tenant)?.name.clone(),
                 key: key.escape_ascii().to_string(),
-                calls_per_second: stats.samples * SAMPLE_ONE_IN as f64 / seconds,
+                calls_per_second: rate.estimate,
+                calls_per_second_low: rate.low,
+                calls_per_second_high: rate.high,
                 bytes: stats.max_bytes,
             })
         });
         keys.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::{Rng, SplitMix64};
+
+    /// Sends commands through the sampling at an even pace.
+    struct Traffic {
+        window: Window,
+        rng: SplitMix64,
+        gap: u64,
+        now_us: u64,
+    }
+
+    impl Traffic {
+        fn new(seed: u64) -> Traffic {
+            let mut rng = SplitMix64::new(seed);
+            Traffic { window: Window::default(), gap: sampling_gap(seed), now_us: rng.below(1 << 40), rng }
+        }
+
+        /// Sends `per_second` commands per second. Out of 1000, `hot_per_mille` use key 0 and the others a key of their own.
+        fn send(&mut self, seconds: u64, per_second: u64, hot_per_mille: u64) {
+            let (mut index, count) = (self.gap, seconds * per_second);
+            while index < count {
+                let key = if self.rng.below(1000) < hot_per_mille { 0 } else { 1 + self.rng.below(1 << 60) };
+                let at_us = self.now_us + index * 1_000_000 / per_second;
+                self.window.add(TenantId::default(), &key.to_be_bytes(), 10, at_us);
+                index += 1 + sampling_gap(self.rng.below(u64::MAX));
+            }
+            self.gap = index - count;
+            self.now_us += seconds * 1_000_000;
+        }
+
+        fn rates(&self) -> Vec<Rate> {
+            let top = top_keys(self.window.keys.clone(), self.now_us);
+            top.into_iter().filter_map(|(_, stats)| stats.rate(self.now_us)).collect()
+        }
+    }
+
+    #[test]
+    fn keys_that_are_used_once_get_no_rate() {
+        let mut traffic = Traffic::new(1);
+        traffic.send(30, 50_000, 0);
+        assert!(!traffic.window.keys.is_empty());
+        assert_eq!(traffic.rates(), []);
+    }
+
+    #[test]
+    fn a_hot_key_is_found_within_three_seconds_and_its_rate_is_unbiased() {
+        let mut sum = 0.0;
+        for seed in 0..50 {
+            let mut traffic = Traffic::new(seed);
+            traffic.send(10, 20_000, 0);
+            traffic.send(3, 20_000, 200);
+            let [rate] = traffic.rates()[..] else { panic!("seed {seed}: {:?}", traffic.rates()) };
+            assert!(rate.low < 4_000.0 && 4_000.0 < rate.high, "seed {seed}: {rate:?}");
+            sum += rate.estimate;
+        }
+        assert!((3_800.0..4_200.0).contains(&(sum / 50.0)), "{}", sum / 50.0);
+    }
+
+    #[test]
+    fn a_moderately_hot_key_is_found_over_a_longer_period_and_forgotten_after_it() {
+        let mut traffic = Traffic::new(2);
+        traffic.send(30, 2_000, 100);
+        let [rate] = traffic.rates()[..] else { panic!("{:?}", traffic.rates()) };
+        assert!(rate.low < 200.0 && 200.0 < rate.high, "{rate:?}");
+        traffic.send(20, 2_000, 0);
+        assert_eq!(traffic.rates(), []);
+    }
+
+    #[test]
+    fn every_position_on_a_connection_is_equally_likely_to_be_sampled() {
+        let gaps: Vec<u64> = (0..128_000).map(sampling_gap).collect();
+        let first_commands = gaps.iter().filter(|gap| **gap == 0).count();
+        assert!((900..1_100).contains(&first_commands), "{first_commands}");
+        let mean_interval = gaps.iter().map(|gap| gap + 1).sum::<u64>() as f64 / gaps.len() as f64;
+        assert!((126.5..129.5).contains(&mean_interval), "{mean_interval}");
     }
 }

@@ -7,6 +7,7 @@ mod keys;
 mod slow;
 mod spans;
 
+pub(super) use keys::sampling_gap;
 pub(super) use slow::SlowLog;
 
 use crate::{Server, connection::Connection, session::Session};
@@ -119,7 +120,7 @@ impl Server {
             }
             TransactionEvent::CallExecuted { call, has_failed, took_us } => {
                 self.show_to_monitors(session, &"lua", call.spec, &call.args);
-                stats.record_calls(call.spec.id, 1, took_us * 1000);
+                self.stats.internal_stripe(session.id).record_calls(call.spec.id, 1, took_us * 1000);
                 if has_failed {
                     stats.record_failure(call.spec.id, None);
                 }

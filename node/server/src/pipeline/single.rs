@@ -150,12 +150,15 @@ pub(crate) async fn execute_on_node(connection: &mut Connection, command: &Owned
         .inspect_err(|error| server.audit(&session, error))
         .unwrap_or_else(|error| Some(Reply::from(error)));
 
+    // As for blocking commands, the time that WAIT waits is not latency.
+    if spec.id == CommandId::Wait {
+        connection.restart_timer();
+    }
     let nanos = connection.lap_ns(connection.now_us());
     connection.record_calls(spec.id, 1, nanos);
-    // Waiting in WAIT is not slowness, and PREDIS.TRACE only labels the next command.
-    let took_us = if spec.id == CommandId::Wait { 0 } else { nanos / 1000 };
+    // PREDIS.TRACE only labels the next command.
     let is_trace = spec.id == CommandId::PredisTrace;
-    insight::observe(connection, usize::from(!is_trace), took_us, |_| {
+    insight::observe(connection, usize::from(!is_trace), nanos / 1000, |_| {
         (!is_trace).then_some(Executed { spec, args, reply: &[] })
     });
     connection.trace = is_trace

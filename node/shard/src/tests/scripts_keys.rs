@@ -174,7 +174,7 @@ fn reads_are_counted() {
     ]);
     let counters = rig.shard.stats(rig.tenant).counters;
     assert_eq!((counters.hits, counters.misses), (2, 2));
-    rig.shard.reset_counters(rig.tenant);
+    assert_eq!(rig.shard.take_counters(rig.tenant), counters);
     assert_eq!(rig.shard.stats(rig.tenant).counters, crate::Counters::default());
 }
 

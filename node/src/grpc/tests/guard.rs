@@ -7,12 +7,13 @@ use crate::grpc::{
 };
 use crate::io::Peer;
 use predis_access::{DenialEntry, DenialReason};
-use predis_meta::Action;
+use predis_meta::{Action, MetaCommand};
 use predis_proto::admin::{
     AddTokenRequest, ListAuditRequest, ListTenantsRequest, ListUsersRequest, SetWeightRequest, StatusRequest,
-    UpdateUserRequest, WatchRequest,
+    UpdateUserRequest, WatchRequest, WhoAmIReply, WhoAmIRequest,
 };
 use predis_resp::Role;
+use predis_types::{Incarnation, NodeId};
 use std::{
     collections::BTreeSet,
     convert::Infallible,
@@ -123,6 +124,45 @@ async fn without_required_authentication_everybody_is_an_admin_but_a_wrong_token
     let refused = rig.cluster().status(by("reader", StatusRequest::default())).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert_eq!(refused.message(), "Cluster.Status needs role operator, user reader has read_only");
+}
+
+#[tokio::test]
+async fn every_caller_learns_who_it_is() {
+    let who_am_i =
+        async |rig: &Rig, who| rig.cluster().who_am_i(by(who, WhoAmIRequest {})).await.unwrap().into_inner();
+    let anonymous = WhoAmIReply {
+        user: "default".into(),
+        tenant: "default".into(),
+        role: "admin".into(),
+        is_anonymous: true,
+        has_cluster_scope: true,
+        ..WhoAmIReply::default()
+    };
+    assert_eq!(who_am_i(&Rig::new().await, "").await, anonymous);
+    let reader = WhoAmIReply {
+        user: "rob".into(),
+        tenant: "acme".into(),
+        role: "read_only".into(),
+        requires_auth: true,
+        has_users: true,
+        ..WhoAmIReply::default()
+    };
+    assert_eq!(who_am_i(&Rig::with_users().await, "rob").await, reader);
+}
+
+#[tokio::test]
+async fn the_status_tells_a_clean_stop_from_a_crash() {
+    let rig = Rig::new().await;
+    for (node, actor) in [(2, "node:2"), (3, "supervisor")] {
+        rig.join(node).await;
+        let action = Action::NodeDown { node: NodeId(node), incarnation: Incarnation(1) };
+        let command = MetaCommand { at_ms: START_MS, actor: actor.to_owned(), action };
+        rig.shared.meta.propose(&command, rig.shared.limit).await.unwrap();
+    }
+    let status =
+        rig.cluster().status(StatusRequest { stale: true, copying: false }).await.unwrap().into_inner();
+    let clean_stops: Vec<_> = status.nodes.iter().map(|node| node.last_clean_stop).collect();
+    assert_eq!(clean_stops, [Some(0), Some(1), Some(0)]);
 }
 
 #[tokio::test]

@@ -8,6 +8,10 @@ use predis_resp::{Reply, ReplyDecoder, SHARED_CONNECTION, encode_command};
 use predis_types::Database;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+/// The library name (CLIENT SETINFO) with which a proxy marks a connection that serves only one of its clients, so that the
+/// node does not count the commands as those of another client.
+pub const EXCLUSIVE_CONNECTION: &str = "predis-proxy-exclusive";
+
 /// What is said first.
 pub(crate) struct Greeting {
     /// Who is calling.
@@ -15,8 +19,8 @@ pub(crate) struct Greeting {
     /// What the connection is for.
     pub(crate) mode: Mode,
     pub(crate) database: Database,
-    /// Whether the node is asked not to block the connection; see [`SHARED_CONNECTION`].
-    pub(crate) is_shared: bool,
+    /// Whether the connection is marked as a proxy's; see [`SHARED_CONNECTION`] and [`EXCLUSIVE_CONNECTION`].
+    pub(crate) is_proxy: bool,
 }
 
 /// A connection on which the first words were said, and what was read behind them.
@@ -45,14 +49,18 @@ pub(crate) async fn shake_hands(
     let broken = |error: &dyn std::fmt::Display| HandshakeError::Broken(error.to_string());
     let (mut words, count) = greeting.words();
     let is_ordered = matches!(greeting.mode, Mode::Pipeline | Mode::ScriptPipeline);
-    if greeting.is_shared {
-        let mark = if is_ordered { ORDERED_CONNECTION } else { SHARED_CONNECTION };
+    if greeting.is_proxy {
+        let mark = match greeting.mode {
+            _ if is_ordered => ORDERED_CONNECTION,
+            Mode::Exclusive => EXCLUSIVE_CONNECTION,
+            _ => SHARED_CONNECTION,
+        };
         encode_command(&["CLIENT", "SETINFO", "LIB-NAME", mark], &mut words);
     }
     stream.write_all(&words).await.map_err(|error| broken(&error))?;
     stream.flush().await.map_err(|error| broken(&error))?;
     let (mut decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
-    for index in 0..count + usize::from(greeting.is_shared) {
+    for index in 0..count + usize::from(greeting.is_proxy) {
         let reply = loop {
             match decoder.decode(&mut input) {
                 Ok(Some(Reply::Push(_))) => {}
@@ -65,7 +73,7 @@ pub(crate) async fn shake_hands(
                 Err(error) => return Err(broken(&error)),
             }
         };
-        // A shared connection is usable even if the node rejects the mark, for instance because of a quota. An ordered one is not.
+        // A connection is usable even if the node rejects the mark, for instance because of a quota. An ordered one is not.
         if let (Reply::Error(line), true) = (reply, index < count || is_ordered) {
             return Err(match code(&line) {
                 "NOAUTH" | "WRONGPASS" | "NOPERM" => HandshakeError::Auth(line.into_owned()),

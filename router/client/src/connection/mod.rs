@@ -14,6 +14,7 @@ mod handshake;
 mod queue;
 
 pub(crate) use driver::{End, drive};
+pub use handshake::EXCLUSIVE_CONNECTION;
 pub(crate) use handshake::{Greeting, HandshakeError, Link, shake_hands};
 pub(crate) use queue::{Answer, Broken, Queue};
 

@@ -138,6 +138,7 @@ async fn the_proxy_waits_for_an_overdue_blocking_command_while_its_node_replies_
         let mut rig = Rig::proxy();
         let call = rig.call_within("XREAD BLOCK 100 STREAMS foo 0", Duration::from_secs(5));
         let mut exclusive = rig.nodes[1].accept().await;
+        exclusive.answer("CLIENT SETINFO LIB-NAME predis-proxy-exclusive", "+OK\r\n").await;
         exclusive.expect("XREAD BLOCK 100 STREAMS foo 0").await;
         let started = Instant::now();
 

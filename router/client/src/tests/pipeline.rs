@@ -72,7 +72,7 @@ async fn a_rejected_command_finishes_before_the_later_ones_are_sent_again() {
         let mut ordinary = accept(&mut rig, 1, SHARED_CONNECTION).await;
         ordinary.answer(lines[1], &format!("-{rejection}\r\n")).await;
         let mut retry = match (rejection, next_node) {
-            (WOULD_BLOCK, _) => rig.nodes[1].accept().await,
+            (WOULD_BLOCK, _) => accept(&mut rig, 1, crate::EXCLUSIVE_CONNECTION).await,
             (_, 0) => accept(&mut rig, 0, SHARED_CONNECTION).await,
             _ => ordinary,
         };

@@ -30,8 +30,8 @@ pub(super) fn stats(request: &Request<'_>, others: &OtherNodes, fields: &mut Fie
 
 /// Writes the counters that cover all tenants.
 fn node_totals(request: &Request<'_>, fields: &mut Fields) {
-    let stats = request.server.stats();
-    let rates = stats.per_second();
+    let stats = request.server.stats.since_reset();
+    let rates = request.server.stats.per_second();
     let kibibytes = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
     fields.put("total_connections_received", stats.connections_received());
     fields.put("total_commands_processed", stats.commands_processed());
@@ -62,7 +62,7 @@ fn node_totals(request: &Request<'_>, fields: &mut Fields) {
 /// Writes the `commandstats` section, with a line for each command that was called or rejected.
 pub(super) fn commands(request: &Request<'_>, fields: &mut Fields) {
     for id in CommandId::ALL {
-        let totals = request.server.stats().command(*id);
+        let totals = request.server.stats.since_reset().command(*id);
         if totals.calls + totals.rejected == 0 {
             continue;
         }
@@ -79,7 +79,7 @@ pub(super) fn commands(request: &Request<'_>, fields: &mut Fields) {
 
 /// Writes the `errorstats` section, with a line for each error code.
 pub(super) fn errors(request: &Request<'_>, fields: &mut Fields) {
-    for (code, count) in request.server.stats().errors_by_name() {
+    for (code, count) in request.server.stats.since_reset().errors_by_name() {
         fields.put(&format!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
@@ -87,7 +87,7 @@ pub(super) fn errors(request: &Request<'_>, fields: &mut Fields) {
 /// Writes the `latencystats` section, with a line for each command that was measured.
 pub(super) fn latency(request: &Request<'_>, fields: &mut Fields) {
     for id in CommandId::ALL {
-        let latency = request.server.stats().latency(*id);
+        let latency = request.server.stats.since_reset().latency(*id);
         if latency.count == 0 {
             continue;
         }
