@@ -88,5 +88,5 @@ export function loginForm({ problem, onLogin }) {
     h("code", null, "predis ctl users create NAME --role operator"),
   );
   if (problem !== null) void retryWhileShown(form, onLogin);
-  return h("main", { class: "login" }, h("p", { class: "brand" }, h("img", { src: "/assets/icon.svg", alt: "" }), "Predis"), form);
+  return h("main", { class: "login" }, h("p", { class: "brand" }, "Predis"), form);
 }
