@@ -18,16 +18,18 @@ use std::{
 /// The default average request rates, per second.
 const LIVE_RATE: u64 = 20_000;
 const HEADLESS_RATE: u64 = 8_000;
+const CONSOLE_RATE: u64 = 8_000;
 
 /// Watch a local cluster serve traffic, lose a node and recover.
 ///
 /// Starts three nodes in this process and sends them a generated workload (drifting popularity, scans and a daily
 /// cycle) or a trace. The cluster's hit ratio is shown next to that of LRU, FIFO and S3-FIFO caches. Three eighths into
 /// the run, half of the generated traffic changes its pattern and the cluster has to adapt. Halfway through, one node
-/// is killed.
+/// is killed. With --console, you follow the story in the web console instead.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   predis demo                                   # live view; press q to quit
+  predis demo --console                         # follow it in the web console
   predis demo --headless --seconds 10           # print a summary only
   predis demo --trace trace.csv --policy lru    # use your own trace
   predis demo --json --seed 7                   # a reproducible report")]
@@ -39,7 +41,7 @@ pub struct DemoArgs {
     /// Length of the workload in seconds.
     #[arg(long, value_name = "N", default_value_t = 75, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) seconds: u64,
-    /// Average requests per second [default: 20000; 8000 with --headless].
+    /// Average requests per second [default: 20000; 8000 with --headless or --console].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) rate: Option<u64>,
     /// Do not show the live view: send requests one at a time, as fast as possible, and print a summary.
@@ -48,6 +50,16 @@ pub struct DemoArgs {
     /// Print one JSON report instead of a summary; implies --headless.
     #[arg(long)]
     pub(crate) json: bool,
+    /// Serve the web console instead of the live view, and keep the cluster running until Ctrl-C. The story then also has
+    /// keys of every type, a second tenant, replicas and a rollout.
+    #[arg(long, conflicts_with_all = ["headless", "json"])]
+    pub(crate) console: bool,
+    /// Port of the console on 127.0.0.1 [default: 8889, or any free port if that is in use].
+    #[arg(long, value_name = "PORT", requires = "console")]
+    pub(crate) console_port: Option<u16>,
+    /// Do not open the console in a browser.
+    #[arg(long, requires = "console")]
+    pub(crate) no_browser: bool,
     /// Seed for the workload and the nodes.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) seed: u64,
@@ -80,7 +92,11 @@ impl DemoArgs {
 
     /// Returns the maximum number of requests in the workload.
     pub(crate) fn requests(&self) -> u64 {
-        let usual = if self.is_headless() { HEADLESS_RATE } else { LIVE_RATE };
+        let usual = match (self.console, self.is_headless()) {
+            (true, _) => CONSOLE_RATE,
+            (false, true) => HEADLESS_RATE,
+            (false, false) => LIVE_RATE,
+        };
         self.rate.unwrap_or(usual).saturating_mul(self.seconds)
     }
 

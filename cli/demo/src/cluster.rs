@@ -13,11 +13,14 @@ use tokio::runtime::Runtime;
 pub const NODES: usize = 3;
 
 /// The settings that the cluster is started with.
+#[derive(Clone)]
 pub struct Settings {
     /// The eviction policy.
     pub policy: PolicyKind,
     /// The memory budget of each node.
     pub memory_bytes: u64,
+    /// How many nodes store each partition.
+    pub replication_factor: u8,
     /// Seeds the nodes' random number generators, so that partition placement is reproducible.
     pub seed: u64,
     /// Whether the nodes use a [`DistinctTicks`](crate::DistinctTicks) clock.
@@ -36,6 +39,19 @@ pub trait Host {
 
     /// Returns the system clock, which the trainer of the live demo uses.
     fn clock(&self) -> Arc<dyn Clock>;
+
+    /// Serves the web console, with example prices, for the cluster whose gRPC address is `admin_addr`. Without a `port`,
+    /// it uses the usual one or any free one.
+    fn open_console(&self, admin_addr: String, port: Option<u16>) -> Result<Box<dyn Console>, Failure>;
+}
+
+/// A running web console.
+pub trait Console {
+    /// Returns its URL, without a trailing slash.
+    fn url(&self) -> &str;
+
+    /// Stops it and deletes its history.
+    fn close(self: Box<Self>);
 }
 
 /// A running cluster.
@@ -45,6 +61,12 @@ pub trait Cluster {
 
     /// Kills a node without a graceful shutdown and returns what it was serving.
     fn kill(&mut self, index: usize) -> Lost;
+
+    /// Starts a killed node again, from its data directory. It returns before the node has caught up.
+    fn restart(&mut self, index: usize) -> Result<(), Failure>;
+
+    /// Starts a further node in another group, as the target of a rollout. The [`Observer`] does not cover it.
+    fn add_node(&mut self, name: &str, group: &str) -> Result<(), Failure>;
 
     /// Stops the remaining nodes.
     fn stop(self: Box<Self>);

@@ -55,6 +55,8 @@ pub struct Generator {
     /// The object of each rank, the most popular first.
     of_rank: Vec<u32>,
     requests: u64,
+    /// Whether the generator continues in the same way after `requests` requests.
+    is_endless: bool,
     issued: u64,
     /// When the next request is made, in seconds since the beginning of the run.
     time_s: f64,
@@ -80,6 +82,7 @@ impl Generator {
             zipf,
             of_rank,
             requests,
+            is_endless: false,
             issued: 0,
             time_s: 0.0,
             seconds,
@@ -88,6 +91,11 @@ impl Generator {
         };
         generator.plan_scan();
         generator
+    }
+
+    /// Makes the generator continue after the end of its run.
+    pub(crate) fn endless(self) -> Generator {
+        Generator { is_endless: true, ..self }
     }
 
     fn objects(&self) -> u64 {
@@ -148,7 +156,7 @@ impl Iterator for Generator {
     type Item = Request;
 
     fn next(&mut self) -> Option<Request> {
-        if self.issued == self.requests {
+        if self.issued == self.requests && !self.is_endless {
             return None;
         }
         let object = self.object();

@@ -44,6 +44,13 @@ pub(crate) struct Learned {
     pub(crate) words: String,
 }
 
+impl Learned {
+    /// Returns true if this step has decided a model's fate.
+    pub(crate) fn is_verdict(&self) -> bool {
+        matches!(self.step, "promote" | "refuse")
+    }
+}
+
 /// The demo's trainer. The run is short, and shares its cores with the load: it pauses less, and latency says nothing.
 pub(crate) fn trainer(observer: &dyn Observer, seed: u64, clock: Arc<dyn Clock>) -> Result<Trainer, Failure> {
     let terms = Terms { pause_ms: 20_000, heeds_health: false, ..Terms::default() };

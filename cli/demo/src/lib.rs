@@ -8,6 +8,8 @@
 //!                 cluster (nodes)   shadows (baseline caches)
 //! ```
 //!
+//! With `--console`, the module `console` runs a longer story instead, and the web console shows it.
+//!
 //! The caller provides the nodes through [`cluster::Host`]. [`run`] is the entry point; the parts of the live load are
 //! exported so that the host can test them against its nodes.
 
@@ -15,6 +17,7 @@ mod args;
 mod client;
 mod clock;
 pub mod cluster;
+mod console;
 mod generator;
 mod headless;
 mod journal;
@@ -57,6 +60,9 @@ use workload::Survey;
 /// The log filter when `PREDIS_LOG` is not set. Lines that pass it become journal entries.
 const LOGGED: &str = "warn,openraft=off";
 
+/// The log filter with `--console`, whose pages show what the warnings would.
+const LOGGED_WITH_CONSOLE: &str = "error,openraft=off";
+
 /// The maximum number of attempts at a headless run.
 const ATTEMPTS: u32 = 3;
 
@@ -73,12 +79,17 @@ struct Demo<'a> {
 /// Runs the demo and prints its report.
 pub fn run(args: &DemoArgs, host: &dyn Host) -> Result<(), Failure> {
     let journal = Journal::begin();
-    let filter = logging::from_environment(LOGGED)?;
+    let filter = logging::from_environment(if args.console { LOGGED_WITH_CONSOLE } else { LOGGED })?;
     tracing_subscriber::registry().with(filter).with(Capture(journal.clone())).init();
     let workload = args.workload()?;
     let survey = workload.survey(args.requests(), args.seconds as f64).map_err(Failure::failed)?;
-    let memory_bytes = args.memory.unwrap_or_else(|| args::usual_memory(&workload, survey.footprint_bytes));
+    let usual_memory = args::usual_memory(&workload, survey.footprint_bytes);
+    let usual_memory = if args.console { console::node_memory(usual_memory) } else { usual_memory };
+    let memory_bytes = args.memory.unwrap_or(usual_memory);
     let demo = Demo { host, args: args.clone(), workload, survey, memory_bytes, journal };
+    if args.console {
+        return console::run(&demo);
+    }
     let report = if args.is_headless() { demo.headless()? } else { demo.live()? };
     if args.json {
         return output::print(serde_json::to_string(&report).map_err(Failure::failed)?);
@@ -163,7 +174,11 @@ impl Demo<'_> {
     /// Boots the cluster. Also returns the boot time in seconds.
     fn boot(&self, runtime: &Runtime, distinct_ticks: bool) -> Result<(Box<dyn Cluster>, f64), Failure> {
         let (policy, seed) = (self.args.policy, self.args.seed);
-        let settings = Settings { policy, memory_bytes: self.memory_bytes, seed, distinct_ticks };
+        // Without the console there are no replicas: the baseline caches get the memory of all nodes, and the demo shows
+        // how the hit ratio recovers after a node's keys are lost.
+        let replication_factor = if self.args.console { console::REPLICATION_FACTOR } else { 1 };
+        let settings =
+            Settings { policy, memory_bytes: self.memory_bytes, replication_factor, seed, distinct_ticks };
         let began = Instant::now();
         let mut up = |name: &str| self.journal.note(Severity::Good, format!("{name} is up"));
         let cluster = self.host.boot(&settings, runtime, &mut up)?;

@@ -21,6 +21,11 @@ const REPORT_PARTS: u64 = 40;
 /// All are as large as an object of the catalogue is on average, about.
 const SIZE_BYTES: u64 = 768;
 
+/// Returns after how many of a run's requests the workload changes.
+pub(crate) fn changes_after(requests: u64) -> u64 {
+    requests * CHANGES_AFTER.0 / CHANGES_AFTER.1
+}
+
 /// The requests of a catalogue, with others among them.
 pub struct Season<I> {
     catalogue: I,
@@ -45,7 +50,7 @@ impl<I: Iterator<Item = Request>> Season<I> {
     }
 
     fn changes_at(&self) -> u64 {
-        self.requests * CHANGES_AFTER.0 / CHANGES_AFTER.1
+        changes_after(self.requests)
     }
 
     fn other(&self) -> (&'static str, u64) {

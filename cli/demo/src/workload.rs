@@ -77,6 +77,20 @@ impl Workload {
             Workload::Trace { path } => Ok(Source::Trace(Lines::open(path, requests, seconds)?)),
         }
     }
+
+    /// Returns the same requests as [`Workload::open`], and then continues at the same rate without end. A trace repeats.
+    pub(crate) fn open_endless(&self, requests: u64, seconds: f64) -> Result<Source, TraceError> {
+        match self {
+            Workload::Generated { seed } => {
+                let catalogue = Generator::new(*seed, requests, seconds).endless();
+                Ok(Source::Generated(Box::new(Season::new(catalogue, requests))))
+            }
+            Workload::Trace { path } => Ok(Source::Trace(Lines {
+                repeats: Some(path.clone()),
+                ..Lines::open(path, requests, seconds)?
+            })),
+        }
+    }
 }
 
 /// An open workload, which yields requests in order.
@@ -118,6 +132,8 @@ impl Source {
 /// The beginning of a trace. Its own times are left aside: its requests are spread evenly.
 pub struct Lines {
     trace: Trace,
+    /// The file to open again after every `requests` requests, if the trace repeats.
+    repeats: Option<PathBuf>,
     batch: Vec<Request>,
     at: usize,
     issued: u64,
@@ -128,12 +144,15 @@ pub struct Lines {
 impl Lines {
     fn open(path: &Path, requests: u64, seconds: f64) -> Result<Lines, TraceError> {
         let trace = Trace::open(path, &ProgressBar::hidden())?;
-        Ok(Lines { trace, batch: Vec::new(), at: 0, issued: 0, requests, seconds })
+        Ok(Lines { trace, repeats: None, batch: Vec::new(), at: 0, issued: 0, requests, seconds })
     }
 
     fn next(&mut self) -> Result<Option<Request>, TraceError> {
-        if self.issued == self.requests {
-            return Ok(None);
+        if self.issued > 0 && self.issued.is_multiple_of(self.requests) {
+            let Some(path) = &self.repeats else { return Ok(None) };
+            self.trace = Trace::open(path, &ProgressBar::hidden())?;
+            self.batch.clear();
+            self.at = 0;
         }
         if self.at == self.batch.len() {
             self.trace.next_batch(&mut self.batch)?;
@@ -179,6 +198,24 @@ mod tests {
         let sizes: Vec<u64> = requests.iter().map(|request| request.size_bytes).collect();
         assert_eq!((times, sizes), (vec![0, 2000, 4000], vec![10, MAX_VALUE_BYTES, 1]));
         assert_eq!(workload.survey(100, 1.0).unwrap().requests, 4, "a short trace is taken whole");
+    }
+
+    #[test]
+    fn an_endless_workload_continues_at_the_same_rate() {
+        let take = |mut source: Source, count| {
+            (0..count).map(|_| source.next().unwrap().unwrap()).collect::<Vec<_>>()
+        };
+        let generated = Workload::Generated { seed: 1 };
+        let requests = take(generated.open_endless(5000, 10.0).unwrap(), 15_000);
+        assert_eq!(requests[..5000], all(generated.open(5000, 10.0).unwrap()));
+        assert!((28_000..32_000).contains(&requests[14_999].time_ms));
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "time,key,size\n7,a,1\n7,b,1\n9,c,1\n").unwrap();
+        let trace = Workload::Trace { path: file.path().to_owned() };
+        let requests = take(trace.open_endless(2, 2.0).unwrap(), 5);
+        let seen: Vec<_> = requests.iter().map(|request| (request.time_ms, request.key[0])).collect();
+        assert_eq!(seen, [(0, b'a'), (1000, b'b'), (2000, b'a'), (3000, b'b'), (4000, b'a')]);
     }
 
     #[test]

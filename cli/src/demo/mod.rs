@@ -3,6 +3,7 @@
 //! The nodes boot one after another, each with its own seeded random number generator, and the cluster settles after
 //! each one. The same seed therefore gives the same partition placement.
 
+mod console;
 #[cfg(test)]
 mod tests;
 
@@ -12,9 +13,9 @@ use anyhow::Context;
 use predis_cli_common::failure::Failure;
 use predis_demo::{
     DemoArgs, DistinctTicks,
-    cluster::{Cluster, Host, Lost, NODES, NodeSnapshot, NodeState, Observer, Settings, Snapshot},
+    cluster::{Cluster, Console, Host, Lost, NODES, NodeSnapshot, NodeState, Observer, Settings, Snapshot},
 };
-use predis_node::{Founding, Running, Start, Status, system::SystemClock};
+use predis_node::{Founding, Running, Start, Status, config::DEFAULT_GROUP, system::SystemClock};
 use predis_proto::admin::{SetConfigRequest, config_client::ConfigClient};
 use predis_types::{Clock, PartitionCount, SplitMix64, TenantId, lock, mix64};
 use std::time::Duration;
@@ -55,6 +56,10 @@ impl Host for InProcess {
     fn clock(&self) -> Arc<dyn Clock> {
         Arc::new(SystemClock)
     }
+
+    fn open_console(&self, admin_addr: String, port: Option<u16>) -> Result<Box<dyn Console>, Failure> {
+        Ok(Box::new(console::LocalConsole::open(admin_addr, port)?))
+    }
 }
 
 /// The nodes that are still running, and their temporary data directory.
@@ -62,7 +67,8 @@ struct LocalCluster {
     nodes: Vec<LocalNode>,
     names: Vec<String>,
     observer: Arc<LocalObserver>,
-    _directory: TempDir,
+    settings: Settings,
+    directory: TempDir,
 }
 
 impl LocalCluster {
@@ -78,18 +84,33 @@ impl LocalCluster {
         let names: Vec<String> = (1..=NODES).map(|number| format!("node-{number}")).collect();
         for (number, name) in (1..).zip(&names) {
             let seed = nodes.first().map(|founder| founder.node().addresses().grpc.clone());
-            nodes.push(boot(settings, directory.path(), number, name, seed)?);
+            nodes.push(boot(
+                settings,
+                directory.path(),
+                NodeIdentity { number, name, group: DEFAULT_GROUP },
+                seed,
+            )?);
             runtime.block_on(local::settled(&nodes)).map_err(Failure::failed)?;
             ready(name);
         }
-        runtime.block_on(restart_lost_partitions_at_once(&nodes[0]))?;
+        if settings.replication_factor == 1 {
+            runtime.block_on(restart_lost_partitions_at_once(&nodes[0]))?;
+        }
         let member = |(node, name): (&LocalNode, &String)| Member {
             name: name.clone(),
-            addr: node.node().addresses().resp.clone(),
+            addr: Mutex::new(node.node().addresses().resp.clone()),
             status: Mutex::new(Some(node.node().status().clone())),
         };
         let observer = LocalObserver { members: nodes.iter().zip(&names).map(member).collect() };
-        Ok(LocalCluster { nodes, names, observer: Arc::new(observer), _directory: directory })
+        Ok(LocalCluster { nodes, names, observer: Arc::new(observer), settings: settings.clone(), directory })
+    }
+
+    /// Boots a node that joins the running cluster.
+    fn join(&mut self, identity: NodeIdentity) -> Result<&LocalNode, Failure> {
+        let node = boot(&self.settings, self.directory.path(), identity, Some(self.observer.admin_addr()))?;
+        self.names.push(identity.name.to_owned());
+        self.nodes.push(node);
+        Ok(&self.nodes[self.nodes.len() - 1])
     }
 }
 
@@ -113,6 +134,22 @@ impl Cluster for LocalCluster {
         lost
     }
 
+    fn restart(&mut self, index: usize) -> Result<(), Failure> {
+        let observer = self.observer.clone();
+        let member = &observer.members[index];
+        let node = self
+            .join(NodeIdentity { number: index as u64 + 1, name: &member.name, group: DEFAULT_GROUP })?
+            .node();
+        *lock(&member.addr) = node.addresses().resp.clone();
+        *lock(&member.status) = Some(node.status().clone());
+        Ok(())
+    }
+
+    fn add_node(&mut self, name: &str, group: &str) -> Result<(), Failure> {
+        let number = (NODES + self.nodes.len()) as u64;
+        self.join(NodeIdentity { number, name, group }).map(drop)
+    }
+
     fn stop(self: Box<Self>) {
         // Stop the first node last: it is usually the Raft leader, so no election is needed. The data directories are
         // temporary, so a failed save costs nothing.
@@ -120,7 +157,7 @@ impl Cluster for LocalCluster {
     }
 }
 
-/// Sets `lost-after` to 0. A killed node never returns in the demo, so there is no reason to wait for its data.
+/// Sets `lost-after` to 0. Without replicas the killed node never returns, so there is no reason to wait for its data.
 async fn restart_lost_partitions_at_once(node: &LocalNode) -> Result<(), Failure> {
     let request = SetConfigRequest { name: "lost-after".to_owned(), value: Some("0".to_owned()) };
     let set = |channel| async move { ConfigClient::new(channel).set(request).await };
@@ -128,28 +165,34 @@ async fn restart_lost_partitions_at_once(node: &LocalNode) -> Result<(), Failure
     reply.map(drop).context("cannot set lost-after").map_err(Failure::failed)
 }
 
+/// What distinguishes one node from the others.
+#[derive(Clone, Copy)]
+struct NodeIdentity<'a> {
+    /// Varies the seed of the node's random number generator.
+    number: u64,
+    name: &'a str,
+    group: &'a str,
+}
+
+/// Boots a node that joins through the gRPC address `seed`, or else bootstraps the cluster.
 fn boot(
     settings: &Settings,
     directory: &Path,
-    number: u64,
-    name: &str,
+    NodeIdentity { number, name, group }: NodeIdentity,
     seed: Option<String>,
 ) -> Result<LocalNode, Failure> {
     let any = || "127.0.0.1:0".to_owned();
     let ports = Ports { listen: any(), proxy: None, grpc: any(), metrics: any() };
     let start = match seed {
-        None => {
-            // No replicas: the baseline caches get the memory of all nodes, and the demo shows how the hit ratio
-            // recovers after a node's keys are lost.
-            Start::Bootstrap(Founding {
-                policy: settings.policy.name().to_owned(),
-                copies: 1,
-                ..Founding::default()
-            })
-        }
+        None => Start::Bootstrap(Founding {
+            policy: settings.policy.name().to_owned(),
+            copies: settings.replication_factor,
+            ..Founding::default()
+        }),
         Some(seed) => Start::Join(vec![seed]),
     };
-    let config = local::config(name.to_owned(), ports, Some(settings.memory_bytes), CLIENTS, start);
+    let mut config = local::config(name.to_owned(), ports, Some(settings.memory_bytes), CLIENTS, start);
+    config.group = group.to_owned();
     let mut io = predis_node::system::open(&directory.join(name)).map_err(data_dir_failure)?;
     io.rng = Mutex::new(Box::new(SplitMix64::new(mix64(settings.seed ^ mix64(number)))));
     if settings.distinct_ticks {
@@ -165,7 +208,8 @@ struct LocalObserver {
 
 struct Member {
     name: String,
-    addr: String,
+    /// The RESP address, which changes with a restart.
+    addr: Mutex<String>,
     /// `None` once the node has been killed.
     status: Mutex<Option<Arc<Status>>>,
 }
@@ -183,7 +227,7 @@ impl LocalObserver {
 
 impl Observer for LocalObserver {
     fn addrs(&self) -> Vec<String> {
-        self.members.iter().map(|member| member.addr.clone()).collect()
+        self.members.iter().map(|member| lock(&member.addr).clone()).collect()
     }
 
     fn name(&self, index: usize) -> &str {
@@ -251,7 +295,7 @@ impl Member {
         let budget = engine.and_then(|engine| engine.memory.budget(TENANT));
         NodeSnapshot {
             name: self.name.clone(),
-            addr: self.addr.clone(),
+            addr: lock(&self.addr).clone(),
             state,
             partitions: 0,
             keys: engine.map_or(0, |engine| engine.memory.stats(TENANT).keys),

@@ -31,11 +31,12 @@ fn a_death_leaves_requests_unserved_for_a_while_and_then_none() {
     let journal = Journal::begin();
     journal.echo(false);
     let policy = PolicyKind::S3fifo;
-    let settings = Settings { policy, memory_bytes: 1 << 20, seed: 1, distinct_ticks: false };
+    let settings =
+        Settings { policy, memory_bytes: 1 << 20, replication_factor: 1, seed: 1, distinct_ticks: false };
     let mut cluster = InProcess.boot(&settings, &runtime, &mut |_| {}).unwrap();
     let source = Workload::Generated { seed: 1 }.open(100_000, 200.0).unwrap();
     let observer = cluster.observer();
-    let load = Load::start(source, Shadows::new(3 << 20), &observer.addrs(), journal.clone()).unwrap();
+    let load = Load::start(source, Some(Shadows::new(3 << 20)), &observer.addrs(), journal.clone()).unwrap();
 
     let before = until(&load, "requests are served", |sample| sample.total.requests > 300);
     assert_eq!(before.unserved, 0);

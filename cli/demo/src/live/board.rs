@@ -76,7 +76,7 @@ impl Board {
     }
 
     /// How many requests there were.
-    pub(super) fn requests(&self) -> u64 {
+    pub(crate) fn requests(&self) -> u64 {
         self.lock().total.requests
     }
 

@@ -45,7 +45,7 @@ const LEARN_EVERY: Duration = Duration::from_millis(50);
 /// What is to be sent next.
 struct Feed {
     source: Source,
-    shadows: Shadows,
+    shadows: Option<Shadows>,
     next: Option<Request>,
     began: Instant,
     scanning: bool,
@@ -81,9 +81,10 @@ impl Feed {
             self.over = true;
             return Due::Over;
         }
-        batch.iter().for_each(|request| self.shadows.request(request));
         self.note_scan();
-        Due::Batch(batch, self.shadows.hits())
+        let Some(shadows) = &mut self.shadows else { return Due::Batch(batch, [0; POLICIES]) };
+        batch.iter().for_each(|request| shadows.request(request));
+        Due::Batch(batch, shadows.hits())
     }
 
     fn peek(&mut self) -> Option<&Request> {
@@ -114,10 +115,10 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts the workers, which send the requests of `source` to the nodes at `addrs`.
+    /// Starts the workers, which send the requests of `source` to the nodes at `addrs`, and to `shadows` if there are any.
     pub fn start(
         source: Source,
-        shadows: Shadows,
+        shadows: Option<Shadows>,
         addrs: &[String],
         journal: Arc<Journal>,
     ) -> Result<Load, Failure> {
@@ -164,7 +165,7 @@ impl Load {
     }
 
     /// Returns the workers' runtime, for tasks that should end with the load.
-    pub(super) fn runtime(&self) -> &Runtime {
+    pub(crate) fn runtime(&self) -> &Runtime {
         &self.runtime
     }
 

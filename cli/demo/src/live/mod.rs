@@ -83,7 +83,7 @@ impl Live<'_> {
     /// Shows the demo until it is over or somebody has seen enough.
     pub(super) fn run(self) -> Result<Outcome, Failure> {
         let observer = self.cluster.observer();
-        let load = Load::start(self.source, self.shadows, &observer.addrs(), self.journal.clone())?;
+        let load = Load::start(self.source, Some(self.shadows), &observer.addrs(), self.journal.clone())?;
         let stop = on_signal(&load, self.signals);
         let learns = self.policy == PolicyKind::Learned;
         let learned = learns
@@ -150,7 +150,7 @@ impl Live<'_> {
 }
 
 /// Starts a trainer beside the load; what it does.
-fn train(
+pub(crate) fn train(
     load: &Load,
     observer: &dyn Observer,
     clock: Arc<dyn Clock>,

@@ -1,0 +1,118 @@
+//! The order and timing of the story's chapters.
+
+/// How long the killed node stays down at least, so that its incident is there to be seen.
+const MIN_DOWN_S: f64 = 8.0;
+
+/// How long the rollout takes to reach its pause.
+const ROLLOUT_S: f64 = 15.0;
+
+/// One step of the story.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Chapter {
+    Traffic,
+    Keys,
+    SlowScript,
+    Tenant,
+    WorkloadChange,
+    Kill,
+    Restart,
+    Savings,
+    Rollout,
+    End,
+}
+
+/// How far the run has come.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    pub(super) elapsed_s: f64,
+    pub(super) has_workload_changed: bool,
+    /// Whether a trainer runs that has not yet promoted or rejected a model.
+    pub(super) awaits_verdict: bool,
+}
+
+/// The chapters that are still to come.
+pub(super) struct Story {
+    /// The length of the workload, of which most chapters' times are fractions.
+    seconds: f64,
+    /// The chapters that follow one another, last first.
+    remaining: Vec<Chapter>,
+    previous_at_s: f64,
+    has_told_change: bool,
+}
+
+impl Story {
+    pub(super) fn new(seconds: f64) -> Story {
+        use Chapter::*;
+        let remaining = vec![End, Rollout, Savings, Restart, Kill, Tenant, SlowScript, Keys, Traffic];
+        Story { seconds, remaining, previous_at_s: 0.0, has_told_change: false }
+    }
+
+    /// Returns the next chapter if it is due. Each is returned once.
+    pub(super) fn next(&mut self, progress: Progress) -> Option<Chapter> {
+        if progress.has_workload_changed && !self.has_told_change {
+            self.has_told_change = true;
+            return Some(Chapter::WorkloadChange);
+        }
+        let chapter = *self.remaining.last()?;
+        if progress.elapsed_s < self.due_at_s(chapter, progress) {
+            return None;
+        }
+        self.previous_at_s = progress.elapsed_s;
+        self.remaining.pop()
+    }
+
+    fn due_at_s(&self, chapter: Chapter, progress: Progress) -> f64 {
+        match chapter {
+            Chapter::Traffic | Chapter::WorkloadChange => 0.0,
+            Chapter::Keys => self.seconds * 0.1,
+            Chapter::SlowScript => self.seconds * 0.2,
+            Chapter::Tenant => self.seconds * 0.3,
+            Chapter::Kill => self.seconds * 0.5,
+            Chapter::Restart => self.previous_at_s + MIN_DOWN_S.max(self.seconds * 0.1),
+            Chapter::Savings => self.seconds * 0.9,
+            // The rollout would disturb the experiment, so it waits for the verdict, but not for ever.
+            Chapter::Rollout if progress.awaits_verdict => self.seconds * 1.3,
+            Chapter::Rollout => self.seconds,
+            Chapter::End => self.previous_at_s + ROLLOUT_S,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns each chapter with the second at which it is told.
+    fn tell(seconds: f64, verdict_at_s: u32) -> Vec<(Chapter, u32)> {
+        let mut story = Story::new(seconds);
+        let progress = |at_s: u32| Progress {
+            elapsed_s: f64::from(at_s),
+            has_workload_changed: at_s >= 28,
+            awaits_verdict: at_s < verdict_at_s,
+        };
+        (0..1000).filter_map(|at_s| story.next(progress(at_s)).map(|chapter| (chapter, at_s))).collect()
+    }
+
+    fn time_of(story: &[(Chapter, u32)], wanted: Chapter) -> u32 {
+        story.iter().find(|(chapter, _)| *chapter == wanted).unwrap().1
+    }
+
+    #[test]
+    fn the_default_story_ends_within_two_minutes_even_without_a_verdict() {
+        let story = tell(75.0, u32::MAX);
+        assert_eq!(story.len(), 10);
+        assert_eq!(story.last(), Some(&(Chapter::End, 113)));
+    }
+
+    #[test]
+    fn the_rollout_waits_for_the_verdict() {
+        assert_eq!(time_of(&tell(75.0, 60), Chapter::Rollout), 75);
+        assert_eq!(time_of(&tell(75.0, 85), Chapter::Rollout), 85);
+    }
+
+    #[test]
+    fn a_short_story_still_leaves_time_for_the_incident() {
+        let story = tell(1.0, 0);
+        assert_eq!(time_of(&story, Chapter::Restart) - time_of(&story, Chapter::Kill), 8);
+    }
+}
