@@ -2,12 +2,15 @@
 
 usage: console.py PREDIS [PART ...] [--base-port 31101]
 
-pages       `predis up` under load: every view, wide and narrow, light and dark, by keyboard, fresh, hostile keys, a kill, a restart
+walk        `predis up` under load: every page, wide and narrow, light and dark, its figures against /metrics, a kill, a restart
 changes     a model and a rollout on the page
 story       a secured cluster: login; a node is killed, and console, webhook and audit agree; all are killed
 insight     SLOWLOG, LATENCY, MONITOR, MEMORY STATS, hot and big keys; no tenant sees another's, and nobody a token
 doctor      against Predis, Redis and Valkey, which it must not change; evidence
 monitoring  the tests of the alerts; what alerts and dashboard name is on a node's page (the GPU's: see device.py)
+
+access, keys, keys_secured, keys_standalone, learning, incidents, rollouts, audit, savings and demo are described in their
+files, console_*.py.
 
 CHROMIUM, PROMTOOL, REDIS_CLI, REDIS_SERVER and VALKEY_SERVER name programs that are not on the PATH; without one, what needs
 it is skipped with a message. PICTURES names a folder for pictures of the pages. Needs playwright, and what exporters.py does.
@@ -16,180 +19,26 @@ it is skipped with a message. PICTURES names a folder for pictures of the pages.
 import contextlib
 import hashlib
 import json
-import math
-import os
 import pathlib
 import random
 import re
-import shutil
 import subprocess
-import threading
 
 import lab
 import redis
+from console_access import access
+from console_demo import demo
+from console_incidents import incidents
+from console_keys import keys, keys_secured, keys_standalone
+from console_lab import HOSTILE, MARKUP, browse, load, look, program, visit, wait_until_loaded
+from console_learning import learning
+from console_rollouts import audit, rollouts
+from console_savings import savings
+from console_walk import follow_incident, forgetting_rules, walk
 from exporters import FarSide, Ops, begin, run, start, webhook
-from playwright.sync_api import Page, sync_playwright
 from secured import Secured, words
 
 MONITORING = pathlib.Path(__file__).resolve().parents[2] / "ops/monitoring"
-MARKUP = "</table><img/src=x/onerror=alert(1)>{{7*7}}"
-HOSTILE = MARKUP.encode() + b"\"'\r\n+OK\x1b[2J\xff" + b"w" * 60
-PRICES = {"origin_million": 0.4, "origin_ms": 12, "network_ms": 0.3, "node_hour": 0.02, "gigabyte_month": 3, "setup": 2000}
-
-
-def program(name):
-    """Where it is, if anywhere."""
-    found = os.environ.get(name.upper().replace("-", "_")) or shutil.which(name)
-    if not found:
-        print(f"  skipped: what needs {name}")
-    return found
-
-
-def browse(stack, checks):
-    """A tab in which no script may fail or open a dialog; None without a browser."""
-    if not (chromium := program("chromium")):
-        return None
-    browser = stack.enter_context(sync_playwright()).chromium.launch(executable_path=chromium, args=["--disable-gpu", "--disable-quic"])
-    stack.callback(browser.close)
-    page = browser.new_page()
-    for event in ("pageerror", "dialog"):
-        page.on(event, lambda what: checks.that(False, f"in the page: {what}"))
-    return page
-
-
-def look(checks, page, name):
-    """Nothing sticks out, on a phone or a wide screen."""
-    for width in (360, 1280):
-        page.set_viewport_size({"width": width, "height": 800})
-        out = page.evaluate("[...document.querySelectorAll('html, .card')].filter(one => one.scrollWidth > one.clientWidth).length")
-        checks.that(out == 0, f"{name} is wider than {width}")
-        grounds = set()
-        for scheme in ("dark", "light"):
-            page.emulate_media(color_scheme=scheme)
-            grounds.add(page.evaluate("getComputedStyle(document.body).backgroundColor"))
-            if folder := os.environ.get("PICTURES"):
-                page.screenshot(path=f"{folder}/{name}-{width}-{scheme}.png", full_page=True, caret="initial")
-        checks.that(len(grounds) == 2, f"{name} has no dark")
-
-
-def load(stack, connect, hot):
-    """About a thousand reads a second, a tenth of them of one key; what misses is written."""
-    done, chance = threading.Event(), random.Random(1)
-
-    def work():
-        while not done.wait(0.1):
-            with contextlib.suppress(OSError, lab.Failed), connect() as client:
-                while not done.wait(0.04):
-                    keys = [hot] * 5 + [f"product:{int(50_000 ** chance.random())}" for _ in range(45)]
-                    found = client.pipeline([("GET", key) for key in keys])
-                    client.pipeline([("SET", key, "v" * 2000) for key, value in zip(keys, found, strict=True) if value is None])
-
-    threading.Thread(target=work, daemon=True).start()
-    stack.callback(done.set)
-
-
-def roi(checks, page, url):
-    """By the keyboard alone, from the first page."""
-    page.goto(url)
-    for key in ("Tab", "Tab", "Tab", "Enter"):
-        page.keyboard.press(key)
-    page.wait_for_url("**/roi")
-    checks.that(re.search(r"Savings per day\s+missing", page.inner_text("main")), "savings without a price")
-    lab.until("Tab reaches the form", 10, lambda: page.keyboard.press("Tab") or page.locator("input:focus").count())
-    for value in PRICES.values():
-        page.keyboard.type(str(value))
-        page.keyboard.press("Tab")
-    page.wait_for_event("requestfinished")
-    with page.expect_navigation():
-        page.keyboard.press("Enter")
-    said = page.request.get(f"{url}/api/roi").json()
-    checks.that({one["name"]: one["value"] for one in said["assumptions"]} == PRICES, f"what was typed: {said['assumptions']}")
-    own = {one["name"]: one["predis"] for one in said["figures"]}
-    day = own["Reads that the origin is spared, a second"] * 0.0864 * PRICES["origin_million"]
-    checks.that(math.isclose(own["Savings a year"], 365 * day) and abs(own["Cost a month"] - 3 * 730 * 0.02) < 1, f"figures: {own}")
-    checks.that(own["GPU use, %"] is None and said["figures"][0]["lru"], f"a GPU, or no counterfactual: {said['figures']}")
-    for text in ("-1", "NaN", "1,5", MARKUP):
-        answer = page.request.post(f"{url}/roi", form={"setup": text})
-        checks.that(answer.status == 400 and "html" not in answer.headers["content-type"], f"the price {text}: {answer.status}")
-    checks.that(page.request.post(f"{url}/roi", headers={"origin": "http://other.invalid"}).status == 403, "another site may post")
-    look(checks, page, "roi")
-    printed = page.pdf(path=os.environ.get("PICTURES") and f"{os.environ['PICTURES']}/roi.pdf")
-    checks.that(len(re.findall(rb"/Type /Page\b", printed)) == 1, "in print it is not one page")
-
-
-def rules(folder: pathlib.Path, hook: FarSide) -> str:
-    """Settings that alert the webhook and forget a dead node."""
-    (folder / "hook").write_text(f"{hook.url}/", encoding="ascii")
-    return f"""export = [{{ to = "webhook", url_file = "{folder}/hook" }}]
-        rule = [{{ when = "node-down", action = "forget", after_s = 15, escalate_after_s = 2, dry_run = false }}]"""
-
-
-def agree(checks: lab.Checks, page: Page, url: str, hook: FarSide, node: str) -> dict:
-    """The open page and the webhook tell the same of a killed node; the console's view."""
-    page.get_by_text("escalated").first.wait_for()
-    checks.that("node-down" in page.inner_text("h1") and page.locator("svg rect").count(), "no heading or chart has the incident")
-    look(checks, page, f"incident-{node}")
-    page.get_by_text(f"remediation: forget {node}").wait_for()
-    told = lambda: [one for one in hook.items["/"] if (one["cause"], one["subject"]) == ("node-down", node)]  # noqa: E731
-    lab.until("the webhook hears of the end", 60, lambda: told()[-1]["state"] == "resolved", 0.3)
-    view = page.request.get(f"{url}/api/cluster").json()
-    own = [one for one in reversed(view["incidents"]) if (one["cause"], one["subject"]) == ("node-down", node)]
-    lines = [line for one in own for _, line in one["story"]]
-    checks.that([one["text"].split(": ", 1)[1] for one in told()] == lines, f"the console says {lines}, the webhook {told()}")
-    print(f"  incidents: {[one['cause'] for one in view['incidents']]}; {lines}")
-    return view
-
-
-def pages(predis, base, folder, checks, stack):
-    """The console inside `predis up`."""
-    if not (page := browse(stack, checks)):
-        return
-    hook, config = FarSide(webhook), folder / "ops.toml"
-    config.write_text(rules(folder, hook), encoding="utf-8")
-
-    def up(log):
-        args = ["up", "--base-port", base, "--data-dir", folder / "data", "--memory", "8mb", "--ops-config", config]
-        process = begin(stack, lab.Process(predis, args, folder / log))
-        process.await_log("the console", 90)
-        return process, re.search(r"(http://\S+) +the console", process.tail(1000))[1]
-
-    process, url = up("first.log")
-    for path in ("/roi", "/?weeks", "/"):
-        checks.that(page.goto(url + path).ok, f"{path} without data: {page.inner_text('body')[:300]}")
-    look(checks, page, "empty")
-    page.evaluate("window.isSame = true")
-    load(stack, lambda: lab.Resp(base + 100), HOSTILE)
-    page.get_by_text(MARKUP).wait_for()
-    checks.that(page.evaluate("window.isSame") and not page.locator("img").count(), "it was reloaded, or a key became markup")
-    series = lambda: page.request.get(f"{url}/api/series").json()  # noqa: E731
-    lab.until("other policies are shown", 90, lambda: len(series()["shadow_hit_ratio/lru"]["latest"]) > 10, 1)
-    for name, path in (("weeks", "/?weeks"), ("cluster", "/")):
-        checks.that(page.goto(url + path).ok and page.locator("svg path").count() > 12, f"{name}: {page.inner_text('body')[:300]}")
-        look(checks, page, name)
-    view = page.request.get(f"{url}/api/cluster").json()
-    checks.that(page.locator(".map i").count() == view["partition_count"], "the map lacks partitions")
-    checks.that(len(view["nodes"]) == 3 and all(one["keys"] for one in view["nodes"]) and view["audit"], f"nodes: {view['nodes']}")
-    sums = {name: sum(value for _, value in one["latest"]) for name, one in series().items()}
-    counted = sums["calls"] / (sums["hits"] + 2 * sums["misses"])
-    checks.that(abs(counted - 1) < 0.1, f"a call through the proxy is counted {counted:.2f} times")
-    roi(checks, page, url)
-    page.goto(url)
-    # The nodes of `up` share its process, so a fourth joins to be killed.
-    fourth = begin(stack, lab.Server(predis, 4, base, folder, ["--join", f"127.0.0.1:{base + 200}"], ["--memory", "8mb"]))
-    lab.until("four nodes serve", 60, lambda: sum(one["primaries"] > 50 for one in lab.status(predis, base + 200)["nodes"]) == 4, 1)
-    page.get_by_text("node-4").first.wait_for()
-    fourth.kill()
-    audit = agree(checks, page, url, hook, "node-4")["audit"]
-    checks.that([one["action"] for one in audit].count("remove_node") == 1, f"audit: {audit}")
-    before = series()["calls"]["latest"]
-    checks.that(process.terminate()[0] == 0, "up does not stop well")
-    page.locator("#stale").wait_for()
-    page.goto("about:blank")
-    process, url = up("second.log")
-    after = series()["calls"]["latest"]
-    checks.that(len(after) >= len(before) and abs(after[0][0] - before[0][0]) < 0.01, "history is lost by a restart")
-    page.goto(f"{url}/roi")
-    checks.that(float(page.input_value("[name=setup]")) == PRICES["setup"], "assumptions are lost by a restart")
 
 
 def changes(predis, base, folder, checks, stack):
@@ -198,15 +47,17 @@ def changes(predis, base, folder, checks, stack):
         return
     (node,) = start(predis, base, folder, stack, 1)
     green = begin(stack, lab.Server(predis, 2, base, folder, ["--join", f"127.0.0.1:{node.grpc}"], ["--group", "green"]))
-    page.goto(f"http://127.0.0.1:{begin(stack, Ops(predis, base + 9, folder, node, '')).port}")
+    url = f"http://127.0.0.1:{begin(stack, Ops(predis, base + 9, folder, node, '')).port}"
+    visit(page, f"{url}/learning")
     chance, trace, model = random.Random(1), folder / "trace.csv", folder / "model.json"
     trace.write_text("time,key,size\n" + "".join(f"{at},{int(9000 ** chance.random())},200\n" for at in range(30_000)))
     lab.refused(predis, "train", trace, "--out", model, "--key", folder / "key", timeout_s=120)
     added = json.loads(lab.ctl(predis, node.grpc, "--json", "models", "add", str(model)))
-    page.locator("section", has_text="Models and experiments").get_by_text(added["model"][:8]).wait_for()
+    page.get_by_text(added["model"][:8]).first.wait_for()
+    visit(page, f"{url}/rollouts")
     lab.until("green is ready", 30, green.ready, 0.2)
     lab.ctl(predis, node.grpc, "rollouts", "start", "--from", "blue", "--to", "green", "--step", "50%", "--no-wait")
-    page.get_by_text(re.compile("Rollouts: .* 8 of 16")).wait_for()
+    page.get_by_text("8 of 16").first.wait_for()
     look(checks, page, "changes")
 
 
@@ -229,14 +80,18 @@ def story(predis, base, folder, checks, stack):
     cluster, flags = secured(predis, base, folder, stack, tenant)
     shop, operator = cluster.user("shop", "admin", tenant), cluster.user("watcher", "operator")
     load(stack, lambda: cluster.raw(cluster.nodes[0].proxy, ("shop", shop)), "front-page")
-    ops = begin(stack, Ops(predis, base + 9, folder, cluster.nodes[2], rules(folder, hook), flags))
+    ops = begin(stack, Ops(predis, base + 9, folder, cluster.nodes[2], forgetting_rules(folder, hook), flags))
 
     def log_in(token):
         page.goto(url)
         page.locator("input:focus").fill(token)
-        with page.expect_navigation():
-            page.keyboard.press("Enter")
-        return page.locator("#fresh").count()
+        page.keyboard.press("Enter")
+        page.locator("#main, [role=alert]:not(:empty)").first.wait_for()
+        return page.locator("#main").count()
+
+    def open_keys():
+        page.get_by_role("navigation").get_by_text("Keys").click()
+        wait_until_loaded(page)
 
     for path in ("/", "/roi", "/api/cluster", "/api/roi", "/api/series"):
         checks.that(lab.http(ops.port, path)[0] == 401, f"{path} needs no token")
@@ -244,29 +99,40 @@ def story(predis, base, folder, checks, stack):
         checks.that(not log_in(token) and page.get_by_role("alert").count() and token not in page.content(), f"the login of {who}")
     look(checks, page, "login")
     checks.that(log_in(cluster.admin_token), "the admin is kept out")
-    page.get_by_text("front-page").wait_for()
+    open_keys()
+    page.get_by_text("front-page").first.wait_for()
     checks.that(cluster.admin_token not in str(page.context.cookies()) and not page.evaluate("document.cookie"), "the cookie")
     page.get_by_text("Log out").click()
-    checks.that(log_in(operator) and "front-page" not in page.content(), "an operator is kept out, or sees a tenant's keys")
+    page.locator("[name=token]").wait_for()
+    checks.that(log_in(operator), "an operator is kept out")
+    open_keys()
+    checks.that("front-page" not in page.content(), "an operator sees a tenant's keys")
+    visit(page, f"{url}/nodes/node-1")
+    denied = page.request.post(f"{url}/api/nodes/1/mode", data={"mode": "draining"})
+    checks.that(page.get_by_role("button", name="Drain").is_disabled() and denied.status == 403, "an operator may drain a node")
     lab.ctl(predis, cluster.nodes[0].grpc, *flags, "users", "update", "watcher", "--disable")
     page.locator("[name=token]").wait_for()
     log_in(cluster.admin_token)
     lab.until("there is some history", 60, lambda: len(page.request.get(f"{url}/api/series").json()["calls"]["latest"]) > 25, 1)
     cluster.nodes[2].kill()
-    view = agree(checks, page, url, hook, "node-3")
+    view = follow_incident(checks, page, url, hook, "node-3")
     acts = [one for one in cluster.admin.call("Audit.List", limit=1000).changes if one.action == "remove_node"]
     checks.that(len(acts) == 1 and any(one["action"] == acts[0].action for one in view["audit"]), f"audit: {acts}, {view['audit']}")
     ops.terminate()
     ops.start()
     with contextlib.suppress(lab.Failed):
         lab.until("a login", 15, lambda: log_in(cluster.admin_token), 1)
-    if checks.that("forget node-3" in page.content(), "after a restart it does not find the nodes that are left"):
+    restored = page.request.get(f"{url}/api/cluster").text()
+    if checks.that("forget node-3" in restored, "after a restart it does not find the nodes that are left"):
         for node in cluster.nodes[:2]:
             node.kill()
-        page.locator("h1", has_text="unreachable").wait_for()
+        page.get_by_text("The cluster cannot be reached").first.wait_for()
         look(checks, page, "unreachable")
         checks.that(lab.http(ops.port, "/api/cluster")[0] in (401, 503), "without a cluster anybody is let in")
-    shown = ops.tail(10_000) + (folder / "ops.json").read_text(encoding="utf-8") + str(hook.items) + str(view)
+    files = [path for path in folder.glob("ops*/**/*") if path.is_file()]
+    stored = "".join(path.read_text(encoding="latin-1") for path in files)
+    checks.that(files, "the store is missing")
+    shown = ops.tail(10_000) + stored + str(hook.items) + str(view)
     checks.that(not any(token in shown for token in cluster.secrets.values()), "a token is shown")
 
 
@@ -390,4 +256,6 @@ def monitoring(predis, base, folder, checks, stack):
 
 
 if __name__ == "__main__":
-    lab.run_parts("console", {part.__name__: part for part in (pages, changes, story, insight, doctor, monitoring)}, 31101, run)
+    parts = [walk, changes, story, insight, doctor, monitoring]
+    parts += [access, keys, keys_secured, keys_standalone, learning, incidents, rollouts, audit, savings, demo]
+    lab.run_parts("console", {part.__name__: part for part in parts}, 31101, run)

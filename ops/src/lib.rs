@@ -1,59 +1,49 @@
-//! Watching a cluster: incidents, forecasts, remediation, exporters, and the console.
+//! Watches a cluster: the console, incidents, remediation, forecasts and exporters.
 //!
 //! ```text
-//!   Snapshot --> Signals --> History --> forecasts, ROI --> console
-//!                   '--> Detector --> Incidents, with causes --> Rules --> admin API; exporters
+//! connection --> snapshot --> measure --> signals --+--> store (history) --> web (JSON) --> the pages in web/
+//!                   |                               +--> incident --> rules --> admin API
+//!                   +--> learning, rollouts         +--> exporter
 //! ```
-//! Reaches a cluster by its admin API, and knows nothing of a node's insides.
+//! `watch` runs that loop. The crate reaches a cluster only through its admin API and, for `keys`, as a client.
 
-mod causes;
+mod audit;
 mod config;
-mod console;
-mod detector;
-mod export;
+mod connection;
+mod exporter;
 pub mod forecast;
-mod history;
-mod incidents;
-mod remediation;
-mod roi;
-mod rules;
-mod signals;
+mod incident;
+mod keys;
+mod latency;
+mod learning;
+mod markers;
+mod measure;
+mod rollouts;
+mod savings;
+mod series;
 mod snapshot;
+mod store;
 mod watch;
+mod web;
 
 pub use config::Config;
-pub use detector::anomalies;
+pub use incident::anomalies;
+pub use series::Point;
 pub use snapshot::Cluster;
-pub use watch::Ops;
+pub use watch::{OpenError, Ops};
+pub use web::access::{ConsoleOptions, ConsoleTls, ConsoleTlsError, HostName, InvalidHostName};
 
-/// Seconds since the Unix epoch.
-fn now() -> f64 {
+fn now() -> series::UnixSeconds {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }
 
+/// Formats a time in UTC, with a `strftime` pattern.
 fn utc(at: f64, format: &str) -> String {
     chrono::DateTime::from_timestamp(at as i64, 0).unwrap_or_default().format(format).to_string()
 }
 
-/// The value that this share of them does not exceed.
+/// Returns the value that a `share` of `values` do not exceed, or `None` if there are none.
 fn quantile(mut values: Vec<f64>, share: f64) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     values.get(((values.len() as f64 * share) as usize).min(values.len().checked_sub(1)?)).copied()
-}
-
-/// The median time from one point to the next.
-fn usual_step(points: &[(f64, f64)]) -> Option<f64> {
-    quantile(points.windows(2).map(|pair| pair[1].0 - pair[0].0).collect(), 0.5)
-}
-
-/// Three digits for people.
-fn short(value: f64) -> String {
-    let (scale, unit) = [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")]
-        .into_iter()
-        .find(|(scale, _)| value.abs() >= *scale)
-        .unwrap_or((1.0, ""));
-    let value = value / scale + 0.0;
-    let decimals =
-        if value.fract() == 0.0 { 0 } else { (2.0 - value.abs().log10().floor()).clamp(0.0, 3.0) as usize };
-    format!("{value:.decimals$}{unit}")
 }

@@ -1,6 +1,7 @@
-//! What a cluster says at one moment, through whichever of its nodes answers.
+//! The state of a cluster at one moment, as one of its nodes reports it.
 
-use predis_client::{AdminChannel, Metrics, Tls, connect_admin};
+use crate::{latency::CommandHistograms, series::UnixSeconds};
+use predis_client::{AdminChannel, Metrics, Sample, Tls, connect_admin};
 use predis_proto::admin::{
     self, cluster_client::ClusterClient, models_client::ModelsClient, rollouts_client::RolloutsClient,
 };
@@ -9,101 +10,175 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
-/// How long a call may take.
-pub(crate) const LIMIT: Duration = Duration::from_secs(3);
+/// How long a call to the admin API may take.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How a cluster is reached.
+/// The limit on the size of a reply. The largest is that with the metrics of all nodes.
+const MAX_REPLY_BYTES: usize = 256 << 20;
+
+/// A node that takes longer than this for its status is too busy to time the other nodes.
+const SLOW_STATUS_S: f64 = 0.03;
+
+/// How to reach a cluster's admin API.
 pub struct Cluster {
-    /// One of its nodes.
+    /// The gRPC address of one of its nodes.
     pub addr: String,
-    /// Its authority.
+    /// The TLS settings, if the cluster uses TLS.
     pub tls: Option<Tls>,
-    /// An operator's token, or to remediate an admin's.
+    /// An operator's token. Remediation needs an admin's.
     pub token: Option<Secret>,
-    /// Where that is read anew for each connection, so that it can be rotated.
+    /// The file with that token. It is read for each connection, so that the token can be rotated.
     pub token_file: Option<PathBuf>,
 }
 
-#[derive(Default)]
-pub(crate) struct Snapshot {
-    pub(crate) at: f64,
-    /// Whether the node that was asked took long itself, and so times the others badly.
-    pub(crate) was_slow: bool,
-    pub(crate) status: admin::StatusReply,
-    pub(crate) metrics: BTreeMap<u64, Metrics>,
-    pub(crate) insights: admin::InsightsReply,
-    pub(crate) rollout: Option<admin::Rollout>,
-    pub(crate) models: Vec<admin::Model>,
-}
-
-pub(crate) async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    timeout(LIMIT, call)
-        .await
-        .map_err(|_| Status::unavailable("the request to the node timed out"))?
-        .map(Response::into_inner)
-}
-
 impl Cluster {
+    /// Connects to a node with someone else's token.
     pub(crate) async fn connect_as(
         &self,
         addr: &str,
         token: Option<&Secret>,
     ) -> Result<AdminChannel, Status> {
-        connect_admin(addr, self.tls.as_ref(), token, LIMIT)
+        connect_admin(addr, self.tls.as_ref(), token, CALL_TIMEOUT)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))
     }
 
+    /// Connects to a node with the token of `ops`.
     pub(crate) async fn connect(&self, addr: &str) -> Result<AdminChannel, Status> {
-        let read = self
+        let from_file = self
             .token_file
             .as_ref()
             .and_then(|path| std::fs::read_to_string(path).ok())
             .map(|text| Secret::new(text.trim()));
-        self.connect_as(addr, read.as_ref().or(self.token.as_ref())).await
+        self.connect_as(addr, from_file.as_ref().or(self.token.as_ref())).await
     }
 }
 
+/// Awaits a call to the admin API for at most [`CALL_TIMEOUT`].
+pub(crate) async fn with_timeout<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    timeout(CALL_TIMEOUT, call)
+        .await
+        .map_err(|_| Status::unavailable("the request to the node timed out"))?
+        .map(Response::into_inner)
+}
+
+#[derive(Default)]
+pub(crate) struct Snapshot {
+    /// When it was taken, or 0 for the empty snapshot before the first poll.
+    pub(crate) at: UnixSeconds,
+    /// Whether the queried node was slow itself, which distorts the times that it measured for the others.
+    pub(crate) was_slow: bool,
+    pub(crate) status: admin::StatusReply,
+    /// The metrics of each node that replied, by id, without the buckets of histograms.
+    pub(crate) metrics: BTreeMap<u64, Metrics>,
+    /// The durations of the commands that clients sent to each node. An older release includes those from other nodes.
+    pub(crate) durations: BTreeMap<u64, CommandHistograms>,
+    pub(crate) insights: admin::InsightsReply,
+    pub(crate) rollout: Option<admin::Rollout>,
+    pub(crate) models: Vec<admin::Model>,
+}
+
 impl Snapshot {
-    /// Needs no majority. What does, stays as it was `before` where there is none.
+    /// Queries a node. This works without a Raft majority; the parts that need one are then copied from `previous`.
     pub(crate) async fn take(
         channel: &AdminChannel,
         take_spans: bool,
-        before: &Snapshot,
+        previous: &Snapshot,
     ) -> Result<Snapshot, Status> {
-        let mut cluster = ClusterClient::new(channel.clone()).max_decoding_message_size(64 << 20);
+        let mut cluster = ClusterClient::new(channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
+        let mut metrics_client = cluster.clone();
+        let mut rollouts = RolloutsClient::new(channel.clone());
+        let mut models = ModelsClient::new(channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
+
         let began = crate::now();
-        let status = answer(cluster.status(admin::StatusRequest { stale: true, copying: false })).await?;
-        let (mut rollouts, mut models) = (
-            RolloutsClient::new(channel.clone()),
-            ModelsClient::new(channel.clone()).max_decoding_message_size(64 << 20),
-        );
+        let status =
+            with_timeout(cluster.status(admin::StatusRequest { stale: true, copying: false })).await?;
         let at = crate::now();
         let (metrics, insights, rollout, models) = tokio::join!(
-            answer(async { Metrics::of_cluster(channel.clone()).await.map(Response::new) }),
-            answer(cluster.insights(admin::InsightsRequest { take_spans })),
-            answer(rollouts.get(admin::GetRolloutRequest {})),
-            answer(models.list(admin::ListModelsRequest {})),
+            with_timeout(metrics_client.metrics(admin::MetricsRequest {})),
+            with_timeout(cluster.insights(admin::InsightsRequest { take_spans })),
+            with_timeout(rollouts.get(admin::GetRolloutRequest {})),
+            with_timeout(models.list(admin::ListModelsRequest {})),
         );
-        let warn = |status: &Status| {
-            if take_spans {
-                tracing::warn!("cannot fetch trace spans, some may be lost: {}", status.message());
-            }
+        if let (true, Err(error)) = (take_spans, &insights) {
+            tracing::warn!("cannot fetch trace spans, some may be lost: {}", error.message());
+        }
+
+        let mut snapshot = Snapshot {
+            at,
+            was_slow: at - began > SLOW_STATUS_S,
+            status,
+            insights: insights.unwrap_or_default(),
+            rollout: rollout.map_or_else(|_| previous.rollout.clone(), |reply| reply.last),
+            models: models.map_or_else(|_| previous.models.clone(), |reply| reply.models),
+            ..Snapshot::default()
         };
-        let insights = insights.inspect_err(warn).unwrap_or_default();
-        let rollout = rollout.map_or_else(|_| before.rollout.clone(), |reply| reply.last);
-        let models = models.map_or_else(|_| before.models.clone(), |reply| reply.models);
-        Ok(Snapshot { at, was_slow: at - began > 0.03, status, metrics: metrics?, insights, rollout, models })
+        for node in metrics?.nodes {
+            snapshot.add_metrics(&node);
+        }
+        Ok(snapshot)
     }
 
-    /// Over all nodes; `None` if none has it.
+    /// Parses a node's metrics. Most lines are buckets, which would take a hundred times the memory as labelled samples.
+    pub(crate) fn add_metrics(&mut self, node: &admin::NodeMetrics) {
+        let mut metrics = Metrics::default();
+        let mut durations = CommandHistograms::new();
+        let mut internal = CommandHistograms::new();
+        for sample in node.page.lines().flat_map(|line| Metrics::parse(line).0) {
+            let histograms = match sample.name.strip_suffix("_bucket") {
+                Some("predis_command_duration_seconds") => &mut durations,
+                Some("predis_internal_command_duration_seconds") => &mut internal,
+                Some(_) => continue,
+                None => {
+                    metrics.0.push(sample);
+                    continue;
+                }
+            };
+            if let Ok(bound_s) = sample.label("le").parse() {
+                histograms.entry(sample.label("command").to_owned()).or_default().push(bound_s, sample.value);
+            }
+        }
+        for (command, histogram) in &internal {
+            durations.entry(command.clone()).or_default().subtract(histogram);
+        }
+        metrics.0.push(Sample {
+            name: "predis_answer_seconds".to_owned(),
+            labels: BTreeMap::new(),
+            value: node.took_us as f64 / 1e6,
+        });
+        self.metrics.insert(node.node_id, metrics);
+        self.durations.insert(node.node_id, durations);
+    }
+
+    /// Returns the sum of a metric over all nodes, or `None` if no node has it.
     pub(crate) fn sum(&self, name: &str) -> Option<f64> {
         self.metrics.values().filter_map(|node| node.sum(name)).reduce(|sum, value| sum + value)
     }
 
-    /// Whether the node that was asked is with the majority.
+    /// Returns the sum of a metric on one node.
+    pub(crate) fn node_sum(&self, node_id: u64, name: &str) -> Option<f64> {
+        self.metrics.get(&node_id)?.sum(name)
+    }
+
+    /// Returns the sum of a metric's samples that have this value of a label, over all nodes.
+    pub(crate) fn labelled_sum(&self, name: &str, label: &str, value: &str) -> Option<f64> {
+        let samples = self.metrics.values().flat_map(|node| node.named(name));
+        samples
+            .filter(|sample| sample.label(label) == value)
+            .map(|sample| sample.value)
+            .reduce(|sum, value| sum + value)
+    }
+
+    /// Returns the sum of the nodes' memory limits. One node without a limit leaves the cluster without one.
+    pub(crate) fn memory_limit_bytes(&self) -> Option<f64> {
+        let limits = self.metrics.values().map(|node| node.sum("predis_node_memory_limit_bytes"));
+        limits.sum::<Option<f64>>().filter(|bytes| *bytes > 0.0)
+    }
+
+    /// Returns true if the queried node is in touch with a Raft majority.
     pub(crate) fn has_lease(&self) -> bool {
-        self.metrics.get(&self.status.answered_by).and_then(|node| node.sum("predis_lease_valid"))
-            == Some(1.0)
+        self.node_sum(self.status.answered_by, "predis_lease_valid") == Some(1.0)
     }
 }

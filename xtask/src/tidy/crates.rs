@@ -184,7 +184,14 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-ops",
         folder: "ops",
         is_pure: false,
-        may_use: &["predis-types", "predis-proto", "predis-client"],
+        may_use: &[
+            "predis-types",
+            "predis-proto",
+            "predis-resp",
+            "predis-client",
+            "predis-model",
+            "predis-learn",
+        ],
     },
     Crate {
         package: "predis-backup",
@@ -367,7 +374,7 @@ pub(crate) const CRATES: &[Crate] = &[
 const OWNED: &[(&str, &[&str])] = &[
     ("openraft", &["predis-raft"]),
     ("redb", &["predis-raft"]),
-    ("sled", &["predis-raft"]),
+    ("sled", &["predis-raft", "predis-ops"]),
     ("turmoil", &["predis-chaos"]),
     ("cudarc", &["predis-kernels"]),
     ("hashring", &["predis-router"]),

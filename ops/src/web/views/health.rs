@@ -1,0 +1,239 @@
+//! Whether the cluster is healthy, and why not.
+
+use crate::{
+    incident::IncidentSummary,
+    markers::Tone,
+    series::{Metric, UnixSeconds},
+    watch::Poll,
+    web::{Console, access::Viewer},
+};
+use axum::{Json, extract::State};
+use predis_proto::admin::{Mode, StatusReply};
+use predis_types::lock;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Health {
+    Healthy,
+    /// Every key can be reached, but something needs attention.
+    Degraded,
+    /// Some keys cannot be reached.
+    Unavailable,
+    /// No node could be queried.
+    Unknown,
+}
+
+/// Something about the cluster that an operator should know.
+#[derive(Debug, PartialEq, Serialize)]
+struct Finding {
+    tone: Tone,
+    text: String,
+    link: Option<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct SummaryView {
+    cluster: String,
+    /// When the cluster last replied.
+    at: Option<UnixSeconds>,
+    health: Health,
+    findings: Vec<Finding>,
+    open_incidents: usize,
+    poll_error: Option<String>,
+    storage_error: Option<String>,
+    nodes: usize,
+    nodes_up: usize,
+    partitions: u32,
+    partitions_served: u32,
+    replication_factor: u32,
+    has_device: bool,
+    /// The latest values of the cluster-wide series.
+    signals: BTreeMap<String, f64>,
+}
+
+/// `GET /api/summary`
+pub(super) async fn summary(State(console): State<Console>, _: Viewer) -> Json<SummaryView> {
+    let poll = console.ops.latest();
+    let status = &poll.snapshot.status;
+    let incidents = lock(&console.ops.incidents).open_summaries();
+    let (health, findings) = assess(&poll, &incidents);
+    let signals =
+        poll.signals.iter().filter(|(id, _)| id.subject.is_empty() || id.metric == Metric::ShadowHitRatio);
+    Json(SummaryView {
+        cluster: status.cluster.clone(),
+        at: Some(poll.snapshot.at).filter(|at| *at > 0.0),
+        health,
+        findings,
+        open_incidents: incidents.len(),
+        poll_error: poll.error.clone(),
+        storage_error: console.ops.store.error(),
+        nodes: status.nodes.len(),
+        nodes_up: status.up_nodes().count(),
+        partitions: status.partition_count,
+        partitions_served: status.partitions_served,
+        replication_factor: status.copies,
+        has_device: poll.snapshot.sum("predis_device_capacity_bytes").is_some(),
+        signals: signals.map(|(id, sample)| (id.to_string(), sample.value)).collect(),
+    })
+}
+
+/// Returns the cluster's health and the reasons for it, the most serious first.
+fn assess(poll: &Poll, incidents: &[IncidentSummary]) -> (Health, Vec<Finding>) {
+    let status = &poll.snapshot.status;
+    let mut findings: Vec<Finding> = incidents
+        .iter()
+        .map(|incident| Finding {
+            tone: Tone::Bad,
+            text: incident.summary.clone(),
+            link: Some(format!("/incidents/{}", incident.id)),
+        })
+        .collect();
+    if poll.error.is_some() || poll.snapshot.at == 0.0 {
+        return (Health::Unknown, findings);
+    }
+
+    let unserved = status.partition_count.saturating_sub(status.partitions_served);
+    let outage = if !poll.snapshot.has_lease() {
+        Some(
+            "No node that replies is in touch with a majority of the Raft voters, so none serves requests."
+                .to_owned(),
+        )
+    } else {
+        (unserved > 0)
+            .then(|| format!("{unserved} of {} partitions have no primary.", status.partition_count))
+    };
+    let is_unavailable = outage.is_some();
+    findings
+        .splice(0..0, outage.map(|text| Finding { tone: Tone::Bad, text, link: Some("/nodes".to_owned()) }));
+    findings.extend(node_findings(status, incidents));
+    findings.extend(replica_finding(status));
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
+
+    let health = if is_unavailable {
+        Health::Unavailable
+    } else if findings.iter().any(|finding| finding.tone >= Tone::Warn) {
+        Health::Degraded
+    } else {
+        Health::Healthy
+    };
+    (health, findings)
+}
+
+/// Describes the nodes that are down or draining, unless an incident names them already.
+fn node_findings(status: &StatusReply, incidents: &[IncidentSummary]) -> Vec<Finding> {
+    let unreported =
+        status.nodes.iter().filter(|node| incidents.iter().all(|incident| incident.subject != node.name));
+    unreported
+        .filter_map(|node| {
+            let (tone, state) = match node.mode() {
+                _ if node.is_down() && node.incarnation == 0 => (Tone::Info, "is joining"),
+                _ if node.is_down() && node.last_clean_stop == Some(node.incarnation) => {
+                    (Tone::Warn, "has been stopped")
+                }
+                _ if node.is_down() => (Tone::Warn, "is down"),
+                Mode::Draining if node.seats == 0 => (Tone::Info, "is drained, and holds no keys"),
+                Mode::Draining => (Tone::Info, "is draining"),
+                Mode::Leaving => (Tone::Info, "is leaving"),
+                _ => return None,
+            };
+            Some(Finding {
+                tone,
+                text: format!("{} {state}.", node.name),
+                link: Some(format!("/nodes/{}", node.name)),
+            })
+        })
+        .collect()
+}
+
+/// Describes the partitions that have fewer in-sync replicas than they could, or that are moving.
+fn replica_finding(status: &StatusReply) -> Option<Finding> {
+    let is_short = |in_sync: usize, assigned: usize| in_sync < assigned.min(status.copies as usize);
+    let served = status.partitions.iter().filter(|partition| partition.primary != 0);
+    let short = served
+        .clone()
+        .filter(|partition| is_short(partition.in_sync.len(), partition.replicas.len()))
+        .count();
+    let moving = served.filter(|partition| partition.in_sync.len() < partition.replicas.len()).count();
+    let count = status.partition_count;
+    let (tone, text) = match (short, moving) {
+        (0, 0) => return None,
+        (0, _) => (Tone::Info, format!("{moving} of {count} partitions are moving to other nodes.")),
+        _ => (Tone::Warn, format!("{short} of {count} partitions have a replica that is not in sync yet.")),
+    };
+    Some(Finding { tone, text, link: Some("/nodes".to_owned()) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snapshot::Snapshot;
+    use predis_proto::admin::{Node, NodeMetrics, Partition};
+
+    /// Assesses a healthy cluster of two nodes and one partition after `change` has been applied to it.
+    fn assess_after(change: impl FnOnce(&mut Snapshot)) -> (Health, Vec<String>) {
+        let node = |id| Node {
+            id,
+            name: format!("node-{id}"),
+            status: "up".into(),
+            incarnation: 1,
+            seats: 1,
+            ..Node::default()
+        };
+        let status = StatusReply {
+            answered_by: 1,
+            copies: 2,
+            partition_count: 1,
+            partitions_served: 1,
+            nodes: vec![node(1), node(2)],
+            partitions: vec![Partition {
+                primary: 1,
+                replicas: vec![1, 2],
+                in_sync: vec![1, 2],
+                ..Partition::default()
+            }],
+            ..StatusReply::default()
+        };
+        let mut snapshot = Snapshot { at: 1.0, status, ..Snapshot::default() };
+        snapshot.add_metrics(&NodeMetrics { node_id: 1, page: "predis_lease_valid 1".into(), took_us: 0 });
+        change(&mut snapshot);
+        let (health, findings) = assess(&Poll { snapshot: snapshot.into(), ..Poll::default() }, &[]);
+        (health, findings.into_iter().map(|finding| finding.text).collect())
+    }
+
+    #[test]
+    fn planned_changes_are_reported_and_leave_the_cluster_healthy() {
+        assert_eq!(assess_after(|_| {}), (Health::Healthy, vec![]));
+        let (health, findings) = assess_after(|snapshot| {
+            snapshot.status.nodes[1].mode = "draining".into();
+            snapshot.status.partitions[0].replicas.push(3);
+        });
+        assert_eq!(health, Health::Healthy);
+        assert_eq!(findings, ["node-2 is draining.", "1 of 1 partitions are moving to other nodes."]);
+    }
+
+    #[test]
+    fn lost_redundancy_degrades_the_cluster() {
+        let (health, findings) = assess_after(|snapshot| {
+            snapshot.status.nodes[1].status = "down".into();
+            snapshot.status.partitions[0].in_sync.pop();
+        });
+        assert_eq!(health, Health::Degraded);
+        assert_eq!(
+            findings,
+            ["node-2 is down.", "1 of 1 partitions have a replica that is not in sync yet."]
+        );
+    }
+
+    #[test]
+    fn keys_that_cannot_be_reached_make_the_cluster_unavailable() {
+        assert_eq!(assess_after(|snapshot| snapshot.status.partitions_served = 0).0, Health::Unavailable);
+        assert_eq!(assess_after(|snapshot| snapshot.metrics.clear()).0, Health::Unavailable);
+    }
+
+    #[test]
+    fn a_cluster_that_has_not_replied_is_not_called_healthy() {
+        assert_eq!(assess(&Poll::default(), &[]).0, Health::Unknown);
+    }
+}
