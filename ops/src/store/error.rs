@@ -47,8 +47,27 @@ pub(super) enum Fault {
 impl From<sled::Error> for Fault {
     fn from(error: sled::Error) -> Fault {
         match error {
-            sled::Error::Io(error) => Fault::Io(error),
+            sled::Error::Io(error) => Fault::Io(original_os_error(&error).unwrap_or(error)),
             other => Fault::Damaged(other.to_string()),
         }
+    }
+}
+
+/// Recovers the error of a system call from sled's copy of it, whose message is the original's `Debug` text.
+fn original_os_error(error: &io::Error) -> Option<io::Error> {
+    let text = error.to_string();
+    let (code, _) = text.split_once("Os { code: ")?.1.split_once(',')?;
+    code.parse().ok().map(io::Error::from_raw_os_error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_that_sled_has_copied_keeps_its_message() {
+        let original = || io::Error::from(rustix::io::Errno::NOSPC);
+        let copy = sled::Error::Io(original()).clone();
+        assert_eq!(Fault::from(copy).to_string(), original().to_string());
     }
 }
