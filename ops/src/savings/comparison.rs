@@ -264,12 +264,14 @@ impl LruMemory {
         else {
             return LruMemory::Unknown { missing: Input::Reads };
         };
-        let Some(predis_bytes) = usage.memory_bytes.filter(|bytes| *bytes > 0.0) else {
+        let Some(mean_bytes) = usage.memory_bytes else {
             return LruMemory::Unknown { missing: Input::Memory };
         };
+        // The mean is lower if the cache was still filling for a part of the time.
+        let predis_bytes = mean_bytes.max(curve.scaled_bytes);
         let reads = hits + misses;
         // Tenants that are not full would gain nothing from more memory, so only that of the others is scaled.
-        let bytes_at = |factor: f64| predis_bytes + (factor - 1.0) * curve.scaled_bytes.min(predis_bytes);
+        let bytes_at = |factor: f64| predis_bytes + (factor - 1.0) * curve.scaled_bytes;
         let equivalent = lru_equivalent(&curve.lead, reads);
         let bytes = bytes_at(equivalent.factor());
         let points = MEMORY_MULTIPLES.iter().zip(curve.lead).map(|(multiple, lead)| CurvePoint {
@@ -423,6 +425,7 @@ pub(super) mod tests {
             }
         };
         assert_eq!(measure(2.0, 20e9), Ok((Bound::About, 40e9, 2.0)));
+        assert_eq!(measure(2.0, 30e9), Ok((Bound::About, 60e9, 2.0)));
         assert_eq!(measure(2.0, 5e9), Ok((Bound::About, 25e9, 1.25)));
         assert_eq!(measure(9.0, 10e9), Ok((Bound::MoreThan, 90e9, 4.5)));
         assert_eq!(measure(1.0, 0.0), Err(LruMemory::NotFull));

@@ -143,7 +143,8 @@ pub(crate) fn measure(before: &Snapshot, now: &Snapshot, signals: &mut Signals) 
         signals.set(Metric::HitsBeyondScaledLru.of(multiple.label), hits / seconds);
     }
     signals.set(Metric::HitsBeyondScaledLru.of(NO_MEMORY), cluster_hits);
-    signals.set(Metric::ScaledMemoryBytes.id(), lead.scaled_bytes);
+    // It is absent while no tenant is full, so that its mean is the memory of a full cache.
+    signals.set(Metric::ScaledMemoryBytes.id(), (lead.scaled_bytes > 0.0).then_some(lead.scaled_bytes));
     let memory_bytes = signals.get(&Metric::MemoryBytes.id());
     signals.set(
         Metric::LruEquivalentBytes.id(),
@@ -212,7 +213,7 @@ mod tests {
     #[test]
     fn a_cache_that_is_not_full_needs_the_same_memory_under_lru() {
         let signals = signals(|poll| [tenant("shop", 500, poll)]);
-        assert_eq!(summary(&signals), [Some(0.0), Some(0.0), Some(0.0), Some(5_000.0)]);
+        assert_eq!(summary(&signals), [Some(0.0), Some(0.0), None, Some(5_000.0)]);
     }
 
     #[test]

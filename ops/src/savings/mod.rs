@@ -95,7 +95,10 @@ mod tests {
         assert_eq!(savings.prices().values, [(Field::NodeHour, 0.02), (Field::Setup, 500.0)].into());
         let changes =
             savings.update(|_| Prices { values: [(Field::Setup, 7.5)].into(), ..Prices::default() });
-        assert_eq!(changes, "node_hour: 0.02 to none, setup: 500 to 7.5");
+        assert_eq!(
+            changes,
+            "node_hour: 0.02 to none, setup: 500 to 7.5, baseline: No cache to Redis with LRU"
+        );
         store.close().await;
         drop((savings, store));
 

@@ -41,7 +41,7 @@ pub(super) struct Means {
 pub(super) struct LruCurve {
     /// Hits per second that LRU would have missed with each of [`MEMORY_MULTIPLES`].
     pub(super) lead: [f64; SIZES],
-    /// The memory of the full tenants, which is what the multiples apply to.
+    /// The memory of the full tenants, which is what the multiples apply to. It is 0 if none was ever full.
     pub(super) scaled_bytes: f64,
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRang
 }
 
 pub(super) async fn lru_curve(history: &History, range: TimeRange) -> Option<LruCurve> {
-    let scaled_bytes = mean(history, Metric::ScaledMemoryBytes.id(), range).await?;
+    let scaled_bytes = mean(history, Metric::ScaledMemoryBytes.id(), range).await.unwrap_or(0.0);
     let hits = history.mean(&Metric::Hits.id(), range).await?;
     let simulated_hits = history.mean(&Metric::HitsBeyondScaledLru.of(NO_MEMORY), range).await;
     let mut lead = [0.0; SIZES];

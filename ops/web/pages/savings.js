@@ -3,9 +3,9 @@
 import { withQuery } from "../lib/api.js";
 import { paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
-import { MISSING, format } from "../lib/format.js";
+import { MISSING, format, plural } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
-import { card, empty, grid, meter, notice, quantity, stats, table } from "../lib/widgets.js";
+import { card, empty, grid, meter, notice, properties, quantity, stats, table } from "../lib/widgets.js";
 import { fieldLink, pricesCard } from "./savings-prices.js";
 
 /** @import { Query } from "../lib/api.js" */
@@ -81,8 +81,8 @@ const DEFAULT_WINDOW = "7d";
 /** The baseline's measurements are worth a remark if they cover less than this share of the measured time. */
 const FULL_COVERAGE = 0.8;
 
-/** The positions in LRU's curve of 0.5, 1, 1.5, 2, 4 and 8 times the memory. */
-const SHOWN_SIZES = [1, 4, 7, 9, 12, 15];
+/** The positions in LRU's curve of 0.5, 1, 1.25, 1.5, 2, 3, 4, 6 and 8 times the memory. */
+const SHOWN_SIZES = [1, 4, 6, 7, 9, 11, 12, 14, 15];
 
 /**
  * @param {number} value
@@ -105,6 +105,16 @@ function times(multiple) {
 }
 
 /**
+ * @param {number} days
+ * @returns {string}
+ */
+function paybackTime(days) {
+  if (days === 0) return "At once";
+  if (days < 10) return format(days * DAY_S, "seconds");
+  return days < 730 ? plural(days, "day") : `${Number((days / 365).toPrecision(2))} years`;
+}
+
+/**
  * Names what a figure lacks. A price links to its field.
  * @param {Input[]} missing
  * @returns {Content}
@@ -121,7 +131,7 @@ function missingNote(missing) {
 function netSavingsStat({ net_savings: { value, missing }, currency, period, baseline_label: baseline }) {
   const label = `Net savings per ${period}`;
   if (value === null) return { label, value: MISSING, detail: missingNote(missing) };
-  const detail = `${value < 0 ? "Predis costs more than" : "Compared with"} ${baseline.replace("No cache", "no cache")}`;
+  const detail = `Baseline: ${baseline}${value < 0 ? ", which costs less" : ""}`;
   return { label, value: h("data", { value }, money(value, currency)), detail, tone: value < 0 ? "bad" : "good" };
 }
 
@@ -134,8 +144,7 @@ function paybackStat({ payback }) {
   if (payback.state === "unknown") return { label, value: MISSING, detail: missingNote(payback.missing) };
   if (payback.state === "never") return { label, value: "Never", detail: "There are no net savings", tone: "bad" };
   const { days } = payback;
-  const text = days > 730 ? `${Number((days / 365).toPrecision(3))} years` : format(days * DAY_S, "seconds");
-  return { label, value: h("data", { value: days }, days === 0 ? "At once" : text), detail: "Until the migration is paid for" };
+  return { label, value: h("data", { value: days }, paybackTime(days)), detail: "Until the migration is paid for" };
 }
 
 /**
@@ -272,7 +281,7 @@ function charts(page, query) {
 
   const show = (/** @type {Plot} */ plot, /** @type {Line[]} */ lines, /** @type {object} */ more) => {
     const moments = lines.flatMap((line) => line.points.map(([at]) => at));
-    if (moments.length < 2) return plot.showMessage("This chart needs the inputs that are named as missing above, and a few polls.");
+    if (moments.length < 2) return plot.showMessage("This chart needs prices and measurements that are still missing.");
     plot.update({ from: Math.min(...moments), to: Math.max(...moments), lines, ...more });
   };
   const load = async () => {
@@ -373,19 +382,18 @@ export function savingsCard(page) {
   const figures = (/** @type {Report} */ report) => {
     const lacksPrices = report.net_savings.missing.some((input) => input.field !== null);
     const hits = report.rows.find((row) => row.name === "hit_ratio");
-    const hitRatio = { label: "Hit ratio gained", value: quantity(hits?.difference, "points"), detail: `Baseline: ${report.baseline_label}` };
+    const shown = lacksPrices ? [lruMemoryStat(report)] : [netSavingsStat(report), paybackStat(report), lruMemoryStat(report)];
+    const entries = shown.map(({ label, value, detail, tone }) => [label, value === MISSING ? detail : h("strong", { class: tone }, value)]);
     const link = fieldLink(report.net_savings.missing[0]?.field ?? "", "Enter your prices");
     return [
-      lacksPrices ? stats(hitRatio, lruMemoryStat(report)) : stats(netSavingsStat(report), paybackStat(report), lruMemoryStat(report)),
+      properties({ Baseline: report.baseline_label, "Hit ratio gained": quantity(hits?.difference, "points"), ...Object.fromEntries(entries) }),
       lacksPrices && h("p", { class: "note" }, link, " to see the savings in money."),
       report.is_example && h("p", { class: "note warn" }, "These are example prices."),
       report.measured_s !== null && h("p", { class: "note" }, `From the mean rates of ${format(report.measured_s, "seconds")}.`),
     ];
   };
-  const element = card(
+  return card(
     { title: "Savings", aside: h("a", { href: "/savings" }, "Details") },
     page.live(() => page.get("/api/savings"), figures),
   );
-  element.classList.add("savings-card");
-  return element;
 }
