@@ -177,7 +177,7 @@ class Terminal {
     this.#input.addEventListener("keydown", (event) => this.#handleKey(event));
     this.#input.addEventListener("input", () => this.#showHint());
     this.#prompt.textContent = this.#promptText();
-    this.#setLine(page.query.get("line") ?? "");
+    this.#setLine(page.query.get("line")?.trim() ?? "");
   }
 
   focus() {
@@ -239,6 +239,7 @@ class Terminal {
     const details = help && [help.complexity, `role: ${help.role}`].filter(Boolean).join(" · ");
     replaceContent(this.#hint, [
       help && h("p", null, h("code", null, usage(help)), " ", help.summary, " ", h("span", { class: "muted" }, details)),
+      typed === " " && h("p", { class: "muted" }, "Tab completes · ↑ and ↓ recall · Enter executes"),
       help?.unsupported && h("p", { class: "warn" }, `Not available here. ${help.unsupported}`),
       others.length > 0 &&
         h(

@@ -35,6 +35,7 @@ import { keyName } from "./keys-text.js";
  * @property {Entry[]} entries
  */
 
+const FORBIDDEN = 403;
 const CARD_ENTRIES = 10;
 const PAGE_ENTRIES = 50;
 const MAX_ENTRIES = 1000;
@@ -55,6 +56,7 @@ function liveLog(page, query, show) {
     const requested = query();
     const log = await getKeys("/api/slowlog", requested).catch((error) => {
       if (needsPassword(error)) return error.message;
+      if (chosenTenant() && error.status === FORBIDDEN) return "The slow log needs the token of an operator of this tenant.";
       throw error;
     });
     // The filters may have changed while the request was under way.
