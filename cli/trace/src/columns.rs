@@ -93,7 +93,7 @@ impl Columns {
 }
 
 /// A name as it is compared.
-fn simple(name: &[u8]) -> String {
+pub(super) fn simple(name: &[u8]) -> String {
     let name = String::from_utf8_lossy(name).to_lowercase();
     name.chars()
         .filter(|letter| !letter.is_whitespace() && !"-_.#\"'()[]\u{feff}".contains(*letter))
@@ -116,9 +116,13 @@ fn only(names: &[&str], known: &str) -> Result<Option<usize>, String> {
     }
 }
 
+/// Returns true if a simplified name without a unit is one of those for a time.
+pub(super) fn is_time(name: &str) -> bool {
+    TIMES.split(' ').any(|time| time == name)
+}
+
 /// `time` and its unit for `timems`. Times without a unit are in seconds.
-fn without_unit(name: &str) -> (&str, i64) {
-    let is_time = |name: &&str| TIMES.split(' ').any(|time| time == *name);
+pub(super) fn without_unit(name: &str) -> (&str, i64) {
     let mut stripped = UNITS.iter().filter_map(|(unit, tens)| Some((name.strip_suffix(*unit)?, *tens)));
     stripped.find(|(name, _)| is_time(name)).unwrap_or((name, SECONDS))
 }

@@ -9,7 +9,7 @@ use super::numbers::{SECONDS, milliseconds as clock_ms, whole};
 ///
 /// The date may use slashes instead of hyphens, or be followed by `T` instead of a space. Seconds are optional and may
 /// have a fraction. A trailing `Z` or UTC offset is optional; the default is UTC.
-pub fn milliseconds(text: &[u8]) -> Option<u64> {
+pub(super) fn milliseconds(text: &[u8]) -> Option<u64> {
     let (minute, rest) = text.split_at_checked(16)?;
     let marks = [minute[4], minute[7], minute[10], minute[13]];
     if !matches!(marks, [b'-', b'-', b' ' | b'T', b':'] | [b'/', b'/', b' ', b':']) {
@@ -18,7 +18,9 @@ pub fn milliseconds(text: &[u8]) -> Option<u64> {
     let part = |from: usize, to: usize, range: RangeInclusive<u64>| {
         whole(&minute[from..to]).filter(|part| range.contains(part))
     };
-    let days = days_since_1970(part(0, 4, 1970..=9999)?, part(5, 7, 1..=12)?, part(8, 10, 1..=31)?);
+    let year = part(0, 4, 1970..=9999)?;
+    let month = part(5, 7, 1..=12)?;
+    let days = days_since_1970(year, month, part(8, 10, 1..=days_in_month(year, month))?);
     let minutes = (days * 24 + part(11, 13, 0..=23)?) * 60 + part(14, 16, 0..=59)?;
     let (second, zone) = match rest {
         [b':', rest @ ..] => {
@@ -31,6 +33,10 @@ pub fn milliseconds(text: &[u8]) -> Option<u64> {
     let second_ms = clock_ms(second, SECONDS, false).filter(|ms| *ms < 61_000)?;
     let minutes = minutes.checked_add_signed(-offset_minutes(zone)?)?;
     Some(minutes * 60_000 + second_ms)
+}
+
+fn days_in_month(year: u64, month: u64) -> u64 {
+    days_since_1970(year + month / 12, month % 12 + 1, 1) - days_since_1970(year, month, 1)
 }
 
 /// Howard Hinnant's `days_from_civil`, for years from 1970 on.
@@ -95,6 +101,8 @@ mod tests {
             "2024/01-31 12:00:00",
             "2024-13-01 00:00:00",
             "2024-00-01 00:00:00",
+            "2023-02-29 00:00:00",
+            "2024-04-31 00:00:00",
             "2024-01-31 24:00:00",
             "2024-01-31 12:00:",
             "2024-01-31 12:00:61",

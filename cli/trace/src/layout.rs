@@ -7,7 +7,7 @@ use super::error::{BadLine, Fault};
 use super::open::Input;
 
 /// What may stand between fields.
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+pub(super) const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// What a trace without a header is told.
 const NO_HEADER: &str = "must list the column names and include key, for example time,key,size";
 /// What bytes are told that are none.
@@ -29,8 +29,7 @@ impl Layout {
     /// Finds the layout by the beginning of a text; nothing if that is blank.
     pub(super) fn of(text: &Input) -> Result<Option<Layout>, Fault> {
         let beginning = &text.beginning[..];
-        let has_line_feeds = beginning.contains(&b'\n') || !beginning.contains(&b'\r');
-        let line_end = if has_line_feeds { b'\n' } else { b'\r' };
+        let line_end = text.line_end();
         let mut lines: Vec<&[u8]> = beginning.split(|byte| *byte == line_end).collect();
         if !text.is_whole() && lines.len() > 1 {
             // The beginning ends somewhere in this line.
@@ -75,7 +74,7 @@ fn header(lines: &[&[u8]], first: usize) -> Result<(u8, usize, Columns), Fault> 
 }
 
 /// Whether a line is a comment, or tells a spreadsheet the separator.
-fn is_remark(line: &[u8]) -> bool {
+pub(super) fn is_remark(line: &[u8]) -> bool {
     line.starts_with(b"#") || line.starts_with(b"sep=")
 }
 

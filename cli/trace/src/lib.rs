@@ -11,10 +11,12 @@
 //!
 //! Call [`Trace::open`], then [`Trace::next_batch`] until the batch is empty. This crate only parses; it does not
 //! depend on any cache or eviction policy.
+//!
+//! The module [`series`] reads time series files with the same code for compression, encodings and records.
 
 mod binary;
 mod columns;
-pub mod dates;
+mod dates;
 mod error;
 mod layout;
 mod numbers;
@@ -22,6 +24,7 @@ mod open;
 mod operations;
 mod records;
 mod rows;
+pub mod series;
 mod utf16;
 
 use std::fs::File;

@@ -43,6 +43,12 @@ impl Input {
         self.beginning.len() < BEGINNING_BYTES
     }
 
+    /// Returns the byte that ends a line: a line feed, unless the beginning has only carriage returns.
+    pub(super) fn line_end(&self) -> u8 {
+        let has_line_feeds = self.beginning.contains(&b'\n') || !self.beginning.contains(&b'\r');
+        if has_line_feeds { b'\n' } else { b'\r' }
+    }
+
     /// What was compressed, or the same if nothing was.
     pub(super) fn decompressed(self) -> io::Result<Input> {
         let input = if self.beginning.starts_with(ZSTD) {
