@@ -405,6 +405,7 @@ def check_huge_values(checks: lab.Checks, console: Console, client: lab.Resp) ->
     peak = next(int(line.split()[1]) << 10 for line in status.splitlines() if line.startswith("VmHWM"))
     print(f"  predis ops: {before >> 20} MiB before the huge values, {peak >> 20} MiB at its peak")
     checks.that(peak - before < 20 << 20, f"huge values took {peak - before >> 20} MiB")
+    checks.that(peak < 100_000_000, f"predis ops took {peak >> 20} MiB; a debug build takes more than a release build")
 
 
 def keys(predis: str, base: int, folder: pathlib.Path, checks: lab.Checks, stack: contextlib.ExitStack) -> None:
