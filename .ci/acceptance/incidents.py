@@ -115,6 +115,7 @@ def slow_node(site):
 @fault
 def rollout(site):
     """a canary with half of the partitions has too little memory"""
+    site.ctl("config", "set", "evict-for-moves", "yes")
     for node in site.spare:
         node.more += ["--group", "green", "--memory", "256kb"]
         node.start()

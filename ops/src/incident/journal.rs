@@ -31,6 +31,14 @@ pub(super) struct Journal {
     incident_table: Table<Incident>,
     entry_table: Table<StoredEntry>,
     run_table: Table<Run>,
+    /// Whether the disk could not be read at startup, and so may hold records that were not loaded.
+    is_incomplete: bool,
+}
+
+/// Returns the number of a new record. Records that were not loaded must not be overwritten when the disk recovers, so their
+/// numbers are avoided by counting on from the time, which is larger than any of them.
+fn next_number(last: Option<u64>, is_incomplete: bool, at: UnixSeconds) -> u64 {
+    last.map_or(if is_incomplete { at as u64 } else { 1 }, |last| last + 1)
 }
 
 /// Pads a number so that the keys sort in its order.
@@ -57,7 +65,8 @@ impl Journal {
         }
         let runs =
             run_table.load().into_iter().filter_map(|(key, run)| Some((key.parse().ok()?, run))).collect();
-        Journal { incidents, runs, incident_table, entry_table, run_table }
+        let is_incomplete = store.error().is_some();
+        Journal { incidents, runs, incident_table, entry_table, run_table, is_incomplete }
     }
 
     /// Returns all incidents, oldest first.
@@ -79,8 +88,8 @@ impl Journal {
     }
 
     /// The newest incident is never removed, so no id is used twice.
-    pub(super) fn next_id(&self) -> IncidentId {
-        IncidentId(self.incidents.last_key_value().map_or(1, |(id, _)| id.0 + 1))
+    pub(super) fn next_id(&self, at: UnixSeconds) -> IncidentId {
+        IncidentId(next_number(self.incidents.keys().next_back().map(|id| id.0), self.is_incomplete, at))
     }
 
     pub(super) fn insert(&mut self, incident: Incident) {
@@ -128,7 +137,7 @@ impl Journal {
     }
 
     pub(super) fn add_run(&mut self, run: Run) {
-        let number = self.runs.last_key_value().map_or(0, |(number, _)| number + 1);
+        let number = next_number(self.runs.keys().next_back().copied(), self.is_incomplete, run.at);
         self.run_table.put(key(number), &run);
         self.runs.insert(number, run);
     }
@@ -141,5 +150,18 @@ impl Journal {
             }
             !has_expired
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_avoid_those_on_a_disk_that_could_not_be_read() {
+        assert_eq!(next_number(None, false, 1.8e9), 1);
+        assert_eq!(next_number(Some(7), false, 1.8e9), 8);
+        assert_eq!(next_number(None, true, 1.8e9), 1_800_000_000);
+        assert_eq!(next_number(Some(1_800_000_000), true, 1.9e9), 1_800_000_001);
     }
 }

@@ -74,7 +74,7 @@ impl IncidentJson {
 pub(super) fn import(journal: &mut Journal, state_file: &Value) {
     // The file has the newest incident first.
     for legacy in elements::<LegacyIncident>(&state_file["incidents"]["all"]).into_iter().rev() {
-        let incident = convert(journal.next_id(), legacy);
+        let incident = convert(journal.next_id(legacy.began), legacy);
         let is_known =
             |other: &Incident| other.began == incident.began && other.diagnosis() == incident.diagnosis();
         if !journal.all().any(is_known) {

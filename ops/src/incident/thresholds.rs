@@ -1,6 +1,6 @@
 //! The metrics that can open an incident, and how far each must move from its baseline to be harmful.
 
-use crate::series::{Metric, SeriesId};
+use crate::series::{Metric, Scope, SeriesId};
 use serde::Serialize;
 
 /// A hit ratio has dropped sharply if it is below this share of its baseline.
@@ -132,7 +132,11 @@ pub(super) fn label(series: &SeriesId) -> String {
         Metric::TenantReads => "Reads",
         other => other.name(),
     };
-    if series.subject.is_empty() { name.to_owned() } else { format!("{name} of {}", series.subject) }
+    match series.subject.as_str() {
+        "" => name.to_owned(),
+        tenant if series.metric.scope() == Scope::Tenant => format!("{name} of tenant {tenant}"),
+        node => format!("{name} of {node}"),
+    }
 }
 
 /// Formats a number with three significant digits and a metric prefix, such as `12.3k`.

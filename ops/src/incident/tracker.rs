@@ -243,7 +243,7 @@ impl Incidents {
         if let Some(incident) = self.journal.find_open(&diagnosis) {
             return incident.id;
         }
-        let id = self.journal.next_id();
+        let id = self.journal.next_id(at);
         self.journal.insert(Incident::new(id, diagnosis, at));
         id
     }

@@ -196,8 +196,11 @@ function charts(page, load) {
     if (incident.charts.length === 0) return;
     const query = { ...(zoom ?? incident.chart_range), series: incident.charts.map(({ series }) => series) };
     const history = /** @type {History} */ (await page.get("/api/history", query));
+    // On a young cluster, the time before the first poll would take up most of each chart.
+    const firstTimes = history.series.flatMap(({ points }) => points.slice(0, 1)).map(([at]) => at);
+    const from = zoom || firstTimes.length === 0 ? history.from : Math.min(incident.began, ...firstTimes);
     for (const chart of incident.charts) {
-      plotOf(chart).update({ ...history, lines: linesOf(chart, history), markers: markersOf(incident) });
+      plotOf(chart).update({ ...history, from, lines: linesOf(chart, history), markers: markersOf(incident) });
     }
   };
   page.onRefresh(update, (message) => plots.forEach((plot) => plot.showMessage(message)));

@@ -35,7 +35,7 @@ function figures({ now, incidents, rules }) {
       tone: unresolved.length > 0 ? "bad" : "good",
       detail: unresolved.length > 0 && `${acknowledged.length} acknowledged`,
     },
-    { label: "Opened in the last 24 h", value: exact(incidents.filter(({ began }) => now - began < DAY_S).length) },
+    { label: "Opened in 24 hours", value: exact(incidents.filter(({ began }) => now - began < DAY_S).length) },
     {
       label: "Median duration",
       value: resolved.length > 0 ? format(median, "seconds") : MISSING,

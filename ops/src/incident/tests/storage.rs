@@ -40,7 +40,7 @@ fn old_incidents_are_removed_from_the_store_and_ids_are_not_reused() {
     assert_eq!(ids, Vec::from_iter([1].into_iter().chain(7..=206)));
     let entry_count: usize = cluster.all().iter().map(|incident| incident.timeline.len()).sum();
     assert_eq!(cluster.store.table::<Value>("incident_events").load().len(), entry_count);
-    assert_eq!(cluster.incidents.journal().next_id(), IncidentId(207));
+    assert_eq!(cluster.incidents.journal().next_id(cluster.at), IncidentId(207));
 }
 
 #[test]

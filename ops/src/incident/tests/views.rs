@@ -22,7 +22,7 @@ fn the_detail_explains_an_anomaly_and_charts_its_series() {
 
     let view = detail(&cluster);
     assert_eq!(view["title"], "Memory full: shop");
-    assert_eq!(view["summary"], "Evictions of shop rose from 0/s to 1.20k/s.");
+    assert_eq!(view["summary"], "Evictions of tenant shop rose from 0/s to 1.20k/s.");
     assert_eq!(view["affected"], json!([{"kind": "tenant", "name": "shop"}]));
     assert_eq!(view["next_escalation"], began + 900.0);
     assert_eq!(view["timeline"][0]["kind"], "anomaly");
@@ -30,7 +30,7 @@ fn the_detail_explains_an_anomaly_and_charts_its_series() {
     assert_eq!(view["rules"][0]["action"], "raise-budget");
     assert_eq!(view["chart_range"], json!({"from": began - 300.0, "to": cluster.at}));
     let charts = json!([
-        {"series": "tenant_evictions/shop", "title": "Evictions of shop", "unit": "per_second", "baseline": 0.0},
+        {"series": "tenant_evictions/shop", "title": "Evictions of tenant shop", "unit": "per_second", "baseline": 0.0},
         {"series": "hit_ratio", "title": "Hit ratio", "unit": "ratio", "baseline": null},
     ]);
     assert_eq!(view["charts"], charts);
