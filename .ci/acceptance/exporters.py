@@ -6,6 +6,7 @@ vendors   OTLP (read by opentelemetry-proto), Datadog, New Relic, a webhook, and
           signature), over TLS: series, an incident, hostile tags, traces with their parents, a rotated key
 refusals  429, 413, 5xx, 403, 400, a hang and a cut, each at a far side of its own: all is delivered once, or counted
 outage    a far side is away until the queue overflows: the counts add up, the newest are kept, memory is bounded
+restart   unsent items survive a stop and a kill -9, and arrive once and in order when the destination is back
 
 Run it with a Python that has opentelemetry-proto, moto, flask, flask-cors, grpcio, grpcio-reflection and redis-py.
 """
@@ -61,7 +62,16 @@ class Ops(lab.Process):
         """Starts it, and waits for its console."""
         super().start()
         self.await_log("the console is at")
-        lab.until("the console answers", 20, lambda: lab.http(self.port, "/style.css"))
+        lab.until("the console answers", 20, lambda: lab.http(self.port, "/assets/style.css"))
+
+    def stored(self):
+        """The contents of its state files, as text."""
+        files = [path for top in self.log.parent.glob("ops.*") for path in (top, *top.rglob("*")) if path.is_file()]
+        return "".join(path.read_text(encoding="latin-1") for path in files if path.suffix not in (".toml", ".log"))
+
+    def polls_before(self, moment):
+        """The number of polls before a Unix time that its history has."""
+        return sum(at < moment for at, _ in json.loads(lab.http(self.port, "/api/series")[1])["nodes_up"]["latest"])
 
     def lanes(self, name=""):
         """The counts of the exports whose names begin so."""
@@ -272,7 +282,7 @@ def vendors(predis, base, folder, checks, stack):
     checks.that(alarms == [("predis.open_incidents", tag)] and cloud.items["/"].count("PutMetricAlarm") == 1, f"alarms: {alarms}")
     checks.that(not stranger.times and ops.lanes("otlp metrics")[1]["error"], "a stranger's certificate is trusted")
     checks.that(not any(one["dropped"] for one in ops.lanes()), f"something was dropped: {ops.lanes()}")
-    shown = ops.tail(10_000) + str(ops.lanes()) + (folder / "ops.json").read_text(encoding="utf-8")
+    shown = ops.tail(10_000) + str(ops.lanes()) + ops.stored()
     for side in sides:
         checks.that(not side.wrong, f"against the format: {side.wrong[:1]}")
         checks.that(side.key not in shown, "a credential is shown")
@@ -320,8 +330,8 @@ def refusals(predis, base, folder, checks, stack):
     checks.that(0.9 < pauses["5xx"][0] < pauses["5xx"][2], f"pauses do not grow: {pauses['5xx']}")
     checks.that(pauses["hang"][0] < 15 and max(pauses["well"]) < 6, "a hang is waited out, or holds up others")
     checks.that(ops.terminate()[0] == 0, "it does not stop well")
-    looks = len(json.loads((folder / "ops.json").read_bytes())["history"]["nodes_up"]["latest"])
-    came = sum(name == "predis.nodes_up" for name, _ in points_of(sides["well"]))
+    came, stopped = sum(name == "predis.nodes_up" for name, _ in points_of(sides["well"])), time.time()
+    looks = begin(stack, Ops(predis, base + 9, folder, node, "")).polls_before(stopped)
     checks.that(came == looks, f"after a stop {came} of {looks} looks have been exported")
 
 
@@ -359,6 +369,54 @@ def outage(predis, base, folder, checks, stack):
     print(f"  {sizes} MB empty/full/overflowed; {each:.0f} points a look: at one in 5 s the queue holds {QUEUE / each / 720:.1f} h")
 
 
+def restart(predis, base, folder, checks, stack):
+    """The destination is unavailable while `ops` is stopped once and killed once."""
+    side = FarSide(otlp, trouble=lambda body: (503, ""))
+    (node,) = start(predis, base, folder, stack, 1)
+    ops = begin(stack, Ops(predis, base + 9, folder, node, exports([side])))
+    client = stack.enter_context(lab.Resp(node.resp, 30))
+
+    def waiting():
+        return ops.lanes("otlp traces")[0]["waiting"]
+
+    def queue_spans(first, last):
+        contexts = (f"00-{number:032x}-{1:016x}-01" for number in range(first, last + 1))
+        client.pipeline([command for context in contexts for command in (("PREDIS.TRACE", context), ("GET", "key"))])
+        lab.until(f"{last} spans are queued", 20, lambda: waiting() == last, 0.1)
+
+    def start_again():
+        ops.log.unlink()
+        ops.start()
+
+    lab.until("it has polled", 20, lambda: ops.lanes()[0]["waiting"] > 50, 0.2)
+    queue_spans(1, 3000)
+    checks.that(ops.terminate()[0] == 0 and "waiting=3000" in ops.tail(), f"the stop does not log the queue: {ops.tail()}")
+    stopped = time.time()
+    start_again()
+    checks.that(waiting() == 3000, f"{waiting()} of 3000 spans survived a stop")
+    queue_spans(3001, 5000)
+    # Queues reach the disk within about a second.
+    time.sleep(3)
+    ops.kill()
+    side.trouble = lambda body: None
+    start_again()
+    lab.until("the queues are empty", 30, lambda: not any(one["waiting"] for one in ops.lanes()), 0.1)
+    checks.that(not any(one["dropped"] for one in ops.lanes()), f"something was dropped: {ops.lanes()}")
+    # What was sent must not be sent again by the next process.
+    ops.terminate()
+    start_again()
+    lab.until("the next process has sent points", 20, lambda: ops.lanes("otlp metrics")[0]["sent"], 0.2)
+
+    numbers = [int(one["traceId"], 16) for one in side.items["/v1/traces"]]
+    checks.that(sorted(numbers) == list(range(1, 5001)), f"{len(numbers)} spans arrived, {len(set(numbers))} different ones")
+    gauges = [one["gauge"] for one in side.items["/v1/metrics"] if one["name"] == "predis.nodes_up"]
+    times = [int(gauge["dataPoints"][0]["timeUnixNano"]) / 1e9 for gauge in gauges]
+    checks.that(times == sorted(set(times)), "points are doubled or out of order")
+    arrived, polls = sum(at < stopped for at in times), ops.polls_before(stopped)
+    checks.that(arrived == polls > 0, f"{arrived} of the first process's {polls} polls have been exported")
+    checks.that(not side.wrong, f"against the format: {side.wrong[:1]}")
+
+
 def run(part, predis, base, folder, checks):
     """One part; what ends it early is a failed check."""
     try:
@@ -370,4 +428,4 @@ def run(part, predis, base, folder, checks):
 
 
 if __name__ == "__main__":
-    lab.run_parts("exporters", {part.__name__: part for part in (vendors, refusals, outage)}, 31601, run)
+    lab.run_parts("exporters", {part.__name__: part for part in (vendors, refusals, outage, restart)}, 31601, run)
