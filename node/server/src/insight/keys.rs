@@ -21,8 +21,8 @@ const SAMPLE_ONE_IN: u64 = 128;
 /// The number of seconds for which samples are kept, including the current one.
 const KEPT_SECONDS: usize = 20;
 
-/// The periods over which a rate can be estimated, in whole seconds before the current one.
-const PERIODS_S: [usize; 4] = [2, 5, 10, KEPT_SECONDS - 1];
+/// The shorter periods over which a rate can be estimated, in whole seconds before the current one.
+const SHORT_PERIODS_S: [usize; 3] = [2, 5, 10];
 
 /// A key with fewer samples gets no rate. Over the longest period, this is about 64 calls per second.
 const MIN_SAMPLES: u32 = 10;
@@ -83,8 +83,18 @@ impl KeyStats {
 
     /// Estimates the key's rate, or returns `None` if it has too few samples. Call [`KeyStats::advance`] first.
     fn rate(&self, now_us: u64) -> Option<Rate> {
-        let period_s = PERIODS_S.into_iter().find(|seconds| self.samples_in(*seconds) >= ENOUGH_SAMPLES);
-        let period_s = period_s.unwrap_or(KEPT_SECONDS - 1);
+        let overall = self.rate_over(KEPT_SECONDS - 1, now_us)?;
+        let recent = SHORT_PERIODS_S.into_iter().find_map(|period_s| {
+            let rate = self.rate_over(period_s, now_us)?;
+            // The overall rate would understate a key that has only just become hot.
+            let has_risen = rate.low > overall.estimate;
+            (has_risen || self.samples_in(period_s) >= ENOUGH_SAMPLES).then_some(rate)
+        });
+        Some(recent.unwrap_or(overall))
+    }
+
+    /// Estimates the rate over the current second and the `period_s` before it, if they have enough samples.
+    fn rate_over(&self, period_s: usize, now_us: u64) -> Option<Rate> {
         let samples = f64::from(Some(self.samples_in(period_s)).filter(|samples| *samples >= MIN_SAMPLES)?);
         let seconds = period_s as f64 + (now_us % 1_000_000) as f64 / 1e6;
         let per_second = |samples: f64| samples * SAMPLE_ONE_IN as f64 / seconds;
@@ -267,6 +277,17 @@ mod tests {
             sum += rate.estimate;
         }
         assert!((3_800.0..4_200.0).contains(&(sum / 50.0)), "{}", sum / 50.0);
+    }
+
+    #[test]
+    fn a_key_that_has_just_become_hot_is_not_averaged_with_the_time_before() {
+        let is_accurate = |seed: &u64| {
+            let mut traffic = Traffic::new(*seed);
+            traffic.send(3, 2_000, 500);
+            traffic.rates().first().is_some_and(|rate| rate.low < 1_000.0 && 1_000.0 < rate.high)
+        };
+        let accurate = (0..100).filter(is_accurate).count();
+        assert!(accurate >= 90, "{accurate}");
     }
 
     #[test]
