@@ -54,26 +54,26 @@ def series_names(nodes: list[str]) -> list[str]:
         "Tenant": tenants,
         "Command": ["get", "set", *(f"command-{number}" for number in range(68))],
         "Policy": policies,
-        "Tier": ["device", "host"],
-        "Direction": ["in", "out"],
         "TenantAndPolicy": [f"{tenant}/{policy}" for tenant in tenants for policy in policies],
         "TenantAndTest": [f"{tenant}/test-{number}" for tenant in tenants for number in range(3)],
     }
     metrics = re.findall(r'^ +\w+ = "(\w+)", (\w+), \w+;$', SERIES_SOURCE.read_text(encoding="utf-8"), re.MULTILINE)
-    return [f"{name}/{subject}".rstrip("/") for name, scope in metrics for subject in subjects[scope]]
+    others = ["1", "2", "3"]
+    return [f"{name}/{subject}".rstrip("/") for name, scope in metrics for subject in subjects.get(scope, others)]
 
 
 def write_history(path: pathlib.Path, names: list[str]) -> None:
     """Writes a state file. Its polls grow denser towards the present, so that they fill each resolution in turn."""
     now = int(time.time())
     ages_s = [*range(8 * DAY_S, 26 * HOUR_S, -600), *range(26 * HOUR_S, 4200, -60), *range(4200, 0, -5)]
-    hours = [now // HOUR_S * HOUR_S - age * HOUR_S for age in range(56 * 24, -1, -1)]
+    starts = [(now - 5) // HOUR_S * HOUR_S - age * HOUR_S for age in range(56 * 24, -1, -1)]
+    hours = [(start, min(HOUR_S, now - start)) for start in starts]
     chance = random.Random(1)
     with path.open("w", encoding="utf-8") as file:
         file.write('{"incidents": {"all": []}, "assumptions": {}, "acts": [], "others": [], "history": {')
         for number, name in enumerate(names):
             latest = ",".join(f"[{now - age_s},{chance.random():.4f}]" for age_s in ages_s)
-            sums = ",".join(f"[{start},{HOUR_S * chance.random():.1f},{HOUR_S}]" for start in hours)
+            sums = ",".join(f"[{start},{seconds * chance.random():.1f},{seconds}]" for start, seconds in hours)
             file.write(f'{"," if number else ""}{json.dumps(name)}: {{"latest": [{latest}], "hours": [{sums}]}}')
         file.write("}}")
 
@@ -136,6 +136,9 @@ def measure(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks, 
     stop_load()
 
     print(" " * 14 + "".join(f"{name:>10}" for name in RANGES_S))
+    for name, last_s in RANGES_S.items():
+        points = console.get(f"/api/history?series=gpu_utilization&last_s={last_s}")["series"][0]["points"]
+        checks.that(len(points) >= 300, f"a chart of {name} has only {len(points)} points")
     random.Random(1).shuffle(names)
     batches = [names[start : start + 25] for start in range(0, len(names), 25)]
     report(checks, "25 series", [[query_ms(console, batch, last_s) for batch in batches] for last_s in RANGES_S.values()])
