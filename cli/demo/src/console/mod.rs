@@ -37,6 +37,9 @@ const SHOP_BYTES: u64 = 512 << 10;
 /// The group to which the rollout moves partitions.
 const NEW_GROUP: &str = "green";
 
+/// The query string of links to pages. The usual time range would squeeze the story into a corner of each chart.
+const TIME_RANGE: &str = "?last_s=300";
+
 /// How often the story checks whether its next chapter is due.
 const TICK: Duration = Duration::from_millis(100);
 
@@ -92,9 +95,10 @@ impl Narrator<'_> {
             })
             .transpose()?;
 
-        output::print(format!("\nThe console is at {}\nPress Ctrl-C to stop.\n", self.url))?;
+        let overview = format!("{}/{TIME_RANGE}", self.url);
+        output::print(format!("\nThe console is at {overview}\nPress Ctrl-C to stop.\n"))?;
         if !args.no_browser {
-            browser::open(self.url);
+            browser::open(&overview);
         }
         let mut story = Story::new(args.seconds as f64);
         let began = Instant::now();
@@ -143,8 +147,8 @@ impl Narrator<'_> {
             }
             Chapter::Savings => self.say("what the cache saves so far, at example prices", "/savings"),
             Chapter::Rollout => {
-                for number in 1..=NODES {
-                    self.cluster.add_node(&format!("{NEW_GROUP}-{number}"), NEW_GROUP)?;
+                for number in NODES + 1..=2 * NODES {
+                    self.cluster.add_node(&format!("node-{number}"), NEW_GROUP)?;
                 }
                 self.runtime.block_on(admin::start_canary(&observer.admin_addr(), NEW_GROUP))?;
                 self.say("a rollout to three new nodes starts, and will pause as a canary", "/rollouts");
@@ -159,6 +163,6 @@ impl Narrator<'_> {
     }
 
     fn say(&self, text: &str, page: &str) {
-        self.demo.journal.note(Severity::Plain, format!("{text}\n{:10}{}{page}", "", self.url));
+        self.demo.journal.note(Severity::Plain, format!("{text}\n{:10}{}{page}{TIME_RANGE}", "", self.url));
     }
 }

@@ -44,8 +44,9 @@ const CITIES: [City; 4] = [
     City { name: "Toronto", longitude: "-79.38", latitude: "43.65" },
 ];
 
-/// Counts the ties between customers by comparing every pair, which is the kind of script that a slow log is for.
-const COUNT_TIES: &str = "local rows = redis.call('ZRANGE', KEYS[1], 0, -1, 'WITHSCORES') local ties = 0 \
+/// Counts the ties among the top 250 customers by comparing every pair. That is slow enough for the slow log, but does not
+/// hold up the partition's other clients for long.
+const COUNT_TIES: &str = "local rows = redis.call('ZRANGE', KEYS[1], -250, -1, 'WITHSCORES') local ties = 0 \
     for i = 2, #rows, 2 do for j = i + 2, #rows, 2 do \
     if tonumber(rows[i]) == tonumber(rows[j]) then ties = ties + 1 end end end return ties";
 
