@@ -95,7 +95,7 @@ def demo(predis: str, base: int, folder: pathlib.Path, checks: lab.Checks, stack
     checks.that(slowest_us < 1_000_000, f"the slow script holds up its partition for {slowest_us} us")
     if page := browse(stack, checks):
         for name in PAGES:
-            visit(page, f"{url}/{name}?last_s=300")
+            visit(page, f"{url}/{name}?range=5m")
             look(checks, page, f"demo-{name or 'overview'}")
 
     status, _ = process.terminate()

@@ -38,7 +38,7 @@ const SHOP_BYTES: u64 = 512 << 10;
 const NEW_GROUP: &str = "green";
 
 /// The query string of links to pages. The usual time range would squeeze the story into a corner of each chart.
-const TIME_RANGE: &str = "?last_s=300";
+const TIME_RANGE: &str = "?range=5m";
 
 /// How often the story checks whether its next chapter is due.
 const TICK: Duration = Duration::from_millis(100);
