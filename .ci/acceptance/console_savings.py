@@ -100,6 +100,7 @@ def check_form(checks: lab.Checks, page: Page, url: str) -> None:
     page.get_by_text("Cost of your Redis per month: " + json.dumps(MARKUP)).wait_for()
     look(checks, page, "savings-rejected")
     page.get_by_role("link", name="Nodes").click()
+    page.get_by_role("heading", name="Nodes", level=1).wait_for()
     page.go_back()
     checks.that(page.input_value("#price-setup") == "1,000.50", "what was typed is lost")
     page.fill("#price-redis_month", TYPED["redis_month"][0])
