@@ -134,6 +134,8 @@ def compare_rates(checks: lab.Checks, page: Page, url: str, base: int) -> None:
 
 def compare_levels(checks: lab.Checks, page: Page, url: str, base: int) -> None:
     """Compares the figures of an idle cluster, which must be exact."""
+    # A page with a slow log sends commands itself.
+    page.goto("about:blank")
     lab.until("the traffic has ended", 30, lambda: page.request.get(f"{url}/api/summary").json()["signals"].get("calls") == 0, 1)
     scrape = Scrape(base)
     visit(page, url)

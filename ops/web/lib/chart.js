@@ -77,7 +77,7 @@ const MIN_SPAN_S = 30;
  * @returns {number}
  */
 export function axisStart({ from, to, first_at: firstAt }, range) {
-  return "last_s" in range && firstAt !== null ? Math.max(from, Math.min(firstAt, to - MIN_SPAN_S)) : from;
+  return "last_s" in range && firstAt ? Math.max(from, Math.min(firstAt, to - MIN_SPAN_S)) : from;
 }
 
 /**

@@ -221,10 +221,11 @@ function renderDetail(page) {
       chart(page, {
         ...latencyChart((percentile) => `node_latency_${percentile}_us/${name}`, ["p50", "p99"]),
         note: "Of the clients that are connected to this node, estimated from histogram buckets.",
+        whenEmpty: "No client has sent commands directly to this node.",
       }),
       chart(page, {
         title: "Memory",
-        note: "The nodes of predis up share one process.",
+        note: "Nodes that share a process, as in a local cluster, each show all of its memory.",
         unit: "bytes",
         series: [
           { id: `node_memory_bytes/${name}`, label: "Keys, including replicas" },

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Ending, is_settled};
+use predis_meta::Mode;
 
 async fn pair(first: &[&str], second: &[&str]) -> [Instance; 2] {
     let first = Launch::new(first).run(&disk()).await;
@@ -140,12 +141,13 @@ async fn a_failover_closes_even_idle_connections() {
 #[tokio::test]
 async fn a_switchover_closes_no_connection() {
     let (primary, others, clients) = trio().await;
-    primary.stop().await;
+    // A drain waits for its switchover. A stop would fall back to a failover if a busy machine delayed one reply.
+    primary.agree(Action::SetMode { node: primary.serving().node(), mode: Mode::Draining }).await;
     eventually("another node is the primary", async || others.iter().any(is_primary)).await;
     for mut client in clients {
         assert_eq!(client.call("GET a").await, bulk("1"));
     }
-    futures_util::future::join_all(others.into_iter().map(Instance::stop)).await;
+    futures_util::future::join_all(others.into_iter().chain([primary]).map(Instance::stop)).await;
 }
 
 #[tokio::test]

@@ -66,6 +66,7 @@ fn commands(poll: &Poll) -> Vec<CommandView> {
             crossslot_errors: crossslot_errors.get(&name),
             name,
         })
+        .filter(|command| command.total_calls + command.crossslot_errors > 0.0)
         .collect();
     commands.sort_by(|first, second| second.total_s.total_cmp(&first.total_s));
     commands
