@@ -1,12 +1,23 @@
-//! Lists the files of `web/`, so that the console can embed all of them.
+//! Lists the files of `web/`, so that the console can embed all of them, and derives a version from their contents.
 
-use std::{env, fs, io, path::Path};
+use std::{
+    env, fs,
+    hash::{DefaultHasher, Hash, Hasher},
+    io,
+    path::Path,
+};
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=web");
     let mut paths = Vec::new();
     list(Path::new("web"), &mut paths)?;
     paths.sort();
+    let mut hasher = DefaultHasher::new();
+    for path in &paths {
+        (path, fs::read(path)?).hash(&mut hasher);
+    }
+    println!("cargo::rustc-env=ASSETS_VERSION={:016x}", hasher.finish());
+
     let entry = |path: &String| {
         let name = path.trim_start_matches("web/");
         format!("({name:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {path:?}))),\n")

@@ -30,7 +30,7 @@ from console_access import access
 from console_demo import demo
 from console_incidents import incidents
 from console_keys import keys, keys_secured, keys_standalone
-from console_lab import HOSTILE, MARKUP, browse, load, look, program, visit, wait_until_loaded
+from console_lab import HOSTILE, MARKUP, browse, load, look, program, visit
 from console_learning import learning
 from console_rollouts import audit, rollouts
 from console_savings import savings
@@ -89,9 +89,8 @@ def story(predis, base, folder, checks, stack):
         page.locator("#main, [role=alert]:not(:empty)").first.wait_for()
         return page.locator("#main").count()
 
-    def open_keys():
-        page.get_by_role("navigation").get_by_text("Keys").click()
-        wait_until_loaded(page)
+    def open_hot_keys():
+        visit(page, f"{url}/keys?tab=hot")
 
     for path in ("/", "/roi", "/api/cluster", "/api/roi", "/api/series"):
         checks.that(lab.http(ops.port, path)[0] == 401, f"{path} needs no token")
@@ -99,13 +98,13 @@ def story(predis, base, folder, checks, stack):
         checks.that(not log_in(token) and page.get_by_role("alert").count() and token not in page.content(), f"the login of {who}")
     look(checks, page, "login")
     checks.that(log_in(cluster.admin_token), "the admin is kept out")
-    open_keys()
+    open_hot_keys()
     page.get_by_text("front-page").first.wait_for()
     checks.that(cluster.admin_token not in str(page.context.cookies()) and not page.evaluate("document.cookie"), "the cookie")
     page.get_by_text("Log out").click()
     page.locator("[name=token]").wait_for()
     checks.that(log_in(operator), "an operator is kept out")
-    open_keys()
+    open_hot_keys()
     checks.that("front-page" not in page.content(), "an operator sees a tenant's keys")
     visit(page, f"{url}/nodes/node-1")
     denied = page.request.post(f"{url}/api/nodes/1/mode", data={"mode": "draining"})

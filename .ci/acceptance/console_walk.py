@@ -216,6 +216,9 @@ def drain_by_button(checks: lab.Checks, page: Page, url: str, predis: str, grpc_
     )
     checks.that(foreign.status == 403 and node()["mode"] == "active", "a node was drained without a confirmation")
     confirm(page, "Drain")
+    # The cache is full, so the page must say why the drain is stuck and how to continue.
+    page.get_by_text("evict-for-moves yes").wait_for()
+    lab.ctl(predis, grpc_port, "config", "set", "evict-for-moves", "yes")
     page.get_by_text("drained", exact=True).wait_for()
     checks.that(node()["primaries"] == 0, "the page calls a node drained that has primaries")
     confirm(page, "Activate")

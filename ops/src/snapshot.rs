@@ -75,6 +75,8 @@ pub(crate) struct Snapshot {
     pub(crate) metrics: BTreeMap<u64, Metrics>,
     /// The durations of the commands that clients sent to each node. An older release includes those from other nodes.
     pub(crate) durations: BTreeMap<u64, CommandHistograms>,
+    /// For each partition that waits for a new replica because it does not fit, the nodes that lack the memory.
+    pub(crate) blocked_moves: Vec<Vec<u64>>,
     pub(crate) insights: admin::InsightsReply,
     pub(crate) rollout: Option<admin::Rollout>,
     pub(crate) models: Vec<admin::Model>,
@@ -96,7 +98,8 @@ impl Snapshot {
         let status =
             with_timeout(cluster.status(admin::StatusRequest { stale: true, copying: false })).await?;
         let at = crate::now();
-        let (metrics, insights, rollout, models) = tokio::join!(
+        let (blocked_moves, metrics, insights, rollout, models) = tokio::join!(
+            blocked_moves(cluster.clone(), &status),
             with_timeout(metrics_client.metrics(admin::MetricsRequest {})),
             with_timeout(cluster.insights(admin::InsightsRequest { take_spans })),
             with_timeout(rollouts.get(admin::GetRolloutRequest {})),
@@ -110,6 +113,7 @@ impl Snapshot {
             at,
             was_slow: at - began > SLOW_STATUS_S,
             status,
+            blocked_moves,
             insights: insights.unwrap_or_default(),
             rollout: rollout.map_or_else(|_| previous.rollout.clone(), |reply| reply.last),
             models: models.map_or_else(|_| previous.models.clone(), |reply| reply.models),
@@ -181,4 +185,25 @@ impl Snapshot {
     pub(crate) fn has_lease(&self) -> bool {
         self.node_sum(self.status.answered_by, "predis_lease_valid") == Some(1.0)
     }
+}
+
+/// Returns [`Snapshot::blocked_moves`]. The node has to ask all primaries for that, so it is only done while partitions move.
+async fn blocked_moves(
+    mut cluster: ClusterClient<AdminChannel>,
+    status: &admin::StatusReply,
+) -> Vec<Vec<u64>> {
+    if status.partitions.iter().all(|partition| partition.in_sync.len() >= partition.replicas.len()) {
+        return Vec::new();
+    }
+    let detailed = with_timeout(cluster.status(admin::StatusRequest { stale: true, copying: true })).await;
+    let without_memory = |partition: &admin::Partition| {
+        partition.copying.iter().filter(|sync| sync.no_room).map(|sync| sync.node_id).collect::<Vec<_>>()
+    };
+    detailed
+        .unwrap_or_default()
+        .partitions
+        .iter()
+        .map(without_memory)
+        .filter(|nodes| !nodes.is_empty())
+        .collect()
 }

@@ -78,15 +78,6 @@ impl Ops {
         poll_interval: Duration,
     ) -> Result<Arc<Ops>, OpenError> {
         let store = Store::open(state_file).map_err(|error| OpenError(error.into()))?;
-        Ops::with_store(cluster, config, store, poll_interval)
-    }
-
-    pub(crate) fn with_store(
-        cluster: Cluster,
-        config: Config,
-        store: Store,
-        poll_interval: Duration,
-    ) -> Result<Arc<Ops>, OpenError> {
         let legacy = store.take_legacy();
         let ops = Ops {
             exporters: Exporters::new(&config, &store).map_err(|error| OpenError(error.into()))?,

@@ -79,7 +79,7 @@ function sidebar(page, current) {
   return h(
     "aside",
     { class: "sidebar" },
-    h("a", { class: "brand", href: page.href("/") }, h("img", { src: "/assets/icon.svg", alt: "" }), "Predis"),
+    h("a", { class: "brand", href: page.href("/") }, h("img", { src: import.meta.resolve("./icon.svg"), alt: "" }), "Predis"),
     h("nav", { "aria-label": "Pages" }, SECTIONS.map(item)),
     h(
       "div",
@@ -145,6 +145,8 @@ async function show({ keepsPosition }) {
   const url = location.href;
   const { section, name } = route();
   const loading = section.load();
+  // After an upgrade of the console, this document's modules no longer exist.
+  if (currentPage !== null) loading.catch(() => location.reload());
   try {
     session ??= /** @type {Session} */ (await get("/api/session"));
   } catch (error) {
@@ -157,7 +159,9 @@ async function show({ keepsPosition }) {
   const offline = notice("bad", "The console does not respond. This page shows the last data that it received.");
   offline.id = "stale";
   offline.hidden = true;
-  const title = name ? [h("a", { href: page.href(section.paths[0]) }, section.title), " / ", name] : section.title;
+  // A model's id is a digest, whose beginning identifies it.
+  const shortName = /^[0-9a-f]{64}$/.test(name) ? name.slice(0, 12) : name;
+  const title = name ? [h("a", { href: page.href(section.paths[0]) }, section.title), " / ", shortName] : section.title;
   const main = h(
     "main",
     { id: "main", tabindex: -1, "aria-busy": "true" },
@@ -173,7 +177,7 @@ async function show({ keepsPosition }) {
   if (keepsPosition) main.style.minHeight = `${scrollY + innerHeight}px`;
 
   currentPage = page;
-  document.title = [name, section.title, "Predis"].filter(Boolean).join(" · ");
+  document.title = [shortName, section.title, "Predis"].filter(Boolean).join(" · ");
   document.body.replaceChildren(skip, sidebar(page, section), main);
   document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
   if (!keepsPosition) scrollTo(0, 0);

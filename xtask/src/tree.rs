@@ -40,7 +40,7 @@ impl File {
 const LARGEST_BYTES: u64 = 2 << 20;
 
 /// Folders that hold what tools made, wherever they stand.
-const MADE: [&str; 5] = ["target", "corpus", "artifacts", "generated", "predis-data"];
+const MADE: [&str; 6] = ["target", "node_modules", "corpus", "artifacts", "generated", "predis-data"];
 
 /// Hidden folders that hold files of ours.
 const HIDDEN_BUT_OURS: [&str; 3] = [".ci", ".cargo", ".github"];

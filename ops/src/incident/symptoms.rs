@@ -37,7 +37,7 @@ pub(super) const NEW_WORKLOAD_FACTOR: f64 = 5.0;
 /// A hit ratio with more separate dips than this in its last [`DIP_POLLS`] polls is volatile, and becomes a symptom only
 /// when the whole window is bad.
 pub(super) const MAX_DIPS: u32 = 3;
-pub(super) const DIP_POLLS: u32 = u128::BITS;
+pub(super) const DIP_POLLS: u32 = 128;
 
 /// The detectors' ranges cover between one and two times this many polls.
 const GENERATION_POLLS: usize = 60;
@@ -152,7 +152,7 @@ impl Watched {
         }
         let point = Point { at, value: sample.value };
         let is_sharp_drop = self.is_sharp_drop(sample);
-        self.dips = self.dips << 1 | u128::from(is_sharp_drop);
+        self.dips = (self.dips << 1 | u128::from(is_sharp_drop)) & (u128::MAX >> (u128::BITS - DIP_POLLS));
         let is_harmful = self
             .baseline()
             .is_some_and(|baseline| is_harmful(self.metric, sample.value, baseline.max(min_baseline)));

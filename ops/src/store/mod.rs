@@ -86,6 +86,7 @@ impl Store {
     }
 
     /// Returns an empty store without a disk.
+    #[cfg(test)]
     pub(crate) fn in_memory() -> Store {
         Store::new(Arc::default(), None)
     }

@@ -3,20 +3,27 @@
 use super::ApiError;
 use axum::{
     extract::Path,
-    http::header::CONTENT_TYPE,
+    http::header::{CACHE_CONTROL, CONTENT_TYPE},
     response::{Html, IntoResponse, Response},
 };
 
 /// The name and content of every file in `web/`.
 static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
+/// A folder name that changes with the files, so that browsers can cache what is below it for ever.
+const VERSIONED_PREFIX: &str = concat!(env!("ASSETS_VERSION"), "/");
+
 /// Returns the document of every page. It has no data: its script shows the page that the URL names, or the login.
-pub(crate) fn shell() -> Html<&'static str> {
-    Html(include_str!("../../web/index.html"))
+pub(crate) fn shell() -> Html<String> {
+    Html(include_str!("../../web/index.html").replace("/assets/", &format!("/assets/{VERSIONED_PREFIX}")))
 }
 
-/// `GET /assets/{*name}`
-pub(super) async fn file(Path(name): Path<String>) -> Result<Response, ApiError> {
+/// `GET /assets/{*path}`
+pub(super) async fn file(Path(path): Path<String>) -> Result<Response, ApiError> {
+    let (name, caching) = match path.strip_prefix(VERSIONED_PREFIX) {
+        Some(name) => (name, "public, max-age=31536000, immutable"),
+        None => (path.as_str(), "no-cache"),
+    };
     let (_, content) = FILES
         .iter()
         .find(|(known, _)| *known == name)
@@ -27,12 +34,29 @@ pub(super) async fn file(Path(name): Path<String>) -> Result<Response, ApiError>
         Some("svg") => "image/svg+xml",
         _ => "text/html; charset=utf-8",
     };
-    Ok(([(CONTENT_TYPE, content_type)], *content).into_response())
+    Ok(([(CONTENT_TYPE, content_type), (CACHE_CONTROL, caching)], *content).into_response())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_the_current_version_of_a_file_is_cached() {
+        let caching =
+            async |path: String| file(Path(path)).await.map(|reply| reply.headers()[CACHE_CONTROL].clone());
+        assert!(shell().0.contains(&format!("/assets/{VERSIONED_PREFIX}app.js")));
+        assert!(
+            caching(format!("{VERSIONED_PREFIX}app.js"))
+                .await
+                .unwrap()
+                .to_str()
+                .unwrap()
+                .contains("immutable")
+        );
+        assert_eq!(caching("app.js".to_owned()).await.unwrap(), "no-cache");
+        assert!(caching("0123456789abcdef/app.js".to_owned()).await.is_err());
+    }
 
     #[test]
     fn no_file_loads_anything_from_another_site() {

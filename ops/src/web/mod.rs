@@ -72,7 +72,7 @@ pub(crate) async fn serve(ops: Arc<Ops>, listener: TcpListener, options: Console
 pub(crate) fn router(console: Console) -> Router {
     let pages = PAGES.iter().fold(Router::new(), |router, path| router.route(path, get(access::page)));
     pages
-        .route("/assets/{*name}", get(assets::file))
+        .route("/assets/{*path}", get(assets::file))
         .merge(access::routes())
         .merge(views::routes())
         .merge(keys::routes())

@@ -15,7 +15,7 @@ import { card } from "./widgets.js";
 /**
  * @typedef {object} SeriesChoice
  * @property {string} id Such as "calls" or "tenant_reads/shop". "tenant_reads/*" selects the tenants with the largest values.
- * @property {string} [label] By default, the part of the series' id after the slash.
+ * @property {string} [label] By default, the series' subject, or the title if it is the only one.
  * @property {string} [color]
  * @property {boolean} [isDashed]
  */
@@ -57,8 +57,9 @@ function linesOf(history, options) {
   return history.series.map(({ selector, subject, points }) => {
     const position = options.series.findIndex((choice) => choice.id === selector);
     const choice = options.series[position];
-    const label = choice.label ?? (subject || options.title);
-    const color = choice.color ?? (selector.endsWith("/*") ? colorOf(label) : paletteColor(position));
+    const isWildcard = selector.endsWith("*");
+    const label = choice.label ?? (isWildcard || (options.series.length > 1 && subject) ? subject : options.title);
+    const color = choice.color ?? (isWildcard ? colorOf(label) : paletteColor(position));
     // Colours depend on names only, so two lines can have the same one.
     const isDashed = choice.isDashed ?? usedColors.has(color);
     usedColors.add(color);

@@ -4,7 +4,7 @@ const PALETTE_SIZE = 10;
 
 /** Names that often appear together, with distinct places in the palette. */
 const FIXED = new Map(
-  Object.entries({ lru: 1, lfu: 2, s3fifo: 3, learned: 5, p50: 0, p95: 3, p99: 1, hits: 2, misses: 1, in: 0, out: 2, device: 3, host: 0 }),
+  Object.entries({ lru: 1, lfu: 2, s3fifo: 3, learned: 5, p50: 0, p95: 3, p99: 1, hits: 2, misses: 1, in: 0, out: 2, device: 3, host: 0, default: 0 }),
 );
 
 /**

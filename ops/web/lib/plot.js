@@ -289,7 +289,8 @@ export class Plot {
       const isShown = !this.#hidden.has(line.label);
       return h("button", { type: "button", "aria-pressed": String(isShown), onclick: toggle }, this.#swatch(line), line.label);
     };
-    replaceContent(this.#legend, (lines.length > 1 || this.#hidden.size > 0) && lines.map(entry));
+    const needsLegend = lines.some((line) => line.label !== this.#options.title);
+    replaceContent(this.#legend, needsLegend && lines.map(entry));
   }
 
   /** Returns the times at which the cursor can stop: those of the points and the markers. */

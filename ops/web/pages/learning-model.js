@@ -292,7 +292,7 @@ export function renderModel(page) {
   });
   const winsCard = experimentChart(page, loadModel, {
     title: "Blocks won minus lost",
-    note: "Its second test finds a steady lead. A block is 2 s of reads or more.",
+    note: "Its second test finds a steady lead. A block is a short period of reads.",
     unit: "points",
     height: 220,
     linesOf: (evidence) => estimateLines(evidence, "Margin", "win_margin"),

@@ -6,7 +6,7 @@ import { colorOf } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
 import { MISSING, exact, format, plural } from "../lib/format.js";
 import { badge, card, grid, meter, notice, numberColumn, properties, quantity, stats, table } from "../lib/widgets.js";
-import { latencyChart, onlyWithDevice, partitionMap, shareOfLimit } from "./cluster.js";
+import { latencyChart, loadSummary, onlyWithDevice, partitionMap, shareOfLimit } from "./cluster.js";
 import { slowLogCard } from "./slowlog.js";
 
 /** @import { Page } from "../lib/page.js" */
@@ -120,9 +120,21 @@ function deviceCharts(page, node) {
   return onlyWithDevice(page, charts);
 }
 
+/**
+ * Shows what is wrong with the partitions, or how they are moving.
+ * @param {Page} page
+ */
+function placementNotices(page) {
+  return page.live(
+    async () => (await loadSummary(page)).findings.filter((finding) => finding.link === "/nodes"),
+    (findings) => findings.map(({ tone, text }) => notice(tone, text)),
+  );
+}
+
 /** @param {Page} page */
 function renderList(page) {
   return [
+    placementNotices(page),
     card({ title: "Members" }, page.live(() => loadNodes(page), (nodes) => nodeTable(page, nodes))),
     grid(
       chart(page, { title: "Executed commands", unit: "per_second", series: [{ id: "node_calls/*" }] }),
@@ -154,7 +166,7 @@ function modeButton(page, node) {
       question: `Drain ${node.name}?`,
       consequence:
         `Its ${plural(node.primaries + node.replicas, "partition")} will move to the other nodes while clients keep working. ` +
-        "A partition that fits nowhere stays. The node remains a member, and you can activate it again.",
+        "A partition that fits nowhere waits. The node remains a member, and you can activate it again.",
       path,
       body: { mode: "draining" },
       needs: "administer",
@@ -214,6 +226,7 @@ function renderDetail(page) {
   const load = async () => (await loadNodes(page)).find((node) => node.name === name) ?? null;
   const unknown = () => notice("warn", `The cluster has no member named ${name}. The charts show what is stored about it.`);
   return [
+    placementNotices(page),
     page.live(load, (node) => (node ? nodeHeadline(page, node) : unknown())),
     grid(
       chart(page, { title: "Executed commands", unit: "per_second", series: [{ id: `node_calls/${name}` }] }),

@@ -20,7 +20,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(12);
 const CUSTOMERS: u64 = 1000;
 const PRODUCTS: [&str; 8] =
     ["kettle", "lamp", "notebook", "backpack", "teapot", "umbrella", "headphones", "scarf"];
-const FIRST_NAMES: [&str; 7] = ["Ada", "Bao", "Chidi", "Dagny", "Emre", "Farah", "Goran"];
+const PLANS: [&str; 3] = ["free", "plus", "business"];
 
 /// How many customers have a profile and a cart in the cache.
 const REGULAR_CUSTOMERS: u64 = 40;
@@ -110,9 +110,9 @@ impl Visitors {
                 vec![command("SET", &[BESTSELLER, details, "EX", "300"]), command("INCR", &["counter:page-views"])]
             }
             1 => {
-                let name = FIRST_NAMES[customer as usize % FIRST_NAMES.len()];
+                let plan = PLANS[customer as usize % PLANS.len()];
                 vec![
-                    command("HSET", &[&profile, "name", name, "city", city.name, "last_viewed", product]),
+                    command("HSET", &[&profile, "plan", plan, "city", city.name, "last_viewed", product]),
                     command("HGETALL", &[&profile]),
                 ]
             }

@@ -4,6 +4,7 @@ use crate::{
     incident::IncidentSummary,
     markers::Tone,
     series::{Metric, UnixSeconds},
+    snapshot::Snapshot,
     watch::Poll,
     web::{Console, access::Viewer},
 };
@@ -109,6 +110,7 @@ fn assess(poll: &Poll, incidents: &[IncidentSummary]) -> (Health, Vec<Finding>) 
         .splice(0..0, outage.map(|text| Finding { tone: Tone::Bad, text, link: Some("/nodes".to_owned()) }));
     findings.extend(node_findings(status, incidents));
     findings.extend(replica_finding(status));
+    findings.extend(blocked_finding(&poll.snapshot));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
 
     let health = if is_unavailable {
@@ -165,10 +167,25 @@ fn replica_finding(status: &StatusReply) -> Option<Finding> {
     Some(Finding { tone, text, link: Some("/nodes".to_owned()) })
 }
 
+/// Describes the partitions that cannot get a new replica for lack of memory, as in the drain of a full cache.
+fn blocked_finding(snapshot: &Snapshot) -> Option<Finding> {
+    let blocked = &snapshot.blocked_moves;
+    let full_nodes =
+        snapshot.status.nodes.iter().filter(|node| blocked.iter().any(|ids| ids.contains(&node.id)));
+    let names: Vec<&str> = full_nodes.map(|node| node.name.as_str()).collect();
+    let text = format!(
+        "{} of {} partitions cannot move, because there is not enough free memory on {}. Add memory or a node, or allow \
+         eviction with `predis ctl config set evict-for-moves yes`.",
+        blocked.len(),
+        snapshot.status.partition_count,
+        names.join(", ")
+    );
+    (!blocked.is_empty()).then(|| Finding { tone: Tone::Warn, text, link: Some("/nodes".to_owned()) })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::Snapshot;
     use predis_proto::admin::{Node, NodeMetrics, Partition};
 
     /// Assesses a healthy cluster of two nodes and one partition after `change` has been applied to it.
@@ -224,6 +241,13 @@ mod tests {
             findings,
             ["node-2 is down.", "1 of 1 partitions have a replica that is not in sync yet."]
         );
+    }
+
+    #[test]
+    fn a_move_that_lacks_memory_is_explained() {
+        let (health, findings) = assess_after(|snapshot| snapshot.blocked_moves.push(vec![2]));
+        assert_eq!(health, Health::Degraded);
+        assert!(findings[0].contains("not enough free memory on node-2. Add memory"), "{findings:?}");
     }
 
     #[test]
