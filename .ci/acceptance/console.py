@@ -84,9 +84,11 @@ def story(predis, base, folder, checks, stack):
 
     def log_in(token):
         page.goto(url)
-        page.locator("input:focus").fill(token)
-        page.keyboard.press("Enter")
-        page.locator("#main, [role=alert]:not(:empty)").first.wait_for()
+        page.locator("#main, input:focus").first.wait_for()
+        if page.locator("input:focus").count():
+            page.locator("input:focus").fill(token)
+            page.keyboard.press("Enter")
+            page.locator("#main, [role=alert]:not(:empty)").first.wait_for()
         return page.locator("#main").count()
 
     def open_hot_keys():

@@ -4,7 +4,7 @@ usage: console_scale.py PREDIS [--nodes 50] [--base-port 30001]
 
 The nodes are real, and run in one `predis up`. The history is a generated state file of the old format, which fills every
 resolution of about 1,200 series. `ops` imports it and is restarted before anything is measured. Each page is then loaded at
-each range, after every series has been queried at each range.
+each range, after every series has been queried at each range, and then opened by a link within the console.
 
 Use a release build on an idle machine. Needs playwright, and chromium (or CHROMIUM).
 """
@@ -12,6 +12,7 @@ Use a release build on an idle machine. Needs playwright, and chromium (or CHROM
 import argparse
 import contextlib
 import json
+import os
 import pathlib
 import random
 import re
@@ -42,6 +43,16 @@ new MutationObserver((_, observer) => {
   }
 }).observe(document, { subtree: true, childList: true, attributeFilter: ["aria-busy"] });
 """
+
+FOLLOW_LINK = """async (href) => {
+  const previous = document.querySelector("main");
+  const link = Object.assign(document.body.appendChild(document.createElement("a")), { href });
+  const began = performance.now();
+  link.click();
+  do await new Promise(requestAnimationFrame);
+  while (previous.isConnected || document.querySelector("main[aria-busy]"));
+  return performance.now() - began;
+}"""
 
 
 def series_names(nodes: list[str]) -> list[str]:
@@ -91,6 +102,11 @@ def render_ms(page: Page, url: str) -> float:
     return float(page.evaluate("window.renderedMs"))
 
 
+def navigation_ms(page: Page, url: str) -> float:
+    """Follows a link within the open console, and returns the time until the new page was drawn with its data."""
+    return float(page.evaluate(FOLLOW_LINK, "/" + url.split("/", 3)[3]))
+
+
 def query_ms(console: Console, names: list[str], last_s: int) -> float:
     """Returns the time that a request for these series takes."""
     began = time.perf_counter()
@@ -115,6 +131,8 @@ def measure(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks, 
     ops = lab.Process(args.predis, ["ops", *flags], folder / "ops.log")
     up = lab.Process(args.predis, ["up", "--nodes", args.nodes, "--base-port", args.base_port], folder / "up.log")
     up.args += ["--console-port", str(console.port - 1), "--data-dir", str(folder / "up")]
+    # Real nodes are on other machines. Here, fifty of them would take the cores that the browser needs.
+    up.before_exec = lambda: os.nice(19)
     stack.enter_context(lab.running([up, ops]))
     up.start()
     up.await_log("the console", 600)
@@ -149,6 +167,7 @@ def measure(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks, 
         for what, paths in pages.items():
             urls = [[f"http://127.0.0.1:{console.port}{path}?range={name}" for path in paths] for name in RANGES_S]
             report(checks, what, [[render_ms(page, url) for url in at_range] for at_range in urls])
+            report(checks, "  by a link", [[navigation_ms(page, url) for url in at_range] for at_range in urls])
     console.get("/api/cluster")
     console.get("/api/series")
     peak_bytes = peak_resident_bytes(ops)

@@ -191,6 +191,7 @@ def check_charts(checks: lab.Checks, page: Page, url: str) -> None:
 
 def check_old_routes(checks: lab.Checks, page: Page, url: str) -> None:
     """Checks the JSON that scripts of earlier releases read."""
+    lab.until("a key is hot", 60, lambda: page.request.get(f"{url}/api/cluster").json()["hot_keys"], 1)
     view = page.request.get(f"{url}/api/cluster").json()
     checks.that(set(CLUSTER_FIELDS.split()) <= set(view), f"/api/cluster has only {list(view)}")
     checks.that(len(view["nodes"]) == 3 and all(node["keys"] for node in view["nodes"]) and view["audit"], f"{view['nodes']}")

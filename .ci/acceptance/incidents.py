@@ -116,6 +116,8 @@ def slow_node(site):
 def rollout(site):
     """a canary with half of the partitions has too little memory"""
     site.ctl("config", "set", "evict-for-moves", "yes")
+    # Otherwise the budget of shop takes all of such a small node, and no partition can move there.
+    site.ctl("tenants", "update", "default", "--memory", "4mb")
     for node in site.spare:
         node.more += ["--group", "green", "--memory", "256kb"]
         node.start()
