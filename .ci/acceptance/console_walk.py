@@ -171,6 +171,7 @@ def check_charts(checks: lab.Checks, page: Page, url: str) -> None:
     page.get_by_role("navigation").get_by_text("Nodes").focus()
     page.keyboard.press("Enter")
     page.wait_for_url("**/nodes?range=1h")
+    page.get_by_role("table", name="Nodes").wait_for()
     wait_until_loaded(page)
     colors = (
         page.locator(".plot .legend button", has_text="node-2").locator("i").evaluate_all("all => all.map(i => i.style.color)")

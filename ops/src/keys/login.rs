@@ -50,7 +50,13 @@ impl Login {
             (None, None) => Credentials::Anonymous,
         };
         let admin = viewer.admin()?;
-        Ok(Login { view: fetch_view(&admin).await?, admin, credentials })
+        let (admin, view) = match fetch_view(&admin).await {
+            Ok(view) => (admin, view),
+            // The viewer's channel is reused for a few seconds, and its node may have died meanwhile.
+            Err(error @ Error::Unreachable(_)) => through_another_node(console, viewer).await.ok_or(error)?,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Login { admin, view, credentials })
     }
 
     async fn to_tenant(console: &Console, tenant: &str, token: Option<Secret>) -> Result<Login, Error> {
@@ -77,6 +83,22 @@ impl Login {
 fn header(headers: &HeaderMap, name: &str) -> Option<String> {
     let (value, _) = form_urlencoded::parse(headers.get(name)?.as_bytes()).next()?;
     Some(value.into_owned())
+}
+
+/// Returns the viewer's channel to the first of a few nodes that replies, and the topology that this node reports.
+async fn through_another_node(console: &Console, viewer: &Viewer) -> Option<(AdminChannel, View)> {
+    const MAX_ATTEMPTS: usize = 3;
+    let poll = console.ops.latest();
+    let addrs: Vec<String> =
+        poll.snapshot.status.up_nodes().take(MAX_ATTEMPTS).map(|node| node.grpc_addr.clone()).collect();
+    for addr in addrs {
+        if let Ok(admin) = console.ops.cluster.connect_as(&addr, viewer.token()).await
+            && let Ok(view) = fetch_view(&admin).await
+        {
+            return Some((admin, view));
+        }
+    }
+    None
 }
 
 /// Returns the current topology, and the tenant of the channel's user.
