@@ -4,7 +4,6 @@ import { colorOf, paletteColor } from "./colors.js";
 import { h } from "./dom.js";
 import { format } from "./format.js";
 import { Plot } from "./plot.js";
-import { urlWithRange } from "./range.js";
 import { card } from "./widgets.js";
 
 /** @import { Unit } from "./format.js" */
@@ -88,7 +87,7 @@ export function axisStart({ from, to, first_at: firstAt }, range) {
  */
 export function chart(page, options) {
   const { title, note, range = page.range, events = ["incident", "rollout"] } = options;
-  const plot = new Plot({ ...options, onZoom: (from, to) => page.navigate(urlWithRange({ from, to })) });
+  const plot = new Plot({ ...options, onZoom: page.zoom });
   const remark = h("span", { class: "note" });
   const load = async () => {
     /** @type {[History, { events: (Marker & { source: (typeof events)[number] })[] }]} */

@@ -2,7 +2,7 @@
 
 import { ApiError, get, messageOf, withQuery } from "./api.js";
 import { h, replaceContent } from "./dom.js";
-import { RANGE_PARAMETERS, rangeOf } from "./range.js";
+import { RANGE_PARAMETERS, rangeOf, urlWithRange } from "./range.js";
 
 /** @import { Query } from "./api.js" */
 /** @import { Content } from "./dom.js" */
@@ -100,6 +100,13 @@ export class Page {
     });
     return container;
   }
+
+  /**
+   * Shows the page for a fixed time range. It is bound to the page, so it can be passed as a plot's `onZoom`.
+   * @param {number} from
+   * @param {number} to
+   */
+  zoom = (from, to) => this.navigate(urlWithRange({ from, to }));
 
   /** Loads all data of the page again. */
   async refresh() {

@@ -1,7 +1,7 @@
 // The building blocks that pages share.
 
 import { h, replaceContent } from "./dom.js";
-import { MISSING, format } from "./format.js";
+import { MISSING, dateTime, format } from "./format.js";
 
 /** @import { Content } from "./dom.js" */
 /** @import { Unit } from "./format.js" */
@@ -41,6 +41,15 @@ export function grid(...cards) {
  */
 export function quantity(value, unit) {
   return h("data", { value, title: value ?? "Not measured" }, format(value, unit));
+}
+
+/**
+ * A date and time.
+ * @param {number} at Unix time in seconds.
+ * @returns {HTMLElement}
+ */
+export function time(at) {
+  return h("time", { datetime: new Date(at * 1000).toISOString() }, dateTime(at));
 }
 
 /**

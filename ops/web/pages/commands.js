@@ -5,7 +5,7 @@ import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { card, grid, meter, notice, numberColumn, quantity, stats, table } from "../lib/widgets.js";
 import { LATENCY_NOTE, latencyChart } from "./cluster.js";
-import { slowLogCard } from "./slowlog.js";
+import { displayName, slowLogCard } from "./slowlog.js";
 
 /** @import { Page } from "../lib/page.js" */
 
@@ -47,7 +47,7 @@ function commandTable(page, commands) {
     columns: [
       {
         title: "Command",
-        cell: ({ name }) => h("a", { href: page.href("/commands", name) }, name.toUpperCase().replace("|", " ")),
+        cell: ({ name }) => h("a", { href: page.href("/commands", name) }, displayName(name)),
         sortBy: (command) => command.name,
         wraps: true,
       },

@@ -5,9 +5,8 @@ import { paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
 import { day, format, plural, timeOfDay } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
-import { urlWithRange } from "../lib/range.js";
-import { card, grid, properties } from "../lib/widgets.js";
-import { STATES, delayOf, durationOf, modeBadge, stateBadge, time } from "./incidents-shared.js";
+import { card, grid, properties, time } from "../lib/widgets.js";
+import { STATES, delayOf, durationOf, modeBadge, stateBadge } from "./incidents-shared.js";
 
 /** @import { History } from "../lib/chart.js" */
 /** @import { Unit } from "../lib/format.js" */
@@ -183,8 +182,7 @@ function charts(page, load) {
   const plotOf = (/** @type {Chart} */ { series, title, unit }) => {
     let plot = plots.get(series);
     if (!plot) {
-      const onZoom = (/** @type {number} */ from, /** @type {number} */ to) => page.navigate(urlWithRange({ from, to }));
-      plot = new Plot({ title, unit, onZoom, whenEmpty: "No values are stored for this time." });
+      plot = new Plot({ title, unit, onZoom: page.zoom, whenEmpty: "No values are stored for this time." });
       plots.set(series, plot);
       container.append(card({ title }, plot.element));
     }

@@ -1,8 +1,8 @@
 // The types and widgets that the list of incidents and an incident's page share.
 
 import { h } from "../lib/dom.js";
-import { MISSING, dateTime, format } from "../lib/format.js";
-import { badge, table } from "../lib/widgets.js";
+import { MISSING, format } from "../lib/format.js";
+import { badge, table, time } from "../lib/widgets.js";
 
 /** @import { Content } from "../lib/dom.js" */
 /** @import { Tone } from "../lib/widgets.js" */
@@ -55,11 +55,6 @@ export function stateBadge({ state }) {
  */
 export function durationOf(incident, now) {
   return Math.max(1, Math.round((incident.ended ?? now) - incident.began));
-}
-
-/** @param {number} at Unix time in seconds. */
-export function time(at) {
-  return h("time", { datetime: new Date(at * 1000).toISOString() }, dateTime(at));
 }
 
 /** @param {Rule} rule */

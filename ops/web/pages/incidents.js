@@ -2,9 +2,9 @@
 
 import { h, replaceContent } from "../lib/dom.js";
 import { MISSING, exact, format, plural } from "../lib/format.js";
-import { card, numberColumn, stats, table } from "../lib/widgets.js";
+import { card, numberColumn, stats, table, time } from "../lib/widgets.js";
 import { renderDetail } from "./incidents-detail.js";
-import { STATES, durationOf, rulesTable, stateBadge, time } from "./incidents-shared.js";
+import { STATES, durationOf, rulesTable, stateBadge } from "./incidents-shared.js";
 
 /** @import { Page } from "../lib/page.js" */
 /** @import { Incident, Rule } from "./incidents-shared.js" */

@@ -5,7 +5,6 @@ import { paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
 import { MISSING, format } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
-import { urlWithRange } from "../lib/range.js";
 import { card, quantity, table } from "../lib/widgets.js";
 
 /** @import { History } from "../lib/chart.js" */
@@ -60,7 +59,7 @@ export function driftChart(page, loadTenant) {
     height: 200,
     formatValue: (value) => `${Number(value.toFixed(2))}×`,
     whenEmpty: "No scores in this time range. The tests need a full cache, and several thousand reads as their baseline.",
-    onZoom: (from, to) => page.navigate(urlWithRange({ from, to })),
+    onZoom: page.zoom,
   });
   const load = async () => {
     const tenant = await loadTenant();

@@ -4,8 +4,8 @@ import { paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
 import { MISSING, exact, format, plural } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
-import { badge, card, grid, notice, properties, quantity, stats, table } from "../lib/widgets.js";
-import { bounds, exposure, isUnderTest, modelActions, modelLink, statusBadge, tenantUrl, timeOf } from "./learning-shared.js";
+import { badge, card, grid, notice, properties, quantity, stats, table, time } from "../lib/widgets.js";
+import { bounds, exposure, isUnderTest, modelActions, modelLink, statusBadge, tenantUrl } from "./learning-shared.js";
 
 /** @import { Content } from "../lib/dom.js" */
 /** @import { Page } from "../lib/page.js" */
@@ -57,8 +57,8 @@ function wholeNumber(value) {
  */
 function statusLine(page, model) {
   const tenant = h("a", { href: tenantUrl(page, model.tenant) }, model.tenant);
-  const deadline = model.trial && [", until ", timeOf(model.trial.ends_at_ms / 1000), " at the latest"];
-  const where = isUnderTest(model) ? [", ", exposure(model), deadline] : [", since ", timeOf(model.changed_at_ms / 1000)];
+  const deadline = model.trial && [", until ", time(model.trial.ends_at_ms / 1000), " at the latest"];
+  const where = isUnderTest(model) ? [", ", exposure(model), deadline] : [", since ", time(model.changed_at_ms / 1000)];
   return h(
     "div",
     { class: "model-status" },
@@ -270,7 +270,7 @@ function origin(page, { id, origin, children }) {
 /** @param {ModelDetail} model */
 function timeline({ changes }) {
   const item = (/** @type {Model["changes"][number]} */ change) =>
-    h("li", { class: STAGES[change.stage].tone }, timeOf(change.at_ms / 1000), h("span", null, changeText(change)));
+    h("li", { class: STAGES[change.stage].tone }, time(change.at_ms / 1000), h("span", null, changeText(change)));
   return card({ title: "History" }, h("ol", { class: "learning-timeline" }, changes.map(item)));
 }
 

@@ -2,7 +2,7 @@
 
 import { actionButton } from "../lib/action.js";
 import { h } from "../lib/dom.js";
-import { MISSING, dateTime, format } from "../lib/format.js";
+import { MISSING, format } from "../lib/format.js";
 import { badge, quantity } from "../lib/widgets.js";
 
 /** @import { Content } from "../lib/dom.js" */
@@ -135,11 +135,6 @@ export function tenantUrl(page, tenant) {
   const url = new URL(page.href("/learning"), location.href);
   url.searchParams.set("tenant", tenant);
   return url.pathname + url.search;
-}
-
-/** @param {number} at Unix time in seconds. */
-export function timeOf(at) {
-  return h("time", { datetime: new Date(1000 * at).toISOString() }, dateTime(at));
 }
 
 /**

@@ -5,8 +5,7 @@ import { colorOf, paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
 import { MISSING, day, exact, format, timeOfDay } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
-import { urlWithRange } from "../lib/range.js";
-import { card, empty, grid, notice, numberColumn, quantity, stats, table } from "../lib/widgets.js";
+import { card, empty, grid, notice, numberColumn, quantity, stats, table, time } from "../lib/widgets.js";
 import { driftChart, driftTests } from "./learning-drift.js";
 import {
   bounds,
@@ -19,7 +18,6 @@ import {
   obstacle,
   statusBadge,
   tenantUrl,
-  timeOf,
 } from "./learning-shared.js";
 
 /** @import { History } from "../lib/chart.js" */
@@ -77,7 +75,7 @@ function headline(page, tenant) {
   const fallback = fallbackText(tenant);
   const isLearned = tenant.policy === "learned";
   const promotion = (/** @type {Model} */ model) =>
-    model.tenant === tenant.name ? ["since ", timeOf(model.changed_at_ms / 1000)] : `shared by tenant ${model.tenant}`;
+    model.tenant === tenant.name ? ["since ", time(model.changed_at_ms / 1000)] : `shared by tenant ${model.tenant}`;
   const lift = experiment?.evidence?.latest.lift ?? null;
   const noDrift = tenant.drifts > 0 ? { value: "Earlier", detail: "before the console started" } : { value: "None" };
   return stats(
@@ -115,7 +113,7 @@ function hitRatioChart(page, loadTenant) {
     fitsData: true,
     height: 260,
     whenEmpty: "No shadow cache has counted any reads in this time range.",
-    onZoom: (from, to) => page.navigate(urlWithRange({ from, to })),
+    onZoom: page.zoom,
   });
   const remark = h("span", { class: "note" });
   const load = async () => {
@@ -168,7 +166,7 @@ function events(page, tenant) {
     h(
       "li",
       { class: tone },
-      timeOf(at),
+      time(at),
       link?.startsWith("/learning/") ? h("a", { href: page.href(link) }, text) : h("span", null, text),
     );
   return card(
@@ -218,7 +216,7 @@ function lineage(page, tenant) {
       rows: tenant.models,
       whenEmpty: whyNoModel(tenant),
       columns: [
-        { title: "Model", cell: (model) => [modelLink(page, model.id), h("div", { class: "note" }, timeOf(model.added_at_ms / 1000))] },
+        { title: "Model", cell: (model) => [modelLink(page, model.id), h("div", { class: "note" }, time(model.added_at_ms / 1000))] },
         { title: "Parent", cell: ({ origin }) => (origin?.parent ? modelLink(page, origin.parent) : MISSING), isOptional: true },
         { title: "Trained on", cell: trainingData, isOptional: true, wraps: true },
         { title: "Lift and interval", cell: validation, isOptional: true },

@@ -2,9 +2,9 @@
 
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
-import { card, empty, properties, quantity } from "../lib/widgets.js";
+import { card, empty, properties, quantity, time } from "../lib/widgets.js";
 import { renderModel } from "./learning-model.js";
-import { exposure, fallbackText, gainOverLru, modelLink, obstacle, tenantUrl, timeOf } from "./learning-shared.js";
+import { exposure, fallbackText, gainOverLru, modelLink, obstacle, tenantUrl } from "./learning-shared.js";
 import { renderTenant } from "./learning-tenant.js";
 
 /** @import { Content } from "../lib/dom.js" */
@@ -47,7 +47,7 @@ function summary(page, { trainer, tenants }) {
       Policy: [main.policy, ofTenant(main), main.production && [", with model ", modelLink(page, main.production.id)]],
       Fallback: fallback !== "" && h("span", { class: "warn" }, fallback),
       "Gain over LRU": gain === null ? "Not measured in this time range" : [quantity(gain, "points"), " of hit ratio"],
-      "Last drift": drifted.last_drift_at === null ? noDrift : [timeOf(drifted.last_drift_at), ofTenant(drifted)],
+      "Last drift": drifted.last_drift_at === null ? noDrift : [time(drifted.last_drift_at), ofTenant(drifted)],
       Experiment:
         testing.length > 0
           ? [...testing.slice(0, 2).map(experiment), testing.length > 2 && `and ${plural(testing.length - 2, "other")}`]

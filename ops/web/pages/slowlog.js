@@ -69,7 +69,7 @@ function liveLog(page, query, show) {
 }
 
 /** @param {string} command */
-function displayName(command) {
+export function displayName(command) {
   return command.replace("|", " ").toUpperCase();
 }
 
