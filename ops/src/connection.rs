@@ -28,19 +28,17 @@ pub(crate) struct Connection {
     /// The node that replied last.
     current: Mutex<Option<ConnectedNode>>,
     /// The addresses of other nodes. They are stored, because the node on the command line may be gone at the next start.
-    fallbacks: Mutex<Vec<String>>,
-    table: Table<Vec<String>>,
+    fallbacks: Table<Vec<String>>,
 }
 
 impl Connection {
     /// Loads the stored addresses, or those of a JSON state file.
     pub(crate) fn open(store: &Store, legacy: Option<&Value>) -> Connection {
-        let table = store.table("connection");
+        let fallbacks = store.table("connection");
         if let Some(addrs) = legacy.and_then(|state| Vec::deserialize(&state["others"]).ok()) {
-            table.put(FALLBACKS_KEY, &addrs);
+            fallbacks.put(FALLBACKS_KEY, &addrs);
         }
-        let fallbacks = Mutex::new(table.get(FALLBACKS_KEY).unwrap_or_default());
-        Connection { current: Mutex::default(), fallbacks, table }
+        Connection { current: Mutex::default(), fallbacks }
     }
 
     pub(crate) fn current(&self) -> Option<ConnectedNode> {
@@ -57,7 +55,7 @@ impl Connection {
         on_span: Option<impl Fn(&Span)>,
     ) -> Result<Snapshot, String> {
         let current = self.current().map(|node| (node.addr, Some(node.channel)));
-        let others = lock(&self.fallbacks).clone().into_iter().chain([cluster.addr.clone()]);
+        let others = self.fallbacks.get(FALLBACKS_KEY).into_iter().flatten().chain([cluster.addr.clone()]);
         let mut candidates: Vec<_> = current.into_iter().chain(others.map(|addr| (addr, None))).collect();
         if previous.was_slow {
             candidates.rotate_left(1);
@@ -92,10 +90,6 @@ impl Connection {
     fn update_fallbacks(&self, snapshot: &Snapshot) {
         let others = snapshot.status.up_nodes().filter(|node| node.id != snapshot.status.answered_by);
         let addrs: Vec<String> = others.take(MAX_FALLBACKS).map(|node| node.grpc_addr.clone()).collect();
-        let mut fallbacks = lock(&self.fallbacks);
-        if *fallbacks != addrs {
-            self.table.put(FALLBACKS_KEY, &addrs);
-            *fallbacks = addrs;
-        }
+        self.fallbacks.put(FALLBACKS_KEY, &addrs);
     }
 }

@@ -5,7 +5,7 @@ mod outlook;
 
 pub(crate) use outlook::{Projection, project};
 
-use crate::series::Point;
+use crate::{quantile, series::Point};
 use serde::Serialize;
 
 /// A shorter series has no forecast.
@@ -203,12 +203,6 @@ impl Model {
             coverage: covered / count,
         })
     }
-}
-
-/// Returns the value that this share of the values is below, or `None` if there are no values.
-fn quantile(mut values: Vec<f64>, share: f64) -> Option<f64> {
-    let index = ((values.len() as f64 * share) as usize).min(values.len().checked_sub(1)?);
-    Some(*values.select_nth_unstable_by(index, f64::total_cmp).1)
 }
 
 fn median(values: Vec<f64>) -> Option<f64> {

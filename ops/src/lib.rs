@@ -44,6 +44,6 @@ fn utc(at: f64, format: &str) -> String {
 
 /// Returns the value that a `share` of `values` do not exceed, or `None` if there are none.
 fn quantile(mut values: Vec<f64>, share: f64) -> Option<f64> {
-    values.sort_by(f64::total_cmp);
-    values.get(((values.len() as f64 * share) as usize).min(values.len().checked_sub(1)?)).copied()
+    let index = ((values.len() as f64 * share) as usize).min(values.len().checked_sub(1)?);
+    Some(*values.select_nth_unstable_by(index, f64::total_cmp).1)
 }

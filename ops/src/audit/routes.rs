@@ -2,12 +2,12 @@
 
 use super::{entry::Entry, filter::Filter, wording::Names};
 use crate::{
-    savings::csv::{self, Cell},
     series::UnixSeconds,
     snapshot::with_timeout,
     web::{
         ApiError, Console,
         access::{Permission, Viewer},
+        csv::{self, Cell},
     },
 };
 use axum::{
@@ -83,7 +83,7 @@ async fn read(console: &Console, viewer: &Viewer, filter: &Filter) -> Result<Aud
     let status = &poll.snapshot.status;
     let names = Names::new(status, &first.changes);
 
-    let others = status.nodes.iter().filter(|node| node.id != first.node_id && node.status == "up");
+    let others = status.up_nodes().filter(|node| node.id != first.node_id);
     let others = others.map(|node| async move { (node, fetch_from(console, viewer, node).await) });
     let mut refusals = vec![(names.node(&first.node_id.to_string()), first.refusals)];
     let mut silent_nodes = Vec::new();

@@ -13,7 +13,6 @@ use crate::{
     config::{CloudWatchConfig, Tags},
     series::UnixSeconds,
 };
-use chrono::DateTime;
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -85,10 +84,9 @@ impl Exporter for Metrics {
         let mut form = new_form("PutMetricData");
         for (number, point) in (1..).zip(batch) {
             let prefix = format!("MetricData.member.{number}.");
-            let time = DateTime::from_timestamp(point.at as i64, 0).unwrap_or_default();
             form.append_pair(&format!("{prefix}MetricName"), &point.metric_name());
             form.append_pair(&format!("{prefix}Value"), &point.value.to_string());
-            form.append_pair(&format!("{prefix}Timestamp"), &time.format("%FT%TZ").to_string());
+            form.append_pair(&format!("{prefix}Timestamp"), &crate::utc(point.at, "%FT%TZ"));
             append_dimensions(&mut form, &prefix, &point.tags(&self.0.tags));
         }
         form.finish()

@@ -80,7 +80,7 @@ pub(crate) struct Event {
 
 impl From<IncidentEvent> for Item {
     fn from(event: IncidentEvent) -> Item {
-        let IncidentEvent { at, cause, subject, state, text, .. } = event;
+        let IncidentEvent { at, cause, subject, state, text } = event;
         Item::Event(Event { at, cause: cause.to_string(), subject, state, message: text })
     }
 }

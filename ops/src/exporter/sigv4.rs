@@ -2,7 +2,6 @@
 
 use super::{api::Header, credentials::AwsCredentials};
 use crate::series::UnixSeconds;
-use chrono::DateTime;
 use data_encoding::HEXLOWER;
 use ring::{digest, hmac};
 
@@ -23,9 +22,8 @@ pub(super) fn signed_headers(
     body: &str,
     now: UnixSeconds,
 ) -> Vec<Header> {
-    let now = DateTime::from_timestamp(now as i64, 0).unwrap_or_default();
-    let date = now.format("%Y%m%d").to_string();
-    let timestamp = now.format("%Y%m%dT%H%M%SZ").to_string();
+    let date = crate::utc(now, "%Y%m%d");
+    let timestamp = crate::utc(now, "%Y%m%dT%H%M%SZ");
 
     // The canonical request lists the headers in alphabetical order.
     let mut headers = vec![

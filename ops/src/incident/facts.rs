@@ -73,15 +73,15 @@ fn node_down(now: &Snapshot, node: &Node, presence: Presence) -> Option<Fact> {
             "{name} is down: its lease expired, and its partitions fail over to other nodes"
         ))),
         Presence::RestartedAfterFailure => Some(fact(format!("{name} has restarted"))),
-        Presence::Stopped { since } => Some(Fact {
-            only_prolongs: now.at - since < RESTART_GRACE_S,
+        Presence::Stopped { .. } => Some(Fact {
+            only_prolongs: presence.is_within_grace(now.at),
             ..fact(format!("{name} is down: it was stopped, and has not returned within {RESTART_GRACE_S} s"))
         }),
     }
 }
 
 fn certificate(now: &Snapshot, node: &Node) -> Option<Fact> {
-    let expires_at = now.metrics.get(&node.id)?.sum("predis_tls_certificate_expires_timestamp_seconds")?;
+    let expires_at = now.node_sum(node.id, "predis_tls_certificate_expires_timestamp_seconds")?;
     let days = (expires_at - now.at) / 86_400.0;
     let evidence = if days < 0.0 {
         "the node's TLS certificate has expired".to_owned()

@@ -25,6 +25,13 @@ pub(super) enum Presence {
     RestartedAfterFailure,
 }
 
+impl Presence {
+    /// Returns true if the node has stopped cleanly and may still return.
+    pub(super) fn is_within_grace(self, at: UnixSeconds) -> bool {
+        matches!(self, Presence::Stopped { since } if at - since < RESTART_GRACE_S)
+    }
+}
+
 /// Follows the nodes and the rollout from poll to poll.
 #[derive(Default)]
 pub(super) struct PlannedChanges {
@@ -61,10 +68,10 @@ impl PlannedChanges {
         };
         self.nodes = now.status.nodes.iter().map(|node| (node.id, presence(node))).collect();
 
-        let is_restarting = self.nodes.values().any(|presence| match presence {
-            Presence::Stopped { since } => at - since < RESTART_GRACE_S,
-            other => *other == Presence::Returned,
-        });
+        let is_restarting = self
+            .nodes
+            .values()
+            .any(|presence| presence.is_within_grace(at) || *presence == Presence::Returned);
         let is_reconfigured = now.status.nodes.iter().any(|node| {
             find(previous, node.id)
                 .is_some_and(|before| before.mode != node.mode || before.weight != node.weight)

@@ -234,7 +234,6 @@ impl fmt::Display for Event {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct IncidentEvent {
     pub(crate) at: UnixSeconds,
-    pub(crate) incident: IncidentId,
     pub(crate) cause: Cause,
     pub(crate) subject: String,
     pub(crate) state: EventState,

@@ -6,7 +6,7 @@ use super::{
     facts::{self, Fact},
     journal::Journal,
     legacy::{self, IncidentJson},
-    planned::{PlannedChanges, Presence, RESTART_GRACE_S},
+    planned::PlannedChanges,
     record::{Event, EventState, Incident, IncidentEvent, IncidentId, State},
     rules::{self, Action, Rule, RuleId, Run},
     symptoms::{Onset, Symptoms, is_hit_ratio},
@@ -191,9 +191,8 @@ impl Incidents {
         let is_recent =
             |incident: &&Incident| at - incident.ended.unwrap_or(incident.began) < RECENT_OUTAGE_S;
         let outages = self.journal.all().filter(|incident| incident.cause.is_outage()).filter(is_recent);
-        let stopped_node = snapshot.status.nodes.iter().find(
-            |node| matches!(self.planned.presence(node), Presence::Stopped { since } if at - since < RESTART_GRACE_S),
-        );
+        let stopped_node =
+            snapshot.status.nodes.iter().find(|node| self.planned.presence(node).is_within_grace(at));
         let evidence = Evidence {
             series: &onset.series,
             // A hit ratio can become a symptom before the series that would explain it are trained.
@@ -253,7 +252,6 @@ impl Incidents {
         let Some(incident) = self.journal.get(id) else { return };
         self.new_events.push(IncidentEvent {
             at,
-            incident: id,
             cause: incident.cause,
             subject: incident.subject.clone(),
             state: EventState::of(&event),

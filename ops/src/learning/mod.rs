@@ -78,15 +78,13 @@ impl Learning {
         let known = lock(&self.0).lineage.report_versions();
         let mut models = ModelsClient::new(channel.clone());
         let mut config = ConfigClient::new(channel.clone());
-        // Reading the settings needs a majority, and would delay every poll while there is none.
-        let settings = async {
-            if snapshot.has_lease() { with_timeout(config.get(GetConfigRequest {})).await.ok() } else { None }
-        };
-        let (reports, settings) =
-            tokio::join!(with_timeout(models.experiments(ListExperimentsRequest { known })), settings);
+        let (reports, settings) = tokio::join!(
+            with_timeout(models.experiments(ListExperimentsRequest { known })),
+            with_timeout(config.get(GetConfigRequest {}))
+        );
 
         let mut state = lock(&self.0);
-        state.thresholds = settings.as_ref().and_then(thresholds_in).or(state.thresholds);
+        state.thresholds = settings.ok().as_ref().and_then(thresholds_in).or(state.thresholds);
         state.observe(snapshot);
         match reports {
             Ok(reply) => {

@@ -1,13 +1,10 @@
 //! The learning metrics of a snapshot, by tenant and node.
 
-use crate::snapshot::Snapshot;
+use crate::{measure::EXPERIMENT_ARMS, snapshot::Snapshot};
 use predis_client::Sample;
 use predis_model::drift::Thresholds;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The shadow caches of an experiment's two arms, which are not policies.
-const ARMS: [&str; 2] = ["control", "candidate"];
 
 /// A drift test that has a score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -109,7 +106,7 @@ pub(super) fn read(snapshot: &Snapshot) -> Readings {
         }
         for (tenant, mut reading) in by_tenant {
             reading.name.clone_from(&node.name);
-            reading.shadows.retain(|policy, _| !ARMS.contains(&policy.as_str()));
+            reading.shadows.retain(|policy, _| !EXPERIMENT_ARMS.contains(&policy.as_str()));
             // A node reports zeros before its first window. Real windows never agree that exactly.
             if reading.scores.values().all(|score| *score == 0.0) {
                 reading.scores.clear();

@@ -31,7 +31,7 @@ use std::cmp::Reverse;
 /// The limit on the size of the list of models: 256 models of 64 KiB.
 const MAX_LIST_BYTES: usize = 32 << 20;
 
-/// The trainer token of a change that an operator makes. The cluster accepts it whoever holds the trainer lease.
+/// The trainer token of a change that an operator makes. The cluster accepts it even while a trainer holds the lease.
 const OPERATOR: u64 = 0;
 
 pub(crate) fn routes() -> Router<Console> {

@@ -7,6 +7,8 @@ mod reads;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use reads::EXPERIMENT_ARMS;
+
 use crate::{
     series::{Metric, SeriesId, Signals},
     snapshot::Snapshot,

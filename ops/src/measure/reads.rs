@@ -14,7 +14,7 @@ use predis_client::{Metrics, Sample};
 const MAX_TENANTS: usize = 32;
 
 /// These shadow caches are the arms of one tenant's experiment, so they mean nothing for the whole cluster.
-const EXPERIMENT_ARMS: [&str; 2] = ["control", "candidate"];
+pub(crate) const EXPERIMENT_ARMS: [&str; 2] = ["control", "candidate"];
 
 const HITS: &str = "predis_keyspace_hits_total";
 const MISSES: &str = "predis_keyspace_misses_total";

@@ -79,7 +79,7 @@ impl Member {
             id: node.id,
             name: node.name.clone(),
             group: node.group.clone(),
-            is_up: node.status == "up",
+            is_up: node.is_up(),
             primaries: node.primaries,
             replicas: node.seats.saturating_sub(node.primaries),
         });

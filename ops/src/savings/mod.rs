@@ -6,12 +6,11 @@
 //! | `usage.rs` | averages the stored series over a time range |
 //! | `prices.rs`, `amount.rs` | hold the user's prices, and read them as people type them |
 //! | `figure.rs`, `comparison.rs`, `timeline.rs` | compute the figures and the charts; pure |
-//! | `routes.rs`, `report.rs`, `csv.rs` | serve them as JSON and CSV |
+//! | `routes.rs`, `report.rs` | serve them as JSON and CSV |
 //! | `roi.rs` | keeps `/api/roi` and the form `/roi` as they were released |
 
 mod amount;
 mod comparison;
-pub(crate) mod csv;
 mod figure;
 mod measure;
 mod prices;
@@ -43,8 +42,7 @@ impl Savings {
     /// Loads the prices from the store, or imports them from `legacy`, the contents of a JSON state file.
     pub(crate) fn open(store: &Store, legacy: Option<&Value>) -> Savings {
         let table = store.table::<Prices>(TABLE);
-        let stored = table.load().into_iter().find(|(key, _)| key == PRICES_KEY);
-        let prices = stored.map(|(_, prices)| prices).or_else(|| {
+        let prices = table.get(PRICES_KEY).or_else(|| {
             let imported = Prices::from_state_file(legacy?)?;
             table.put(PRICES_KEY, &imported);
             Some(imported)

@@ -2,11 +2,11 @@
 
 use super::{
     comparison::{Bound, Comparison, LruMemory, Payback, Period, Row, Unit},
-    csv::{self, Cell},
     figure::{Figure, Input},
     prices::{Baseline, Field, Prices},
     usage::{LruCurve, Means},
 };
+use crate::web::csv::{self, Cell};
 use serde::Serialize;
 
 /// A field of the form, with its saved value.

@@ -2,7 +2,6 @@
 
 use super::{
     comparison::{Comparison, DAY_S, Period},
-    csv,
     prices::{Baseline, Form, Prices, Problem},
     report::Report,
     roi::{self, Roi},
@@ -14,6 +13,7 @@ use crate::{
     web::{
         ApiError, Console, Done, Range,
         access::{Permission, Viewer},
+        csv,
     },
 };
 use axum::{

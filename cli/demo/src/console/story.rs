@@ -82,7 +82,7 @@ impl Story {
 mod tests {
     use super::*;
 
-    /// Returns each chapter with the second at which it is told.
+    /// Returns each chapter with the second at which it is due.
     fn tell(seconds: f64, verdict_at_s: u32) -> Vec<(Chapter, u32)> {
         let mut story = Story::new(seconds);
         let progress = |at_s: u32| Progress {

@@ -186,9 +186,7 @@ fn extent(sources: &[Source], range: TimeRange) -> TimeRange {
 }
 
 fn median_seconds(sources: &[Source]) -> f64 {
-    let mut seconds: Vec<f64> = sources.iter().map(|source| source.span.seconds).collect();
-    seconds.sort_by(f64::total_cmp);
-    seconds.get(seconds.len() / 2).copied().unwrap_or(0.0)
+    crate::quantile(sources.iter().map(|source| source.span.seconds).collect(), 0.5).unwrap_or(0.0)
 }
 
 /// Returns the shortest round step that divides an extent into at most `max_points` buckets.

@@ -146,7 +146,7 @@ impl Timeline {
         let rows = self.tier(Resolution::Poll).rows().iter().rev().take(Resolution::Poll.resident_rows());
         let mut points = Vec::new();
         let mut later_at = f64::INFINITY;
-        // After the clock has been set back, the polls that now lie in the future are skipped.
+        // After the clock has been set back, polls with timestamps in the future are skipped.
         for row in rows {
             if row.span.first_at <= later_at {
                 later_at = row.span.first_at;

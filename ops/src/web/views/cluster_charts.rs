@@ -65,9 +65,8 @@ impl Scale {
 
     /// Returns the path through `points`, which is interrupted where some are missing.
     fn path(&self, points: &[Point]) -> String {
-        let mut steps: Vec<f64> = points.windows(2).map(|pair| pair[1].at - pair[0].at).collect();
-        steps.sort_by(f64::total_cmp);
-        let max_gap = 3.0 * steps.get(steps.len() / 2).unwrap_or(&0.0);
+        let steps = points.windows(2).map(|pair| pair[1].at - pair[0].at).collect();
+        let max_gap = 3.0 * crate::quantile(steps, 0.5).unwrap_or(0.0);
         let segment = |(index, point): (usize, &Point)| {
             let place =
                 format!("{:.1} {:.1}", self.x(point.at), 98.0 - 96.0 * point.value / self.top.max(1e-9));

@@ -88,9 +88,8 @@ pub(super) async fn history(
         series.iter().map(|view| view.id.clone()).chain([Metric::NodesUp.id()]).collect();
     let found = history.query(&ids, range, MAX_POINTS).await;
     let first_at = found.series.last().and_then(|(_, points)| points.first()).map(|point| point.at);
-    for view in &mut series {
-        let points = found.series.iter().find(|(id, _)| *id == view.id);
-        view.points = points.map(|(_, points)| points.clone()).unwrap_or_default();
+    for (view, (_, points)) in series.iter_mut().zip(found.series) {
+        view.points = points;
     }
     Ok(Json(HistoryView {
         range,
