@@ -23,6 +23,7 @@ impl Filter {
     /// Parses a query string. Empty and unknown parameters are ignored.
     pub(super) fn parse(query: &str, now: UnixSeconds) -> Result<Filter, ApiError> {
         let mut filter = Filter::default();
+        let mut last_s = None;
         for (name, value) in form_urlencoded::parse(query.as_bytes()).filter(|(_, value)| !value.is_empty()) {
             let invalid = |rule: &str| ApiError::bad_request(format!("{name} must be {rule}, got {value:?}"));
             let seconds = || {
@@ -39,11 +40,12 @@ impl Filter {
                 "q" => filter.words = value.split_whitespace().map(str::to_lowercase).collect(),
                 "from" => filter.from = Some(seconds()?),
                 "to" => filter.to = Some(seconds()?),
-                "last_s" => filter.from = Some(now - seconds()?),
+                "last_s" => last_s = Some(seconds()?),
                 "limit" => filter.limit = Some(value.parse().map_err(|_| invalid("a whole number"))?),
                 _ => {}
             }
         }
+        filter.from = filter.from.or(last_s.map(|last_s| filter.to.unwrap_or(now) - last_s));
         Ok(filter)
     }
 
@@ -109,6 +111,7 @@ mod tests {
         assert_eq!(selected("q=DRAIN+ann"), [10.0]);
         assert_eq!(selected("q=10.0.0.7"), [30.0]);
         assert_eq!(selected("last_s=25&q=node"), [20.0, 30.0]);
+        assert_eq!(selected("last_s=5&to=12"), [10.0]);
     }
 
     #[test]

@@ -15,7 +15,20 @@ const VERSIONED_PREFIX: &str = concat!(env!("ASSETS_VERSION"), "/");
 
 /// Returns the document of every page. It has no data: its script shows the page that the URL names, or the login.
 pub(crate) fn shell() -> Html<String> {
-    Html(include_str!("../../web/index.html").replace("/assets/", &format!("/assets/{VERSIONED_PREFIX}")))
+    let links: String = FILES.iter().filter_map(|(name, _)| link_to(name)).collect();
+    let document = include_str!("../../web/index.html").replace("<!-- links -->", &links);
+    Html(document.replace("/assets/", &format!("/assets/{VERSIONED_PREFIX}")))
+}
+
+/// Returns the link to a file that every page needs. The browser fetches linked files in parallel, whereas it discovers imports
+/// one level at a time.
+fn link_to(name: &str) -> Option<String> {
+    let relation = match (name.split_once('/')?.0, name.rsplit_once('.')?.1) {
+        ("lib", "js") => "modulepreload",
+        ("pages", "css") => "stylesheet",
+        _ => return None,
+    };
+    Some(format!(r#"<link rel="{relation}" href="/assets/{name}">"#))
 }
 
 /// `GET /assets/{*path}`
@@ -56,6 +69,17 @@ mod tests {
         );
         assert_eq!(caching("app.js".to_owned()).await.unwrap(), "no-cache");
         assert!(caching("0123456789abcdef/app.js".to_owned()).await.is_err());
+    }
+
+    #[test]
+    fn the_document_links_the_shared_modules_and_every_style_sheet() {
+        let document = shell().0;
+        for (relation, name) in [("modulepreload", "lib/plot.js"), ("stylesheet", "pages/keys.css")] {
+            assert!(
+                document.contains(&format!(r#"rel="{relation}" href="/assets/{VERSIONED_PREFIX}{name}""#))
+            );
+        }
+        assert!(!document.contains("pages/keys.js"));
     }
 
     #[test]

@@ -55,20 +55,24 @@ export class Page {
 
   /**
    * Calls `load` at every refresh. If it fails, `showError` is called, unless the console is offline: then the last data stays.
+   * Calls never overlap, so that a late reply cannot replace a newer one after a filter has changed.
    * @param {() => Promise<void>} load
    * @param {(message: string) => void} showError
    */
   onRefresh(load, showError) {
-    this.#loaders.push(() =>
-      load().catch((error) => {
-        if (error instanceof ApiError && error.status === 0) {
-          this.isOffline = true;
-          return;
-        }
-        showError(messageOf(error));
-        if (!(error instanceof ApiError)) reportError(error);
-      }),
-    );
+    const onError = (/** @type {unknown} */ error) => {
+      if (error instanceof ApiError && error.status === 0) {
+        this.isOffline = true;
+        return;
+      }
+      showError(messageOf(error));
+      if (!(error instanceof ApiError)) reportError(error);
+    };
+    let lastCall = Promise.resolve();
+    this.#loaders.push(() => {
+      lastCall = lastCall.then(load).catch(onError);
+      return lastCall;
+    });
   }
 
   /**

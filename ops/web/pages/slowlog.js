@@ -52,16 +52,12 @@ const TRUNCATED = /\.\.\. \(\d+ more (bytes|arguments)\)$/;
  */
 function liveLog(page, query, show) {
   /** @returns {Promise<SlowLog | string>} */
-  const load = async () => {
-    const requested = query();
-    const log = await getKeys("/api/slowlog", requested).catch((error) => {
+  const load = () =>
+    getKeys("/api/slowlog", query()).catch((error) => {
       if (needsPassword(error)) return error.message;
       if (chosenTenant() && error.status === FORBIDDEN) return "The slow log needs the token of an operator of this tenant.";
       throw error;
     });
-    // The filters may have changed while the request was under way.
-    return JSON.stringify(requested) === JSON.stringify(query()) ? log : load();
-  };
   return page.live(load, (log) => {
     if (typeof log !== "string") return show(log);
     return page.session.can.view_values ? passwordForm(log, () => page.refresh()) : notice("warn", log);
