@@ -183,7 +183,7 @@ async fn watch(
     root: &Path,
     end: impl Future,
 ) -> Result<(), Failure> {
-    let cluster = predis_ops::Cluster { addr: grpc(args, 1), tls: None, token: None, token_file: None };
+    let cluster = predis_ops::Cluster { addr: grpc(args, 1), ..Default::default() };
     let ops = predis_ops::Ops::open(cluster, config, &root.join("ops.json"), POLL_INTERVAL)
         .map_err(Failure::usage)?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(Failure::failed)?;

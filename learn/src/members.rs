@@ -23,6 +23,11 @@ pub trait Reach: Send + Sync {
         &'a self,
         addr: &'a str,
     ) -> Pin<Box<dyn Future<Output = Result<AdminChannel, String>> + Send + 'a>>;
+
+    /// Reads the credentials again. Returns true if they have changed, so that existing connections are out of date.
+    fn reload_credentials(&self) -> bool {
+        false
+    }
 }
 
 /// The answer to a call, if it comes in time.
@@ -45,6 +50,11 @@ impl Nodes {
     /// Returns a client for one node, if it is up and connected.
     pub(crate) fn client(&self, node: u64) -> Option<ModelsClient<AdminChannel>> {
         self.all.get(&node)?.as_ref().ok().cloned().map(ModelsClient::new)
+    }
+
+    /// Returns a client for each node that is up and connected.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = (u64, ModelsClient<AdminChannel>)> {
+        self.all.keys().filter_map(|&node| Some((node, self.client(node)?)))
     }
 
     /// Makes the same call on each.
@@ -82,6 +92,9 @@ impl Members {
     /// # Errors
     /// Why the last one did not answer.
     pub async fn find(&mut self) -> Result<Nodes, LearnError> {
+        if self.reach.reload_credentials() {
+            self.channels.clear();
+        }
         let mut failed = LearnError::Unreachable("no node address is known".to_owned());
         for addr in self.addrs.clone() {
             match self.ask(&addr).await {

@@ -1,7 +1,7 @@
 //! The state of a cluster at one moment, as one of its nodes reports it.
 
 use crate::{latency::CommandHistograms, series::UnixSeconds};
-use predis_client::{AdminChannel, Metrics, Sample, Tls, connect_admin};
+use predis_client::{AddressMap, AdminChannel, Metrics, Sample, Tls};
 use predis_proto::admin::{
     self, cluster_client::ClusterClient, models_client::ModelsClient, rollouts_client::RolloutsClient,
 };
@@ -20,6 +20,7 @@ const MAX_REPLY_BYTES: usize = 256 << 20;
 const SLOW_STATUS_S: f64 = 0.03;
 
 /// How to reach a cluster's admin API.
+#[derive(Default)]
 pub struct Cluster {
     /// The gRPC address of one of its nodes.
     pub addr: String,
@@ -29,6 +30,8 @@ pub struct Cluster {
     pub token: Option<Secret>,
     /// The file with that token. It is read for each connection, so that the token can be rotated.
     pub token_file: Option<PathBuf>,
+    /// Where to connect for the nodes whose advertised addresses cannot be reached.
+    pub address_map: AddressMap,
 }
 
 impl Cluster {
@@ -38,7 +41,8 @@ impl Cluster {
         addr: &str,
         token: Option<&Secret>,
     ) -> Result<AdminChannel, Status> {
-        connect_admin(addr, self.tls.as_ref(), token, CALL_TIMEOUT)
+        self.address_map
+            .connect_admin(addr, self.tls.as_ref(), token, CALL_TIMEOUT)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))
     }

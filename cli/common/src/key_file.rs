@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 pub struct KeyArgs {
     /// Ed25519 key that signs models, in PEM format; created if missing [default: signing.key in
     /// $XDG_CONFIG_HOME/predis or ~/.config/predis].
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", env = "PREDIS_SIGNING_KEY")]
     key: Option<PathBuf>,
 }
 

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// Contexts are stored in contexts.toml under $XDG_CONFIG_HOME/predis or ~/.config/predis.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Save --addr, --token-file and the TLS flags under a name, replacing any context of that name.
+    /// Save --addr, --token-file, --address-map and the TLS flags under a name, replacing any context of that name.
     ///
     /// If there is no current context, the new one becomes current.
     #[command(after_help = crate::examples::CONTEXT_ADD)]
@@ -98,12 +98,13 @@ pub(crate) fn run(
             let context = contexts.named(name)?;
             let text = format!(
                 "name             {name}\naddr             {}\ntoken file       {}\ntls ca           {}\n\
-                 tls certificate  {}\ntls key          {}",
+                 tls certificate  {}\ntls key          {}\naddress map      {}",
                 context.addr,
                 shown(context.token_file.as_ref()),
                 shown(context.tls_authority.as_ref()),
                 shown(context.tls_certificate.as_ref()),
                 shown(context.tls_key.as_ref()),
+                shown(context.address_map.as_ref()),
             );
             Ok(Answer::new(text, json(name, context, contexts.current.as_ref() == Some(name))))
         }
@@ -124,6 +125,7 @@ fn given(target: &TargetArgs) -> Result<Context, Failure> {
         tls_authority: absolute(&target.tls_ca())?,
         tls_certificate: absolute(&target.tls_certificate)?,
         tls_key: absolute(&target.tls_key)?,
+        address_map: absolute(&target.address_map)?,
     })
 }
 
@@ -135,6 +137,6 @@ fn json(name: &str, context: &Context, current: bool) -> Value {
     json!({
         "name": name, "current": current, "addr": context.addr, "token_file": context.token_file,
         "tls_authority": context.tls_authority, "tls_certificate": context.tls_certificate,
-        "tls_key": context.tls_key,
+        "tls_key": context.tls_key, "address_map": context.address_map,
     })
 }

@@ -32,6 +32,9 @@ pub(crate) struct Context {
     /// The private key of the client certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// The file that maps the nodes' advertised addresses to reachable ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) address_map: Option<PathBuf>,
 }
 
 /// The contents of the contexts file.

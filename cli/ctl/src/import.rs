@@ -33,7 +33,9 @@ pub(crate) struct ImportArgs {
 pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, Failure> {
     let source = Source::parse(&args.source, args.source_password_file.as_deref()).map_err(Failure::usage)?;
     let progress = Progress { quiet: session.json, phase: RefCell::default() };
-    let sink = Sink::new(client_config(&session.target), move |event| progress.show(event));
+    let sink = Sink::new(client_config(&session.target), session.target.address_map.clone(), move |event| {
+        progress.show(event)
+    });
     let counts = match source {
         Some(source) => from_server(&source, &sink).await,
         None => from_file(&args.source, &sink).await,

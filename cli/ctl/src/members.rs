@@ -2,13 +2,18 @@
 
 use crate::{
     contexts::Context,
-    target::{Target, TargetArgs},
+    target::{Target, TargetArgs, read_token},
 };
 use clap::Args;
 use predis_cli_common::failure::Failure;
 use predis_client::AdminChannel;
 use predis_learn::{Members, Reach};
-use std::{pin::Pin, sync::Arc};
+use predis_types::lock;
+use std::{
+    path::PathBuf,
+    pin::Pin,
+    sync::{Arc, Mutex},
+};
 
 /// The flags that select the cluster of a long-running command.
 #[derive(Debug, Args)]
@@ -27,16 +32,47 @@ impl ClusterArgs {
     /// Fails if the context, the token file or the TLS files cannot be read.
     pub fn watched(&self) -> Result<predis_ops::Cluster, Failure> {
         let context = self.target.settle(self.context.as_deref())?;
-        let (token_file, Target { addr, token, tls }) = (context.token_file.clone(), Target::read(context)?);
-        Ok(predis_ops::Cluster { addr, tls, token, token_file })
+        let token_file = context.token_file.clone();
+        let Target { addr, token, tls, address_map } = Target::read(context)?;
+        Ok(predis_ops::Cluster { addr, tls, token, token_file, address_map })
     }
 
-    /// Returns a handle that discovers the cluster's nodes and connects to them.
+    /// Returns a handle that discovers the cluster's nodes and connects to them. It follows a rotation of the token file.
     ///
     /// # Errors
     /// Fails if the context, the token file or the TLS files cannot be read.
     pub fn members(&self) -> Result<Members, Failure> {
-        Ok(members(Arc::new(Target::read(self.target.settle(self.context.as_deref())?)?)))
+        let context = self.target.settle(self.context.as_deref())?;
+        let token_file = context.token_file.clone();
+        let target = Target::read(context)?;
+        let addr = target.addr.clone();
+        Ok(Members::new(Arc::new(RotatingTarget { target: Mutex::new(target), token_file }), addr))
+    }
+}
+
+/// A target whose token is replaced when its file changes.
+struct RotatingTarget {
+    target: Mutex<Target>,
+    token_file: Option<PathBuf>,
+}
+
+impl Reach for RotatingTarget {
+    fn connect<'a>(
+        &'a self,
+        addr: &'a str,
+    ) -> Pin<Box<dyn Future<Output = Result<AdminChannel, String>> + Send + 'a>> {
+        let target = lock(&self.target).clone();
+        Box::pin(async move { Reach::connect(&target, addr).await })
+    }
+
+    fn reload_credentials(&self) -> bool {
+        // A file that is being replaced may be missing or empty for a moment, and a pipe can be read only once.
+        let file = self.token_file.as_deref().filter(|path| path.is_file());
+        let Some(token) = file.and_then(|path| read_token(path).ok()) else { return false };
+        let mut target = lock(&self.target);
+        let has_changed = target.token.as_ref().is_none_or(|old| old.expose() != token.expose());
+        target.token = Some(token);
+        has_changed
     }
 }
 
@@ -61,4 +97,24 @@ pub(crate) fn members(target: Arc<Target>) -> Members {
 /// None at present, because there is no file to read.
 pub fn open_members(addr: String) -> Result<Members, Failure> {
     Ok(members(Arc::new(Target::read(Context { addr, ..Context::default() })?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_token_is_noticed_once() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let token_file = Some(file.path().to_owned());
+        std::fs::write(file.path(), "old").unwrap();
+        let target =
+            Target::read(Context { token_file: token_file.clone(), ..Context::default() }).ok().unwrap();
+        let rotating = RotatingTarget { target: Mutex::new(target), token_file };
+        for (text, has_changed) in [("old\n", false), ("", false), ("new", true), ("new", false)] {
+            std::fs::write(file.path(), text).unwrap();
+            assert_eq!(rotating.reload_credentials(), has_changed, "{text:?}");
+        }
+        assert_eq!(lock(&rotating.target).token.as_ref().unwrap().expose(), "new");
+    }
 }

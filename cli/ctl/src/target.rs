@@ -4,7 +4,7 @@ use super::contexts::{Context, ContextsFile};
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use predis_cli_common::{addresses::Addresses, failure::Failure};
-use predis_client::{AdminChannel, BoxedStream, Connector, Tcp, Tls, connect_admin};
+use predis_client::{AddressMap, AdminChannel, BoxedStream, Connector, Tls};
 use predis_types::Secret;
 use std::{
     ffi::OsString,
@@ -24,6 +24,9 @@ const TOKEN_VARIABLE: &str = "PREDIS_TOKEN";
 
 /// The former name of `PREDIS_TLS_CA`, which is still read.
 const OLD_TLS_CA_VARIABLE: &str = "PREDIS_TLS_AUTHORITY";
+
+/// How the standard library begins the error for a host name that does not resolve.
+const LOOKUP_FAILURE: &str = "failed to lookup address";
 
 /// The flags for connecting to a node.
 #[derive(Clone, Debug, Default, Args)]
@@ -47,13 +50,19 @@ pub(crate) struct TargetArgs {
     /// The private key of the client certificate.
     #[arg(long, value_name = "FILE", env = "PREDIS_TLS_KEY", global = true)]
     pub(crate) tls_key: Option<PathBuf>,
+    /// For nodes whose advertised addresses this machine cannot reach: a file in which each line has an advertised
+    /// HOST:PORT, a space, and the HOST:PORT to connect to instead.
+    #[arg(long, value_name = "FILE", env = "PREDIS_ADDRESS_MAP", global = true)]
+    pub(crate) address_map: Option<PathBuf>,
 }
 
-/// A node's address with the token and TLS configuration, loaded from their files.
+/// A node's address with the token, the TLS configuration and the address map, loaded from their files.
+#[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) addr: String,
     pub(crate) token: Option<Secret>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) address_map: AddressMap,
 }
 
 impl TargetArgs {
@@ -104,6 +113,7 @@ impl TargetArgs {
             tls_authority: self.tls_ca().or(context.tls_authority),
             tls_certificate: self.tls_certificate.clone().or(context.tls_certificate),
             tls_key: self.tls_key.clone().or(context.tls_key),
+            address_map: self.address_map.clone().or(context.address_map),
         }
     }
 }
@@ -111,7 +121,7 @@ impl TargetArgs {
 impl Target {
     /// Loads the files that `context` names. `PREDIS_TOKEN` is used only if it names no token file.
     pub(crate) fn read(context: Context) -> Result<Target, Failure> {
-        let Context { addr, token_file, tls_authority, tls_certificate, tls_key } = context;
+        let Context { addr, token_file, tls_authority, tls_certificate, tls_key, address_map } = context;
         let token = match &token_file {
             Some(path) => Some(read_token(path)?),
             None => std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty()).map(Secret::new),
@@ -132,7 +142,8 @@ impl Target {
             }
             None => None,
         };
-        Ok(Target { addr, token, tls })
+        let address_map = address_map.as_deref().map(read_address_map).transpose()?.unwrap_or_default();
+        Ok(Target { addr, token, tls, address_map })
     }
 
     /// Connects to the address.
@@ -143,16 +154,21 @@ impl Target {
     /// Connects to another node of the cluster, as the same user.
     pub(crate) async fn connect_to(&self, addr: &str) -> Result<AdminChannel, Failure> {
         use predis_client::ConnectError::{BadAddress, BadToken, Unreachable};
-        let connected = connect_admin(addr, self.tls.as_ref(), self.token.as_ref(), CONNECT_LIMIT).await;
+        let connected =
+            self.address_map.connect_admin(addr, self.tls.as_ref(), self.token.as_ref(), CONNECT_LIMIT).await;
         connected.map_err(|error| match error {
             BadAddress { .. } | BadToken => Failure::usage(error),
+            // The name came from the cluster, and is probably known only inside the cluster's own network.
+            Unreachable { ref reason, .. } if addr != self.addr && reason.contains(LOOKUP_FAILURE) => Failure::failed(anyhow!(
+                "{error}; if this machine reaches the node at another address, pass --address-map or set PREDIS_ADDRESS_MAP"
+            )),
             Unreachable { .. } => Failure::failed(error),
         })
     }
 
     /// Opens a raw connection to the address, over TLS if that is configured.
     pub(crate) async fn dial(&self) -> io::Result<BoxedStream> {
-        let stream = Tcp.connect(&self.addr).await?;
+        let stream = self.address_map.connect(&self.addr).await?;
         match &self.tls {
             None => Ok(stream),
             Some(tls) => tls.resp(&self.addr, stream).await,
@@ -170,7 +186,12 @@ impl Target {
     }
 }
 
-fn read_token(path: &Path) -> Result<Secret, Failure> {
+fn read_address_map(path: &Path) -> Result<AddressMap, Failure> {
+    let read = || anyhow::Ok(std::fs::read_to_string(path)?.parse()?);
+    read().with_context(|| format!("--address-map {}", path.display())).map_err(Failure::usage)
+}
+
+pub(crate) fn read_token(path: &Path) -> Result<Secret, Failure> {
     let text = std::fs::read_to_string(path).map(Secret::new);
     let text = text.with_context(|| format!("--token-file: cannot read {}", path.display()));
     let text = text.map_err(Failure::usage)?;
@@ -208,6 +229,20 @@ mod tests {
         assert_eq!(TargetArgs::default().tls_ca_with(variable), Some("/old".into()));
         let args = TargetArgs { tls_ca: Some("/new".into()), ..TargetArgs::default() };
         assert_eq!(args.tls_ca_with(variable), Some("/new".into()));
+    }
+
+    #[test]
+    fn an_invalid_address_map_is_named_with_its_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let context = Context { address_map: Some(file.path().to_owned()), ..Context::default() };
+        std::fs::write(file.path(), "a:1 b:2\n").unwrap();
+        assert_eq!(Target::read(context.clone()).ok().unwrap().address_map.get("a:1"), Some("b:2"));
+        std::fs::write(file.path(), "a:1 b:2\nsecret\n").unwrap();
+        let error = format!("{:#}", Target::read(context).err().unwrap());
+        assert!(
+            error.contains("--address-map") && error.contains("line 2") && !error.contains("secret"),
+            "{error}"
+        );
     }
 
     #[test]

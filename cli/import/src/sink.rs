@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use predis_client::{CallError, Client, Config, Reply};
+use predis_client::{AddressMap, CallError, Client, Config, Reply};
 use predis_rdb::{Object, Piece, PieceSize};
 use predis_types::Database;
 use std::{
@@ -90,7 +90,10 @@ struct Opened {
 /// How a sink reaches the cluster.
 enum Target {
     /// It connects once for each database.
-    Config(Box<Config>),
+    Config {
+        config: Box<Config>,
+        address_map: AddressMap,
+    },
     Client(Client),
 }
 
@@ -110,9 +113,9 @@ impl Sink {
     /// Creates a sink for the tenant that `config` authenticates as. It connects on first use.
     ///
     /// `on_event` receives progress and messages as they occur.
-    pub fn new(mut config: Config, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
+    pub fn new(mut config: Config, address_map: AddressMap, on_event: impl Fn(Event<'_>) + 'static) -> Sink {
         config.settings.silence_limit = Sink::SILENCE_LIMIT;
-        Sink::of(Target::Config(Box::new(config)), on_event)
+        Sink::of(Target::Config { config: Box::new(config), address_map }, on_event)
     }
 
     /// The `silence_limit` of a sink's client. A large value can keep a node busy for seconds.
@@ -175,10 +178,12 @@ impl Sink {
 
     async fn connect(&self, database: Database) -> Result<Opened> {
         let client = match &self.target {
-            Target::Config(config) => Client::connect(Config::clone(config))
-                .await
-                .context("cannot connect to the cluster")?
-                .select(database),
+            Target::Config { config, address_map } => {
+                Client::connect_mapped(Config::clone(config), address_map.clone())
+                    .await
+                    .context("cannot connect to the cluster")?
+                    .select(database)
+            }
             Target::Client(client) => client.select(database),
         };
         let before = Cell::new(size(&client).await?);

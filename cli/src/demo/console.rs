@@ -29,7 +29,7 @@ impl LocalConsole {
         let runtime = runtime.context("cannot start threads").map_err(Failure::failed)?;
         let context = runtime.enter();
 
-        let cluster = Cluster { addr: admin_addr, tls: None, token: None, token_file: None };
+        let cluster = Cluster { addr: admin_addr, ..Cluster::default() };
         let ops =
             Ops::open(cluster, crate::ops::config(None)?, &directory.path().join("ops.json"), POLL_INTERVAL)
                 .map_err(Failure::failed)?;

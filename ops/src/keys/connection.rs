@@ -5,7 +5,7 @@ use super::{
     reply::{Limits, Reader, Reply},
 };
 use bytes::{Bytes, BytesMut};
-use predis_client::{BoxedStream, Connector, Tcp, Tls};
+use predis_client::{AddressMap, BoxedStream, Connector, Tls};
 use predis_resp::encode_command;
 use predis_types::{Database, Secret};
 use std::{io, time::Duration};
@@ -52,6 +52,7 @@ pub(super) enum Touch {
 /// What all connections of a request have in common.
 pub(super) struct Settings {
     pub(super) tls: Option<Tls>,
+    pub(super) address_map: AddressMap,
     pub(super) credentials: Credentials,
     pub(super) database: Database,
     pub(super) touch: Touch,
@@ -68,7 +69,7 @@ impl Connection {
     pub(super) async fn open(addr: &str, settings: &Settings) -> Result<Connection, Error> {
         let unreachable = |error: io::Error| Error::Unreachable(format!("{addr} cannot be reached: {error}"));
         let open = async {
-            let mut stream = Tcp.connect(addr).await.map_err(unreachable)?;
+            let mut stream = settings.address_map.connect(addr).await.map_err(unreachable)?;
             if let Some(tls) = &settings.tls {
                 stream = tls.resp(addr, stream).await.map_err(unreachable)?;
             }
@@ -162,6 +163,7 @@ mod tests {
     #[test]
     fn the_handshake_authenticates_first() {
         let settings = Settings {
+            address_map: AddressMap::default(),
             tls: None,
             credentials: Credentials::Token(Secret::new("token")),
             database: Database::new(3).unwrap(),

@@ -74,7 +74,13 @@ impl Session {
                 .iter()
                 .map(|node| (NodeId(node.id), node.name.clone()))
                 .collect(),
-            settings: Settings { tls: console.ops.cluster.tls.clone(), credentials, database, touch },
+            settings: Settings {
+                tls: console.ops.cluster.tls.clone(),
+                address_map: console.ops.cluster.address_map.clone(),
+                credentials,
+                database,
+                touch,
+            },
             connections: BTreeMap::new(),
             _permit: permit,
         })

@@ -98,6 +98,14 @@ impl Client {
         Client::connect_with(config, Arc::new(Tcp), os_rng()).await
     }
 
+    /// Like [`Client::connect`], for nodes that advertise addresses which this process cannot reach.
+    ///
+    /// # Errors
+    /// As [`Client::connect`].
+    pub async fn connect_mapped(config: Config, address_map: crate::AddressMap) -> Result<Client, CallError> {
+        Client::connect_with(config, Arc::new(address_map), os_rng()).await
+    }
+
     /// The same over connections that somebody else opens, with pauses that somebody else draws.
     ///
     /// # Errors

@@ -12,6 +12,7 @@
 //! Knows nothing of Raft or of storage. Runs on tokio and takes connections and randomness as parameters where they
 //! are given ([`Client::with_parts`]), so that it can be simulated and embedded.
 
+mod address_map;
 mod admin;
 mod all_keys;
 mod breaker;
@@ -43,6 +44,7 @@ mod trace;
 mod upstream;
 mod view;
 
+pub use address_map::{AddressMap, InvalidAddressMap};
 pub use admin::{AdminChannel, Bearer, ConnectError, connect_admin};
 pub use client::{Client, Parts};
 pub use command::Command;
