@@ -40,9 +40,10 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    fn up() -> Cluster {
+    /// Starts three nodes. Tests that run at the same time need different offsets, below 100.
+    fn up_at(port_offset: u16) -> Cluster {
         // Below the range that outgoing connections are given ports from.
-        let base = 21_000 + (std::process::id() % 100) as u16 * 100;
+        let base = 21_000 + (std::process::id() % 100) as u16 * 100 + port_offset;
         let base_port = base.to_string();
         let mut command = predis(&["up", "--base-port", &base_port, "--memory", "64kb"]);
         command.env("PREDIS_LOG", "error,openraft=off");
@@ -57,7 +58,7 @@ impl Cluster {
 
 #[test]
 fn a_cluster_is_driven_slot_by_slot() {
-    let cluster = Cluster::up();
+    let cluster = Cluster::up_at(0);
     let small = "--cluster --connections 2 --keys 50 --fill --requests 3000 --pipeline 8 --json";
     let report = json(&bench(&cluster.addr, small));
     assert_eq!(report["nodes"].as_array().unwrap().len(), 3);
@@ -178,4 +179,30 @@ fn bad_arguments_are_usage_errors_with_their_rule() {
         assert_eq!(status, 2, "{args}: {said}");
         assert!(said.contains(rule), "{args}: {said}");
     }
+}
+
+#[test]
+fn traces_are_replayed_with_a_write_after_each_miss() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    // Each of 20 keys is requested 30 times, both within one window and in later ones.
+    let rows: String = (0..600).map(|request| format!("{request},{},10\n", request % 20)).collect();
+    for name in ["day.csv", "night.csv"] {
+        std::fs::write(path(name), format!("time,key,size\n{rows}")).unwrap();
+    }
+    let cluster = Cluster::up_at(50);
+    let (day, night) = (path("day.csv"), path("night.csv"));
+    let report =
+        json(&bench(&cluster.addr, &format!("--cluster --json --trace {day} --trace {night} --trace {day}")));
+    let hits: Vec<_> =
+        report["traces"].as_array().unwrap().iter().map(|one| one["hits"].as_u64().unwrap()).collect();
+    assert_eq!(hits, [580, 580, 600], "{report}");
+
+    let report = json(&bench(&cluster.addr, &format!("--cluster --json --requests 7 --trace {day}")));
+    assert_eq!(report["traces"][0]["requests"], 7);
+    let (status, message) = refusal(&bench(&cluster.addr, &format!("--trace {day}")));
+    assert!(status == 1 && message.contains("--cluster"), "{message}");
+    let (status, message) =
+        refusal(&bench(&cluster.addr, &format!("--trace {day} --trace {}", path("missing.csv"))));
+    assert!(status == 2 && message.contains("missing.csv"), "{message}");
 }

@@ -224,7 +224,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-load",
         folder: "cli/load",
         is_pure: false,
-        may_use: &["predis-cli-common", "predis-client", "predis-resp", "predis-types"],
+        may_use: &["predis-cli-common", "predis-client", "predis-resp", "predis-trace", "predis-types"],
     },
     Crate {
         package: "predis-import",

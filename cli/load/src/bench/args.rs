@@ -3,6 +3,10 @@
 use super::plan::{Distribution, Mix, ValueType};
 use clap::Args;
 use predis_types::limits::MAX_BULK_BYTES;
+use std::path::PathBuf;
+
+/// The size of generated values unless `--value-size` gives another.
+pub(super) const DEFAULT_VALUE_BYTES: usize = 100;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -16,7 +20,10 @@ Examples:
     predis bench --pipeline 16 --requests 1000000 --ratio 1:1
 
   Measure latency at a fixed request rate:
-    predis bench --rate 20000 --seconds 60";
+    predis bench --rate 20000 --seconds 60
+
+  Replay two traces against a cluster, one after the other:
+    predis bench --addr 127.0.0.1:7001 --cluster --trace day.csv --trace night.csv";
 
 /// Measure the throughput and latency of a Redis-compatible server.
 ///
@@ -49,9 +56,9 @@ pub struct BenchArgs {
     /// Data type of the keys, which selects the read and write commands.
     #[arg(long = "type", value_name = "TYPE", default_value = "string", ignore_case = true)]
     pub(super) value_type: ValueType,
-    /// Size of each value in bytes.
-    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = value_size)]
-    pub(super) value_size: usize,
+    /// Size of each value in bytes [default: 100, or the size in the trace].
+    #[arg(long, value_name = "BYTES", value_parser = value_size)]
+    pub(super) value_size: Option<usize>,
     /// Ratio of reads to writes.
     #[arg(long, value_name = "GET:SET", default_value = "9:1")]
     pub(super) ratio: Mix,
@@ -70,6 +77,14 @@ pub struct BenchArgs {
     /// Target rate in requests per second. Latency is then measured from each request's scheduled send time.
     #[arg(long, value_name = "OPS", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub(super) rate: Option<u64>,
+    /// Replay this trace instead of a generated workload: GET each key, and SET it after a miss. Repeat the flag to replay
+    /// several traces one after the other; --requests and --seconds then limit each of them.
+    ///
+    /// Accepts the formats of `predis replay`. Keys get the file's name as a prefix, such as `web:` for web.csv.
+    #[arg(long, value_name = "FILE", conflicts_with_all = [
+        "connections", "pipeline", "keys", "value_type", "ratio", "distribution", "seed", "fill", "warmup",
+    ])]
+    pub(super) trace: Vec<PathBuf>,
     #[command(flatten)]
     pub(super) dial: crate::wire::DialArgs,
     /// Print JSON instead of a table.

@@ -5,7 +5,7 @@
 //! connect --> [fill] --> [warm-up] --> measured run --> report
 //! ```
 //!
-//! All phases reuse the same connections.
+//! All phases reuse the same connections. With `--trace`, the module `trace` replaces all of this.
 
 mod args;
 mod drive;
@@ -13,6 +13,7 @@ mod pace;
 mod plan;
 mod report;
 mod tally;
+mod trace;
 
 pub use args::BenchArgs;
 
@@ -44,16 +45,27 @@ pub fn run(args: &BenchArgs) -> Result<(), Failure> {
     let dialer = args.dial.dialer()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime").map_err(Failure::failed)?;
-    let report = runtime.block_on(bench(args, &dialer))?;
-    if args.json {
-        output::print(serde_json::to_string(&report).map_err(Failure::failed)?)?;
-    } else {
-        output::print(report.to_string().trim_end())?;
+    if !args.trace.is_empty() {
+        let traces = trace::open(args).map_err(Failure::usage)?;
+        return print(
+            &runtime.block_on(trace::replay(args, &dialer, traces)).map_err(Failure::failed)?,
+            args.json,
+        );
     }
+    let report = runtime.block_on(bench(args, &dialer))?;
+    print(&report, args.json)?;
     if report.is_failure() {
         return Err(Failure::failed(anyhow!("every request failed with an error reply")));
     }
     Ok(())
+}
+
+fn print(report: &(impl serde::Serialize + std::fmt::Display), json: bool) -> Result<(), Failure> {
+    if json {
+        output::print(serde_json::to_string(report).map_err(Failure::failed)?)
+    } else {
+        output::print(report.to_string().trim_end())
+    }
 }
 
 /// What a phase does.
@@ -85,7 +97,11 @@ async fn bench(args: &BenchArgs, dialer: &Dialer) -> Result<Report, Failure> {
             wires.push(dialer.connect(node).await.map_err(Failure::failed)?);
         }
     }
-    let encoder = Arc::new(Encoder::new(args.value_type, args.value_size, args.seed));
+    let encoder = Arc::new(Encoder::new(
+        args.value_type,
+        args.value_size.unwrap_or(args::DEFAULT_VALUE_BYTES),
+        args.seed,
+    ));
     for work in before(args) {
         wires = phase(work, wires, &map, &encoder).await?.wires;
     }

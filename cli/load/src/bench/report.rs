@@ -104,7 +104,7 @@ impl Report {
             connections_per_node: args.connections,
             pipeline: args.pipeline,
             keys: args.keys,
-            value_size: args.value_size,
+            value_size: args.value_size.unwrap_or(super::args::DEFAULT_VALUE_BYTES),
             ratio: args.ratio,
             distribution: args.distribution.to_string(),
             seed: args.seed,
