@@ -124,14 +124,24 @@ pub(crate) async fn find(
     }
     let listed = client.list(ListModelsRequest {}).await.map_err(|status| session.failure(&status))?;
     let models = listed.into_inner().models;
-    let begins = id.to_ascii_lowercase();
-    let mut found = models.iter().filter(|model| !begins.is_empty() && model.id.starts_with(&begins));
+    find_by_prefix(&models, |model| model, id).map(|model| model.id.clone())
+}
+
+/// Returns the one item whose model's ID starts with `prefix`.
+pub(crate) fn find_by_prefix<'a, T>(
+    items: &'a [T],
+    model_of: impl Fn(&T) -> &Model,
+    prefix: &str,
+) -> Result<&'a T, Failure> {
+    let lowercase = prefix.to_ascii_lowercase();
+    let mut found =
+        items.iter().filter(|item| !prefix.is_empty() && model_of(item).id.starts_with(&lowercase));
     match (found.next(), found.next()) {
-        (Some(model), None) => Ok(model.id.clone()),
+        (Some(item), None) => Ok(item),
         (Some(_), Some(_)) => {
-            Err(Failure::usage(anyhow!("several model IDs start with {id:?}: use a longer prefix")))
+            Err(Failure::usage(anyhow!("several model IDs start with {prefix:?}: use a longer prefix")))
         }
-        (None, _) => Err(Failure::failed(anyhow!("there is no model {id:?}"))),
+        (None, _) => Err(Failure::failed(anyhow!("there is no model {prefix:?}"))),
     }
 }
 

@@ -1,10 +1,11 @@
-//! A model as it is kept in files and in the agreed state, and as it is sent: one JSON object, signed.
+//! The signed JSON document in which a model is stored and sent.
 //!
 //! ```text
-//!   {"format":"predis model","version":1, source, made_at_ms, intervals, parent, table, id, signer, signature}
-//!                     id = SHA-256 of all that comes before it; the signature (Ed25519) is of the id
+//!   {"format":"predis model", version, source, made_at_ms, intervals, parent, table, [settings,] id, signer, signature}
+//!                     id = SHA-256 of the fields before it; the signature (Ed25519) is of the id
 //! ```
-//! Does not know whose signature counts.
+//! Version 1 has no `settings`, and version 2 has them. A model with the default settings is written in version 1, which
+//! every release can read. The caller decides which signers it trusts.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -12,47 +13,50 @@ use std::sync::Arc;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use data_encoding::HEXLOWER;
 use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
-use predis_policy::Model;
+use predis_policy::{Model, Settings};
 use ring::{
     digest,
     signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey},
 };
 use serde::{Deserialize, Serialize};
 
-/// What the first field says.
+/// The value of the first field.
 const FORMAT: &str = "predis model";
 
-/// The version that is written, and the only one that is read.
-const VERSION: u32 = 1;
+/// The format version of a model with the default settings.
+const VERSION_WITHOUT_SETTINGS: u32 = 1;
 
-/// No document is longer.
+/// The newest format version.
+const VERSION: u32 = 2;
+
+/// The maximum length of a document.
 pub const MAX_BYTES: usize = 64 * 1024;
 
-/// The longest text that says what taught a model.
+/// The maximum length of [`Draft::source`]. A longer text is truncated.
 const MAX_SOURCE_BYTES: usize = 200;
 
-/// How many digits of an id are shown to people.
-const SHORT: usize = 12;
+/// The number of digits of an id that are displayed.
+const SHORT_ID_DIGITS: usize = 12;
 
-/// Why a document is no model that can be used.
+/// Why a model cannot be read or signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unusable {
-    /// It ends too early.
+    /// The document ends too early.
     #[error("the model file is truncated")]
     CutOff,
-    /// It is something else.
+    /// The text is not a model document.
     #[error("not a Predis model: {0}")]
     Foreign(String),
-    /// Another program wrote it.
-    #[error("the model has format version {0}, but this release supports only version {VERSION}")]
+    /// Another release wrote the document.
+    #[error("the model has format version {0}, but this release supports only versions 1 to {VERSION}")]
     OtherVersion(u64),
-    /// Something in it was changed.
+    /// The document has been modified, or contains an invalid value.
     #[error("the model is corrupt: {0}")]
     Damaged(&'static str),
-    /// Nobody answers for it.
+    /// The document has no signature.
     #[error("the model is not signed")]
     Unsigned,
-    /// Somebody else's name is on it.
+    /// The signature was not made by the signer that the document names.
     #[error("the model's signature is not valid for its signer {0}")]
     Forged(String),
     /// The key cannot sign.
@@ -60,30 +64,39 @@ pub enum Unusable {
     BadKey,
 }
 
-/// What is said of a model when it is made.
+/// The facts about a model's origin that are signed with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Draft {
-    /// What taught it.
+    /// What the model was trained on, as free text.
     pub source: String,
-    /// When, in milliseconds since the Unix epoch; 0: it has no date.
+    /// When it was made, in milliseconds since the Unix epoch, or 0 if it has no date.
     pub made_at_ms: u64,
-    /// In how many intervals between two uses of a key.
+    /// The number of reuse intervals that it was trained on.
     pub intervals: u64,
-    /// The model that it was made to replace.
+    /// The id of the model that it was made to replace.
     pub parent: Option<String>,
 }
 
-/// A model that was looked through: whole, unchanged and signed.
+/// A model whose id and signature have been verified.
 #[derive(Clone, Debug)]
 pub struct Document {
-    /// What is said of it.
+    /// The model's origin.
     pub draft: Draft,
-    /// What it says.
+    /// The table and its settings.
     pub model: Arc<Model>,
-    /// By this it is known.
+    /// The digest of the content, as 64 hexadecimal digits.
     pub id: String,
-    /// The public key of who answers for it, 64 hexadecimal digits.
+    /// The signer's public key, as 64 hexadecimal digits.
     pub signer: String,
+}
+
+/// [`Settings`] as they are stored. They contain no floating-point number, which might not survive parsing and change the id.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StoredSettings {
+    weight: u32,
+    fade_percent: u8,
+    is_frozen: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,6 +109,28 @@ struct Body {
     intervals: u64,
     parent: Option<String>,
     table: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    settings: Option<StoredSettings>,
+}
+
+impl Body {
+    fn settings(&self) -> Result<Settings, Unusable> {
+        let settings = match (self.version, self.settings) {
+            (VERSION_WITHOUT_SETTINGS, None) => Settings::DEFAULT,
+            (VERSION, Some(StoredSettings { weight, fade_percent, is_frozen })) => {
+                Settings { weight, fade_percent, is_frozen }
+            }
+            _ => return Err(Unusable::Damaged("its settings do not match its format version")),
+        };
+        if !settings.is_valid() {
+            return Err(Unusable::Damaged("its settings are out of range"));
+        }
+        // Otherwise a node could not tell from the settings whether an older release can read the document.
+        if self.version == VERSION && settings == Settings::DEFAULT {
+            return Err(Unusable::Damaged("a model with the default settings must have format version 1"));
+        }
+        Ok(settings)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -107,16 +142,16 @@ struct Signed {
     signature: Option<String>,
 }
 
-/// The version alone; what else there is depends on it.
+/// The fields that every version has. They are read first, because the others depend on the version.
 #[derive(Deserialize)]
 struct Label {
     format: String,
     version: u64,
 }
 
-/// The first digits of an id, enough to tell models apart.
+/// Returns the first digits of an id, which are enough to tell models apart.
 pub fn short(id: &str) -> &str {
-    id.get(..SHORT).unwrap_or(id)
+    id.get(..SHORT_ID_DIGITS).unwrap_or(id)
 }
 
 fn id_of(body: &Body) -> String {
@@ -126,7 +161,7 @@ fn id_of(body: &Body) -> String {
 
 fn pack(model: &Model) -> String {
     let mut packed = ZlibEncoder::new(Vec::new(), Compression::best());
-    // A vector takes everything.
+    // Writing to a vector cannot fail.
     let _ = std::io::Write::write_all(&mut packed, &model.to_bytes());
     STANDARD.encode(packed.finish().unwrap_or_default())
 }
@@ -134,18 +169,18 @@ fn pack(model: &Model) -> String {
 fn unpack(table: &str) -> Option<Model> {
     let packed = STANDARD.decode(table).ok()?;
     let mut bytes = Vec::new();
-    // One byte more shows that there is more.
+    // Reading one extra byte detects an oversized table without decompressing all of it.
     ZlibDecoder::new(packed.as_slice()).take(Model::BYTES as u64 + 1).read_to_end(&mut bytes).ok()?;
     Model::from_bytes(&bytes)
 }
 
-/// A private key as PKCS#8 that follows from a number. Anybody can make it: for demos and tests.
+/// Derives a PKCS#8 private key from a number. Anybody can do the same, so it is only for demos and tests.
 pub fn key_of_seed(seed: u64) -> Vec<u8> {
     let head = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
     [&head[..], &seed.to_le_bytes().repeat(4)].concat()
 }
 
-/// Writes a model down and signs it with a private key, as PKCS#8.
+/// Serializes a model and signs it with a PKCS#8 private key.
 ///
 /// # Errors
 /// [`Unusable::BadKey`].
@@ -154,14 +189,17 @@ pub fn sign(draft: &Draft, model: &Model, key: &[u8]) -> Result<String, Unusable
     let Draft { source, made_at_ms, intervals, parent } = draft.clone();
     let end = (0..=MAX_SOURCE_BYTES.min(source.len())).rev().find(|end| source.is_char_boundary(*end));
     let source = source[..end.unwrap_or_default()].to_owned();
+    let Settings { weight, fade_percent, is_frozen } = model.settings();
+    let has_settings = model.settings() != Settings::DEFAULT;
     let body = Body {
         format: FORMAT.to_owned(),
-        version: VERSION,
+        version: if has_settings { VERSION } else { VERSION_WITHOUT_SETTINGS },
         source,
         made_at_ms,
         intervals,
         parent,
         table: pack(model),
+        settings: has_settings.then_some(StoredSettings { weight, fade_percent, is_frozen }),
     };
     let id = id_of(&body);
     let signature = HEXLOWER.encode(key.sign(id.as_bytes()).as_ref());
@@ -171,7 +209,7 @@ pub fn sign(draft: &Draft, model: &Model, key: &[u8]) -> Result<String, Unusable
 }
 
 impl Document {
-    /// Looks a document through.
+    /// Parses a document, and verifies its id and its signature.
     ///
     /// # Errors
     /// See [`Unusable`].
@@ -189,7 +227,7 @@ impl Document {
             Err(error) if error.is_eof() && text.starts_with('{') => return Err(Unusable::CutOff),
             Err(error) => return Err(Unusable::Foreign(error.to_string())),
         };
-        if version != u64::from(VERSION) {
+        if !(1..=u64::from(VERSION)).contains(&version) {
             return Err(Unusable::OtherVersion(version));
         }
         let Signed { body, id, signer, signature } =
@@ -206,6 +244,7 @@ impl Document {
             return Err(Unusable::Forged(signer));
         }
         let model = unpack(&body.table).ok_or(Unusable::Damaged("its table cannot be decoded"))?;
+        let model = model.with_settings(body.settings()?);
         let Body { source, made_at_ms, intervals, parent, .. } = body;
         let draft = Draft { source, made_at_ms, intervals, parent };
         Ok(Document { draft, model: Arc::new(model), id, signer })
@@ -239,11 +278,35 @@ mod tests {
     }
 
     #[test]
+    fn the_default_settings_are_written_as_the_first_version_wrote_them() {
+        let text = written();
+        let head = r#"{"format":"predis model","version":1,"source":"a test","made_at_ms":7,"intervals":9,"parent":null"#;
+        let body = format!(r#"{head},"table":"{}""#, pack(&Model::start()));
+        let id = HEXLOWER.encode(digest::digest(&digest::SHA256, format!("{body}}}").as_bytes()).as_ref());
+        assert!(text.starts_with(&format!(r#"{body},"id":"{id}","signer":""#)), "{text}");
+    }
+
+    #[test]
+    fn other_settings_are_signed_in_the_second_version() {
+        let signed =
+            |settings| sign(&draft(), &Model::start().with_settings(settings), &key_of_seed(1)).unwrap();
+        let settings = Settings { weight: 50_000, fade_percent: 30, is_frozen: true };
+        let text = signed(settings);
+        assert!(text.contains(r#""version":2"#));
+        assert_eq!(Document::read(&text).unwrap().model.settings(), settings);
+
+        let is_damaged = |text: &str| matches!(Document::read(text), Err(Unusable::Damaged(_)));
+        assert!(is_damaged(&text.replace(r#""is_frozen":true"#, r#""is_frozen":false"#)));
+        assert!(is_damaged(&signed(Settings { weight: 0, ..settings })));
+        assert!(is_damaged(&signed(Settings { fade_percent: 100, ..settings })));
+    }
+
+    #[test]
     fn what_is_wrong_is_named() {
         let text = written();
         let refused = |text: &str| Document::read(text).map(|read| read.id).unwrap_err();
         assert_eq!(refused(&text[..text.len() / 2]), Unusable::CutOff);
-        assert_eq!(refused(&text.replace("\"version\":1", "\"version\":2")), Unusable::OtherVersion(2));
+        assert_eq!(refused(&text.replace("\"version\":1", "\"version\":3")), Unusable::OtherVersion(3));
         assert!(matches!(refused("GIF89a"), Unusable::Foreign(_)));
         assert!(matches!(refused(""), Unusable::Foreign(_)));
         assert!(matches!(refused("{\"format\":\"x\",\"version\":1}"), Unusable::Foreign(_)));

@@ -5,6 +5,7 @@
 //! miniature    a small cache that sees a share of the keys
 //! shadows      several of them side by side: what each policy would have scored
 //! baselines    what LRU at other sizes, and Redis's LFU, would have scored
+//! sample       the recent accesses that the shadow caches have seen
 //! guard        which of them should run
 //! comparison   which of two is better, however often one looks
 //! drift        whether the traffic is still what it was
@@ -16,7 +17,8 @@ pub mod comparison;
 pub mod document;
 pub mod drift;
 mod guard;
-mod miniature;
+pub mod miniature;
+pub mod sample;
 pub mod shadows;
 
 pub use document::{Document, Draft, Unusable};

@@ -14,6 +14,7 @@ mod hints;
 mod learner;
 mod model;
 mod past;
+mod plain;
 mod split;
 mod start;
 mod sweep;
@@ -31,7 +32,7 @@ use crate::rank::Rank;
 use crate::seen::{Deed, Seen};
 pub use hints::{Hint, Unheeded};
 use learner::Learner;
-pub use model::{Lesson, Model};
+pub use model::{Lesson, Model, Settings};
 use past::Past;
 pub(crate) use past::uses;
 use split::{ARMS, CONTROL, Split, TRIAL};
@@ -244,6 +245,11 @@ impl Learning {
     /// The traffic has changed: the next lesson is of what comes from now on.
     pub(crate) fn note_change(&self) {
         self.arms_in_use().for_each(|arm| arm.learner().note_change(self.now()));
+    }
+
+    /// Returns the control arm's model and statistics as one model, for a cache of `entries`.
+    pub(crate) fn snapshot(&self, entries: u64) -> Option<Model> {
+        self.learner().snapshot(self.now(), entries)
     }
 
     /// What the traffic has taught in a cache of so many entries.

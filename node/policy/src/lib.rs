@@ -50,7 +50,7 @@ mod wtinylfu;
 
 pub use evictor::{Entries, Eviction, Evictor, Shown};
 pub use kind::{PolicyKind, UnknownPolicy};
-pub use learned::{Hint, Lesson, Model, Unheeded};
+pub use learned::{Hint, Lesson, Model, Settings, Unheeded};
 pub use policy::{CLASSES, History, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;

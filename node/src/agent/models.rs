@@ -1,4 +1,4 @@
-//! The models that are agreed on, as the policy `learned` takes them: each is looked through before it decides anything.
+//! Verifies the models in the cluster metadata, and selects those that each tenant's `learned` policy uses.
 
 use predis_meta::{ClusterState, ModelStatus};
 use predis_model::{Document, document::short};
@@ -14,35 +14,37 @@ use std::{
 
 use predis_engine::{ModelExperiment, Models, NamedModel};
 
-/// The setting that says whose models are taken.
+/// The cluster setting that lists the keys whose models are accepted.
 pub const MODEL_SIGNERS: &str = "model-signers";
 
-/// Its value for anybody's.
+/// The value of that setting which accepts every key.
 pub const ANYBODY: &str = "any";
 
-/// Whether models that this key has signed are taken, by the setting's value.
+/// Returns true if the setting's value `signers` accepts the models that `signer` has signed.
 pub fn is_trusted(signers: Option<&String>, signer: &str) -> bool {
     signers.is_none_or(|known| known == ANYBODY || known.split(',').any(|known| known.trim() == signer))
 }
 
-/// A model that can be used, and whose key has signed it.
-type Read = (Arc<Model>, String);
+/// A verified model and its signer's public key.
+type Verified = (Arc<Model>, String);
 
-/// The models that were looked through; `None` for those that cannot be used.
+/// Caches the result of verifying each model. It is `None` for a model that cannot be used.
 #[derive(Default)]
-pub struct Library(Mutex<BTreeMap<String, Option<Read>>>);
+pub struct Library(Mutex<BTreeMap<String, Option<Verified>>>);
 
 impl Library {
-    /// The models that decide for a tenant. Of those that cannot be used none does.
+    /// Returns a tenant's models, without those that are invalid or not trusted.
     pub fn of_tenant(&self, state: &ClusterState, tenant: TenantId) -> Models {
         let known = |tenant: TenantId, status: ModelStatus| {
             let (id, model) = state.model_of(tenant, status)?;
-            let (known, signer) = self.look_through(id, model.document.as_ref()?)?;
+            let (known, signer) = self.verify(id, model.document.as_ref()?)?;
             let is_trusted = is_trusted(state.config().get(MODEL_SIGNERS), &signer);
             is_trusted.then(|| (NamedModel { id: id.to_owned(), model: known }, model))
         };
         let own = known(tenant, ModelStatus::Production);
-        let shared = known(TenantId::default(), ModelStatus::Production);
+        // A frozen table was chosen for the default tenant's traffic, and is no basis for another tenant's statistics.
+        let shared = known(TenantId::default(), ModelStatus::Production)
+            .filter(|(named, _)| !named.model.settings().is_frozen);
         Models {
             is_shared: own.is_none() && shared.is_some(),
             production: own.or(shared).map(|(known, _)| known),
@@ -54,15 +56,15 @@ impl Library {
         }
     }
 
-    /// Forgets all but those that are known still.
+    /// Forgets the models that are no longer in the metadata.
     pub fn keep(&self, state: &ClusterState) {
-        let mut looked_through = lock(&self.0);
-        looked_through.retain(|id, _| state.models().contains_key(id));
+        let mut verified = lock(&self.0);
+        verified.retain(|id, _| state.models().contains_key(id));
     }
 
-    fn look_through(&self, id: &str, document: &str) -> Option<Read> {
-        let mut looked_through = lock(&self.0);
-        if let Some(known) = looked_through.get(id) {
+    fn verify(&self, id: &str, document: &str) -> Option<Verified> {
+        let mut verified = lock(&self.0);
+        if let Some(known) = verified.get(id) {
             return known.clone();
         }
         let read = match Document::read(document) {
@@ -81,7 +83,7 @@ impl Library {
                 None
             }
         };
-        looked_through.insert(id.to_owned(), read.clone());
+        verified.insert(id.to_owned(), read.clone());
         read
     }
 }
@@ -95,6 +97,20 @@ mod tests {
     fn apply(state: &mut ClusterState, action: Action) {
         let command = MetaCommand { at_ms: 1, actor: "test".to_owned(), action };
         state.apply(state.applied_index() + 1, &command).unwrap();
+    }
+
+    #[test]
+    fn a_frozen_model_is_not_shared_with_other_tenants() {
+        let key = predis_model::document::key_of_seed(7);
+        let document = predis_model::document::sign(&Default::default(), &Model::lru(), &key).unwrap();
+        let id = Document::read(&document).unwrap().id;
+        let mut state = founded_state();
+        apply(&mut state, Action::AddModel { id: id.clone(), tenant: TenantId(0), document });
+        apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
+        apply(&mut state, Action::PromoteModel { id, reason: "a test".into() });
+        let library = Library::default();
+        assert!(library.of_tenant(&state, TenantId(0)).production.unwrap().model.settings().is_frozen);
+        assert_eq!(library.of_tenant(&state, TenantId(5)), Models::default());
     }
 
     #[test]

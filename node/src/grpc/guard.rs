@@ -46,7 +46,7 @@ const fn row(service: &'static str, name: &'static str, role: Role, scope: Scope
 }
 
 /// All methods of the admin API.
-pub(super) static METHODS: [Method; 49] = [
+pub(super) static METHODS: [Method; 50] = [
     row("Cluster", "Status", Role::Operator, Scope::Cluster),
     row("Cluster", "Watch", Role::Operator, Scope::Cluster),
     row("Cluster", "SetMode", Role::Admin, Scope::Cluster),
@@ -79,6 +79,7 @@ pub(super) static METHODS: [Method; 49] = [
     row("Models", "List", Role::Operator, Scope::Cluster),
     row("Models", "Judge", Role::Operator, Scope::Cluster),
     row("Models", "Lesson", Role::Operator, Scope::Cluster),
+    row("Models", "Sample", Role::Admin, Scope::Cluster),
     row("Models", "Add", Role::Admin, Scope::Cluster),
     row("Models", "Try", Role::Admin, Scope::Cluster),
     row("Models", "Promote", Role::Admin, Scope::Cluster),

@@ -1,7 +1,8 @@
-//! The admin API's `Models` service: models of the policy `learned`, their trials, and what shadow caches say.
+//! The admin API's `Models` service: the models of the `learned` policy, their experiments, and the data to train them.
 
 mod judge;
 mod reports;
+mod sample;
 
 use super::{change::Admin, guard::Permit, tenants};
 use crate::{
@@ -10,28 +11,32 @@ use crate::{
 };
 use predis_meta::{Action, ClusterState, limits::MAX_SHARE};
 use predis_model::Document;
-use predis_policy::{Lesson, PolicyKind};
+use predis_policy::{Lesson, PolicyKind, Settings};
 use predis_proto::admin::{
     self, AccessEvent, AddModelReply, AddModelRequest, CollectReply, CollectRequest, JudgeModelsReply,
     JudgeModelsRequest, LessonReply, LessonRequest, ListExperimentsReply, ListExperimentsRequest,
     ListModelsReply, ListModelsRequest, ModelTrial, PromoteModelReply, PromoteModelRequest, RefuseModelReply,
     RefuseModelRequest, ReportExperimentsReply, ReportExperimentsRequest, RollBackModelReply,
-    RollBackModelRequest, TrainReply, TrainRequest, TryModelReply, TryModelRequest, models_server,
+    RollBackModelRequest, TrafficSampleReply, TrafficSampleRequest, TrainReply, TrainRequest, TryModelReply,
+    TryModelRequest, models_server,
 };
 use predis_types::{TenantId, lock};
 use reports::Reports;
 use std::sync::{Arc, Mutex};
 use tonic::{Request, Response, Status};
 
-/// The role of who may train.
+/// The name of the trainer lease.
 const TRAINER: &str = "trainer";
 
-/// For how many of 10,000 keys a model on trial decides when nobody says, and how long.
-const USUAL_SHARE: u32 = 1_000;
-const USUAL_LONGEST_MS: u64 = 24 * 60 * 60 * 1000;
+/// The default share of an experiment, out of 10,000 keys, and its default maximum duration.
+const DEFAULT_SHARE: u32 = 1_000;
+const DEFAULT_MAX_DURATION_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// So many events are less than a message may be.
+/// The maximum number of events in one reply, which keeps it below gRPC's message limit.
 const EVENTS_AT_ONCE: usize = 16_384;
+
+/// The first metadata version at which every member can read a model that has settings.
+const MODEL_SETTINGS_VERSION: u32 = 7;
 
 /// The service.
 pub(super) struct Models {
@@ -48,8 +53,8 @@ impl Models {
         self.admin.shared.status.running().ok_or_else(|| Status::unavailable("this node is not serving"))
     }
 
-    /// Has a change agreed on for an operator, or for the trainer with this token unless another one has taken over.
-    async fn agree(
+    /// Commits a change for an operator, or for the trainer with this token unless another trainer has taken over.
+    async fn commit(
         &self,
         (permit, token): (&Permit, u64),
         decide: impl Fn(&ClusterState, u64) -> Result<Action, Status>,
@@ -72,7 +77,7 @@ fn ensure_trainer(state: &ClusterState, token: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Refuses a trial, or its promotion, where nothing is compared with the model.
+/// Rejects an experiment or a promotion if the tenant's policy does not use models.
 fn ensure_control(state: &ClusterState, id: &str) -> Result<(), Status> {
     let tenant = state.models().get(id).and_then(|model| state.tenants().get(&model.tenant));
     match tenant.filter(|tenant| tenant.settings.policy != PolicyKind::Learned.name()) {
@@ -82,6 +87,17 @@ fn ensure_control(state: &ClusterState, id: &str) -> Result<(), Status> {
             tenant.name, tenant.settings.policy
         ))),
     }
+}
+
+/// Rejects a model that a member of an older release could not read.
+fn ensure_readable(metadata_version: u32, settings: Settings) -> Result<(), Status> {
+    if settings != Settings::DEFAULT && metadata_version < MODEL_SETTINGS_VERSION {
+        return Err(Status::failed_precondition(format!(
+            "a model with its own settings needs metadata version {MODEL_SETTINGS_VERSION}, but the cluster has \
+             version {metadata_version}: upgrade all nodes first"
+        )));
+    }
+    Ok(())
 }
 
 fn model(state: &ClusterState, (id, model): (&String, &predis_meta::Model)) -> admin::Model {
@@ -101,7 +117,7 @@ fn model(state: &ClusterState, (id, model): (&String, &predis_meta::Model)) -> a
     }
 }
 
-/// Why somebody wants it, or that nobody said.
+/// Returns the caller's reason, or a default if there is none.
 fn reason(text: &str) -> String {
     if text.is_empty() { "requested by an operator" } else { text }.to_owned()
 }
@@ -132,17 +148,27 @@ impl models_server::Models for Models {
         Ok(Response::new(LessonReply { table, intervals: intervals.into(), since_change }))
     }
 
+    async fn sample(
+        &self,
+        request: Request<TrafficSampleRequest>,
+    ) -> Result<Response<TrafficSampleReply>, Status> {
+        Permit::of(&request)?;
+        let state = self.admin.shared.meta.published().state;
+        Ok(Response::new(sample::reply(&*self.running()?, &state, request.get_ref())?))
+    }
+
     async fn add(&self, request: Request<AddModelRequest>) -> Result<Response<AddModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let AddModelRequest { tenant, document, token } = request.into_inner();
         let document = document.trim().to_owned();
         let read = Document::read(&document).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let added = self.agree((&permit, token), |state, _| {
+        let added = self.commit((&permit, token), |state, _| {
             if !is_trusted(state.config().get(MODEL_SIGNERS), &read.signer) {
-                let words =
+                let message =
                     format!("the signer of this model is not listed in {MODEL_SIGNERS}: {}", read.signer);
-                return Err(Status::permission_denied(words));
+                return Err(Status::permission_denied(message));
             }
+            ensure_readable(state.level(), read.model.settings())?;
             let tenant =
                 if tenant.is_empty() { TenantId::default() } else { tenants::find(state, &tenant)?.id };
             Ok(Action::AddModel { id: read.id.clone(), tenant, document: document.clone() })
@@ -154,17 +180,17 @@ impl models_server::Models for Models {
     async fn r#try(&self, request: Request<TryModelRequest>) -> Result<Response<TryModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let TryModelRequest { id, share, longest_ms, token } = request.into_inner();
-        let share = if share == 0 { USUAL_SHARE } else { share };
+        let share = if share == 0 { DEFAULT_SHARE } else { share };
         if share > u32::from(MAX_SHARE) {
             return Err(Status::invalid_argument(format!(
                 "share: must be 1 to {MAX_SHARE} of 10000 keys, so that the other keys form the control, \
                  got {share}"
             )));
         }
-        let longest_ms = if longest_ms == 0 { USUAL_LONGEST_MS } else { longest_ms };
-        // Every model has keys of its own, the same whoever asks.
+        let longest_ms = if longest_ms == 0 { DEFAULT_MAX_DURATION_MS } else { longest_ms };
+        // Each model gets its own treatment keys, which do not depend on the node that is called.
         let salt = id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or_default();
-        let tried = self.agree((&permit, token), |state, at_ms| {
+        let tried = self.commit((&permit, token), |state, at_ms| {
             ensure_control(state, &id)?;
             let ends_at_ms = at_ms.saturating_add(longest_ms);
             Ok(Action::TryModel { id: id.clone(), share: share as u16, salt, ends_at_ms })
@@ -179,7 +205,7 @@ impl models_server::Models for Models {
     ) -> Result<Response<PromoteModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let PromoteModelRequest { id, reason: why, token } = request.into_inner();
-        self.agree((&permit, token), |state, _| {
+        self.commit((&permit, token), |state, _| {
             ensure_control(state, &id)?;
             Ok(Action::PromoteModel { id: id.clone(), reason: reason(&why) })
         })
@@ -193,8 +219,10 @@ impl models_server::Models for Models {
     ) -> Result<Response<RefuseModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let RefuseModelRequest { id, reason: why, token } = request.into_inner();
-        self.agree((&permit, token), |_, _| Ok(Action::RefuseModel { id: id.clone(), reason: reason(&why) }))
-            .await?;
+        self.commit((&permit, token), |_, _| {
+            Ok(Action::RefuseModel { id: id.clone(), reason: reason(&why) })
+        })
+        .await?;
         Ok(Response::new(RefuseModelReply {}))
     }
 
@@ -204,7 +232,7 @@ impl models_server::Models for Models {
     ) -> Result<Response<RollBackModelReply>, Status> {
         let permit = Permit::of(&request)?;
         let RollBackModelRequest { id, reason: why, token } = request.into_inner();
-        self.agree((&permit, token), |_, _| {
+        self.commit((&permit, token), |_, _| {
             Ok(Action::RollBackModel { id: id.clone(), reason: reason(&why) })
         })
         .await?;
@@ -273,5 +301,18 @@ impl models_server::Models for Models {
         let permit = Permit::of(&request)?;
         let token = request.into_inner().token;
         Ok(Response::new(TrainReply { token: self.admin.hold_role(&permit, TRAINER, token).await? }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_model_with_settings_waits_for_the_upgrade_of_all_nodes() {
+        let frozen = Settings { is_frozen: true, ..Settings::DEFAULT };
+        assert!(ensure_readable(6, Settings::DEFAULT).is_ok());
+        assert!(ensure_readable(6, frozen).unwrap_err().message().contains("upgrade all nodes"));
+        assert!(ensure_readable(7, frozen).is_ok());
     }
 }

@@ -933,6 +933,25 @@ pub struct Judgement {
     /// The number of entries that a shadow cache holds.
     #[prost(uint64, tag = "8")]
     pub entries: u64,
+    /// The comparison of a recently promoted model with the model that it replaced. Absent if the node has none, as after
+    /// a restart or with an older release.
+    #[prost(message, optional, tag = "9")]
+    pub probation: ::core::option::Option<ProbationScore>,
+}
+/// The hits of two shadow caches on the same reads since a promotion: one with the promoted model, one without it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbationScore {
+    /// The id of the promoted model.
+    #[prost(string, tag = "1")]
+    pub model_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub reads: u64,
+    /// The hits with the promoted model.
+    #[prost(uint64, tag = "3")]
+    pub hits: u64,
+    /// The hits with the model that it replaced.
+    #[prost(uint64, tag = "4")]
+    pub previous_hits: u64,
 }
 /// The result of one shadow cache.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -970,6 +989,81 @@ pub struct LessonReply {
     /// True if all of those intervals were observed after the traffic last changed.
     #[prost(bool, tag = "3")]
     pub since_change: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficSampleRequest {
+    /// The name of the tenant.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// If true, the reply does not contain the accesses themselves.
+    #[prost(bool, tag = "2")]
+    pub summary_only: bool,
+}
+/// The recent traffic of one tenant on one node. The sample is empty until the tenant's cache has been full.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficSampleReply {
+    /// The number of accesses in the sample.
+    #[prost(uint64, tag = "1")]
+    pub accesses: u64,
+    /// The number of accesses that the node has recorded, including those that have left the sample.
+    #[prost(uint64, tag = "2")]
+    pub total_accesses: u64,
+    /// The number of accesses that were recorded after the latest drift. Absent if no drift has been detected.
+    #[prost(uint64, optional, tag = "3")]
+    pub accesses_since_drift: ::core::option::Option<u64>,
+    /// The number of sampled keys that fit into the budget.
+    #[prost(uint64, tag = "4")]
+    pub entries: u64,
+    /// True if the cluster accepts models whose settings are not the defaults.
+    #[prost(bool, tag = "5")]
+    pub accepts_settings: bool,
+    /// The public keys whose models the cluster accepts. Empty if it accepts those of any key.
+    #[prost(string, repeated, tag = "6")]
+    pub trusted_signers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if only the summary was requested, or if the sample is empty.
+    #[prost(message, optional, tag = "7")]
+    pub traffic: ::core::option::Option<SampledTraffic>,
+}
+/// Accesses to the sampled keys, oldest first. Each of the five lists has one element for each access.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SampledTraffic {
+    /// The part of the tenant's memory budget that corresponds to the sampled keys.
+    #[prost(uint64, tag = "1")]
+    pub budget_bytes: u64,
+    /// The encoded table that the policy had learned before the first access. Empty if it had learned nothing.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub table: ::prost::bytes::Bytes,
+    /// The settings with which the policy used that table.
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<ModelSettings>,
+    /// The hash of the key. The hash function is keyed with a secret of the cluster.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub key_hashes: ::prost::alloc::vec::Vec<u64>,
+    /// What happened: 0 is a hit, 1 a miss, 2 an update, 3 an insertion, and 4 a deletion or an expiration.
+    #[prost(uint32, repeated, tag = "5")]
+    pub kinds: ::prost::alloc::vec::Vec<u32>,
+    /// The memory that the entry used. 0 for a miss.
+    #[prost(uint32, repeated, tag = "6")]
+    pub sizes_bytes: ::prost::alloc::vec::Vec<u32>,
+    /// The time since the first access.
+    #[prost(uint32, repeated, tag = "7")]
+    pub times_s: ::prost::alloc::vec::Vec<u32>,
+    /// The time to live of an inserted key. 0 if it has none, or one of more than 65535 seconds.
+    #[prost(uint32, repeated, tag = "8")]
+    pub ttls_s: ::prost::alloc::vec::Vec<u32>,
+}
+/// How a node combines a model's table with its own training statistics.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ModelSettings {
+    /// The number of observed reuse intervals that the table is worth.
+    #[prost(uint32, tag = "1")]
+    pub weight: u32,
+    /// The percentage by which the table and the statistics fade in each epoch.
+    #[prost(uint32, tag = "2")]
+    pub fade_percent: u32,
+    /// True if the table alone decides.
+    #[prost(bool, tag = "3")]
+    pub is_frozen: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddModelRequest {
@@ -1134,6 +1228,28 @@ pub struct ExperimentReport {
     /// What the trainer needs before its next step, as text. Empty once the experiment has ended.
     #[prost(string, tag = "13")]
     pub waiting_for: ::prost::alloc::string::String,
+    /// How the model has done since its promotion. Absent unless a trainer has watched its probation.
+    #[prost(message, optional, tag = "14")]
+    pub probation: ::core::option::Option<ProbationReport>,
+}
+/// The comparison of a promoted model (the treatment) with the model that it replaced (the control).
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ProbationReport {
+    /// When the probation ends, or when it ended.
+    #[prost(uint64, tag = "1")]
+    pub ends_at_ms: u64,
+    /// True until the probation has ended.
+    #[prost(bool, tag = "2")]
+    pub is_running: bool,
+    /// The totals since the promotion, or since the trainer took over. It has no confidence intervals.
+    #[prost(message, optional, tag = "3")]
+    pub total: ::core::option::Option<ExperimentPoint>,
+    /// The latest blocks, over which the model has been behind by at least `min_loss`. Absent if it is not behind.
+    #[prost(message, optional, tag = "4")]
+    pub losing_streak: ::core::option::Option<ExperimentPoint>,
+    /// The smallest loss that leads to a rollback, as a difference of hit ratios from 0 to 1.
+    #[prost(double, tag = "5")]
+    pub min_loss: f64,
 }
 /// What the trainer requires for a decision.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -5218,6 +5334,32 @@ pub mod models_client {
                 .insert(GrpcMethod::new("predis.admin.v1.Models", "Lesson"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the recent accesses to a sample of a tenant's keys on the node that is called, as hashes and sizes.
+        /// Role: admin.
+        pub async fn sample(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TrafficSampleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TrafficSampleReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.admin.v1.Models/Sample",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.admin.v1.Models", "Sample"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Registers a model as a candidate, which nodes evaluate in their shadow caches. Role: admin.
         pub async fn add(
             &mut self,
@@ -5469,6 +5611,15 @@ pub mod models_server {
             &self,
             request: tonic::Request<super::LessonRequest>,
         ) -> std::result::Result<tonic::Response<super::LessonReply>, tonic::Status>;
+        /// Returns the recent accesses to a sample of a tenant's keys on the node that is called, as hashes and sizes.
+        /// Role: admin.
+        async fn sample(
+            &self,
+            request: tonic::Request<super::TrafficSampleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TrafficSampleReply>,
+            tonic::Status,
+        >;
         /// Registers a model as a candidate, which nodes evaluate in their shadow caches. Role: admin.
         async fn add(
             &self,
@@ -5726,6 +5877,51 @@ pub mod models_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LessonSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.admin.v1.Models/Sample" => {
+                    #[allow(non_camel_case_types)]
+                    struct SampleSvc<T: Models>(pub Arc<T>);
+                    impl<
+                        T: Models,
+                    > tonic::server::UnaryService<super::TrafficSampleRequest>
+                    for SampleSvc<T> {
+                        type Response = super::TrafficSampleReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TrafficSampleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Models>::sample(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SampleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

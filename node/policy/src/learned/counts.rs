@@ -65,14 +65,18 @@ impl Counts {
         self.ended.iter().sum()
     }
 
-    /// Has them be shares of all intervals that ended, or of the most that passed one age, if those are more; false if none
-    /// ended.
+    /// Returns the number of intervals that ended, or the most that passed one age if those are more.
+    pub(super) fn weight(&self) -> f32 {
+        self.passed.iter().copied().fold(self.intervals(), f32::max)
+    }
+
+    /// Scales the counts to a [`Counts::weight`] of one. Returns false if no interval has ended.
     pub(super) fn normalise(&mut self) -> bool {
-        let ended = self.intervals();
-        if ended > 0.0 {
-            self.fade(1.0 / self.passed.iter().copied().fold(ended, f32::max));
+        let has_ended = self.intervals() > 0.0;
+        if has_ended {
+            self.fade(1.0 / self.weight());
         }
-        ended > 0.0
+        has_ended
     }
 
     /// Takes off what had been counted before.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use super::counts::{Counts, age_number};
-use super::model::{Lesson, Model};
+use super::model::{Lesson, Model, Settings};
 use super::past::Past;
 use super::worth::Worth;
 use crate::rank::Rank;
@@ -34,12 +34,6 @@ const FEWEST: f32 = 500.0;
 
 /// What was before a change is forgotten when it is less than this part of what is counted.
 const FORGIVEN: f32 = 0.05;
-
-/// What is left of the counts after an epoch.
-const KEPT: f32 = 0.95;
-
-/// The model that it begins with weighs as much as so many intervals.
-const BEGINNING: f32 = 5_000.0;
 
 /// A key that is watched: as it stood after its last use, and up to which age that was counted.
 #[derive(Clone, Debug)]
@@ -80,9 +74,9 @@ impl Default for Learner {
             ceiling: FIRST_MOST_HASH,
             most: MOST,
             model: Model::start(),
-            beginning: BEGINNING,
+            beginning: Settings::DEFAULT.weight as f32,
             is_fixed: false,
-            kept: KEPT,
+            kept: Settings::DEFAULT.retention(),
         }
     }
 }
@@ -92,12 +86,23 @@ impl Learner {
     pub(super) fn begin_with(&mut self, model: Arc<Model>, is_fixed: bool, now: u64) {
         self.catch_up(now);
         let (watched, most_hash) = (std::mem::take(&mut self.watched), self.most_hash);
-        *self = Learner { model, is_fixed, watched, most_hash, ..Learner::default() };
+        let settings = model.settings();
+        *self = Learner {
+            model,
+            beginning: settings.weight as f32,
+            is_fixed: is_fixed || settings.is_frozen,
+            kept: settings.retention(),
+            watched,
+            most_hash,
+            ..Learner::default()
+        };
     }
 
-    /// Puts another model in the place of the one that it began with.
+    /// Replaces the table behind the counts, unless that table is fixed. The settings stay as they are.
     pub(super) fn lean_on(&mut self, model: Arc<Model>) {
-        self.model = model;
+        if !self.is_fixed {
+            self.model = model;
+        }
     }
 
     /// One that knows nothing at first, watches every key and forgets nothing: for whoever makes a model.
@@ -177,6 +182,22 @@ impl Learner {
         for watched in &mut self.watched {
             watched.age(&mut self.counts, now);
         }
+    }
+
+    /// Returns the model and the counts as one model that has their total weight, for a cache of `entries`.
+    pub(super) fn snapshot(&mut self, now: u64, entries: u64) -> Option<Model> {
+        if self.is_fixed {
+            return Some(self.model.frozen());
+        }
+        self.catch_up(now);
+        let mut all = self.counts.clone();
+        self.model.add_to(&mut all, entries, self.beginning);
+        let settings = Settings {
+            weight: (all.weight() as u32).clamp(*Settings::WEIGHTS.start(), *Settings::WEIGHTS.end()),
+            fade_percent: ((100.0 * (1.0 - self.kept)).round() as u8).max(*Settings::FADE_PERCENTS.start()),
+            is_frozen: false,
+        };
+        Some(Model::of([(&all, entries, 1.0)].into_iter())?.with_settings(settings))
     }
 
     /// The traffic has changed.

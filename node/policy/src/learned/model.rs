@@ -1,103 +1,171 @@
-//! What was counted in one cache, for others to go by: the shares that each age and class has of all intervals.
+//! A model: the training statistics of one cache in a form that other caches can use, and the settings for using them.
+//!
+//! The table holds, for each class of keys and each age, the share of all reuse intervals that ended at that age and the
+//! share that lasted longer.
 //!
 //! ```text
-//!   as bytes, one a cell:  | ended | passed |     0: none; n: 2^((n - 1) / 8) of a billion intervals
+//!   one byte for each cell:  | ended | passed |     0: none; n: 2^((n - 1) / 8) in a billion intervals
 //! ```
-//! It says the same of caches of any size: times are those of one with 65,536 entries. Does not know files, or who may be
-//! trusted.
+//! Its times are those of a cache with 65,536 entries, and are rescaled for a cache of another size.
+
+use std::ops::RangeInclusive;
 
 use super::counts::{AGES, CELLS, Counts};
 
-/// A model is of a cache of so many entries.
+/// The number of entries in the cache that a model's times refer to.
 pub(super) const ENTRIES: u64 = 1 << 16;
 
 const BILLION: f32 = 1e9;
 
-/// Steps an octave.
+/// The number of byte values for each power of two.
 const STEPS: f32 = 8.0;
 
-/// A table that entries can be ranked by.
-#[derive(Clone, Debug)]
-pub struct Model(Counts);
+/// How a cache combines a model's table with its own training statistics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The number of observed reuse intervals that the table is worth, within [`Settings::WEIGHTS`].
+    pub weight: u32,
+    /// The percentage by which the table and the statistics fade in each epoch, within [`Settings::FADE_PERCENTS`].
+    pub fade_percent: u8,
+    /// Whether the table alone decides. The cache then never adapts, not even after a change in the workload.
+    pub is_frozen: bool,
+}
 
-/// What one cache has learned from its traffic.
+impl Settings {
+    /// The settings of a model that names none.
+    pub const DEFAULT: Settings = Settings { weight: 5_000, fade_percent: 5, is_frozen: false };
+
+    /// The valid weights.
+    pub const WEIGHTS: RangeInclusive<u32> = 1..=100_000_000;
+
+    /// The valid values of [`Settings::fade_percent`].
+    pub const FADE_PERCENTS: RangeInclusive<u8> = 1..=90;
+
+    /// Returns true if all values are within their ranges.
+    pub fn is_valid(self) -> bool {
+        Settings::WEIGHTS.contains(&self.weight) && Settings::FADE_PERCENTS.contains(&self.fade_percent)
+    }
+
+    /// Returns the fraction of the statistics that is left after an epoch.
+    pub(super) fn retention(self) -> f32 {
+        f32::from(100u8.saturating_sub(self.fade_percent)) / 100.0
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings::DEFAULT
+    }
+}
+
+/// A table by which entries can be ranked, and its settings.
+#[derive(Clone, Debug)]
+pub struct Model {
+    counts: Counts,
+    settings: Settings,
+}
+
+/// The training statistics that one cache has collected from its traffic.
 #[derive(Clone, Debug, Default)]
 pub struct Lesson {
-    /// What it says; `None`: too little yet.
+    /// The statistics as a model, or `None` if there are too few.
     pub model: Option<Model>,
-    /// In how many intervals between two uses of a key it was learned.
+    /// The number of reuse intervals that they are based on.
     pub intervals: f32,
-    /// Whether all of them are of the time since the traffic has changed.
+    /// Whether all of those intervals were observed after the workload last changed.
     pub since_change: bool,
 }
 
-/// What a byte stands for.
-fn count(byte: &u8) -> f32 {
+fn decode(byte: &u8) -> f32 {
     if *byte == 0 { 0.0 } else { (f32::from(*byte - 1) / STEPS).exp2() / BILLION }
 }
 
-fn byte(count: f32) -> u8 {
+fn encode(count: f32) -> u8 {
     let steps = (count * BILLION).log2() * STEPS;
-    // Nothing has no logarithm.
+    // The logarithm of zero is negative infinity, so an empty cell becomes 0.
     if steps >= 0.0 { (steps.round() as u8).saturating_add(1) } else { 0 }
 }
 
-/// By how many octaves times are longer in a cache of so many entries than in one of a model.
+/// Returns by how many powers of two the times in a cache of `entries` are longer than those in a model.
 fn octaves(entries: u64) -> i32 {
     (entries.max(1) as f64 / ENTRIES as f64).log2().round() as i32
 }
 
 impl Model {
-    /// How long it is.
+    /// The length of an encoded table.
     pub const BYTES: usize = 2 * CELLS;
 
-    /// Out of what was counted in caches of some sizes, each weighing as much as is said; `None`: nothing was.
+    /// Creates a model with the default settings.
+    pub(super) fn new(counts: Counts) -> Model {
+        Model { counts, settings: Settings::DEFAULT }
+    }
+
+    /// Merges the counts of several caches, each given with its number of entries and its weight. Returns `None` if no
+    /// interval has ended in any of them.
     pub(super) fn of<'a>(counted: impl Iterator<Item = (&'a Counts, u64, f32)>) -> Option<Model> {
         let mut all = Counts::default();
         for (counts, entries, weight) in counted {
             all.add(counts, -octaves(entries), weight);
         }
-        all.normalise().then_some(Model(all))
+        all.normalise().then(|| Model::new(all))
     }
 
-    /// The mean of some, each weighing as much as is said.
+    /// Returns the weighted mean of the models' tables, with the default settings.
     pub fn mean<'a>(models: impl Iterator<Item = (&'a Model, f32)>) -> Option<Model> {
-        Model::of(models.map(|(model, weight)| (&model.0, ENTRIES, weight)))
+        Model::of(models.map(|(model, weight)| (&model.counts, ENTRIES, weight)))
     }
 
-    /// As [`Model::to_bytes`] wrote it; `None`: these are no model.
+    /// Returns the model's settings.
+    pub fn settings(&self) -> Settings {
+        self.settings
+    }
+
+    /// Returns the same table with other settings.
+    #[must_use]
+    pub fn with_settings(&self, settings: Settings) -> Model {
+        Model { counts: self.counts.clone(), settings }
+    }
+
+    /// Returns a copy whose table alone decides.
+    #[must_use]
+    pub fn frozen(&self) -> Model {
+        self.with_settings(Settings { is_frozen: true, ..self.settings })
+    }
+
+    /// Decodes the result of [`Model::to_bytes`] into a model with the default settings. Returns `None` if the bytes are
+    /// not a table.
     pub fn from_bytes(bytes: &[u8]) -> Option<Model> {
         let (ended, passed) = bytes.split_at_checked(CELLS).filter(|(_, passed)| passed.len() == CELLS)?;
         let counts =
-            Counts { ended: ended.iter().map(count).collect(), passed: passed.iter().map(count).collect() };
-        counts.ended.iter().any(|count| *count > 0.0).then_some(Model(counts))
+            Counts { ended: ended.iter().map(decode).collect(), passed: passed.iter().map(decode).collect() };
+        counts.ended.iter().any(|count| *count > 0.0).then(|| Model::new(counts))
     }
 
-    /// For others to read.
+    /// Encodes the table, without the settings.
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.cells().map(byte).collect()
+        self.cells().map(encode).collect()
     }
 
-    /// Its shares, in the order of its bytes.
+    /// Returns the table's cells, in the order of its bytes.
     pub fn cells(&self) -> impl Iterator<Item = f32> + '_ {
-        self.0.ended.iter().chain(&self.0.passed).copied()
+        self.counts.ended.iter().chain(&self.counts.passed).copied()
     }
 
-    /// Out of counts in that order, at any scale; `None`: these are no model.
+    /// Creates a model from counts in the order of [`Model::cells`], at any scale. Returns `None` if they are not a table.
     pub fn from_cells(mut ended: Vec<f32>) -> Option<Model> {
         if ended.len() != Model::BYTES || !ended.iter().all(|count| count.is_finite() && *count >= 0.0) {
             return None;
         }
         let mut counts = Counts { passed: ended.split_off(CELLS).into(), ended: ended.into() };
-        counts.normalise().then_some(Model(counts))
+        counts.normalise().then(|| Model::new(counts))
     }
 
-    /// Adds it as it is for a cache of so many entries, weighing as much as so many intervals.
+    /// Adds the table to `counts` as `weight` intervals, rescaled for a cache of `entries`.
     pub(super) fn add_to(&self, counts: &mut Counts, entries: u64, weight: f32) {
-        counts.add(&self.0, octaves(entries), weight);
+        counts.add(&self.counts, octaves(entries), weight);
     }
 
-    /// A model for drills, which is wrong for any traffic: a key that was used once comes back, all others never.
+    /// Returns a model for drills that is wrong for any traffic: it expects only keys that were used once to be used again.
     pub fn wrong() -> Model {
         let mut counts = Counts::default();
         let rows = counts.ended.chunks_exact_mut(AGES).zip(counts.passed.chunks_exact_mut(AGES));
@@ -106,7 +174,7 @@ impl Model {
             ended.fill(if is_new { 0.5 } else { 0.0 });
             passed.fill(0.5);
         }
-        Model(counts)
+        Model::new(counts)
     }
 }
 
@@ -124,7 +192,7 @@ mod tests {
         let bytes = model.to_bytes();
         let back = Model::from_bytes(&bytes).unwrap();
         assert_eq!((bytes.len(), back.to_bytes()), (Model::BYTES, bytes.clone()));
-        assert!((back.0.intervals() - 1.0).abs() < 0.05);
+        assert!((back.counts.intervals() - 1.0).abs() < 0.05);
         for wrong in [&bytes[1..], &[bytes.as_slice(), &[0]].concat(), &[0; Model::BYTES], &[]] {
             assert!(Model::from_bytes(wrong).is_none());
         }

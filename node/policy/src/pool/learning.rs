@@ -112,8 +112,8 @@ impl Pool {
         )
     }
 
-    /// Has the policy begin anew with a model, if it learns: it goes by that alone if it is `fixed`, else the traffic from now
-    /// on counts for more and more.
+    /// Replaces the policy's statistics with a model, and applies the model's settings. The model alone decides if it is
+    /// frozen or `fixed` is true; otherwise new statistics gradually outweigh it.
     pub fn begin_with(&self, model: Arc<Model>, fixed: bool) {
         if let Some(learning) = &self.learning {
             learning.begin_with(model, fixed, self.items());
@@ -158,6 +158,12 @@ impl Pool {
             learning.study();
             self.aim_sample();
         }
+    }
+
+    /// Returns a model from which another cache continues as this one would: its table combines this pool's model and
+    /// statistics, and has their total weight. Returns `None` if the policy does not learn or knows nothing.
+    pub fn snapshot(&self) -> Option<Model> {
+        self.learning.as_ref()?.snapshot(self.items())
     }
 
     /// What the traffic has taught; nothing where the policy does not learn.
