@@ -1,18 +1,16 @@
-//! A small cache that sees a share of the keys and has that share of the budget: it hits nearly as often as a whole one
-//! would (Waldspurger, Saemundsson, Ahmad, Park: "Cache Modeling and Optimization using Miniature Simulations", USENIX ATC
+//! A simulated cache that sees a sample of the keys and has the same share of the budget. Its hit ratio is close to that of
+//! the whole cache (Waldspurger, Saemundsson, Ahmad, Park: "Cache Modeling and Optimization using Miniature Simulations", USENIX ATC
 //! 2017).
-//!
-//! Does not know who sends it requests.
 
 use std::collections::BTreeMap;
 
 use predis_policy::{Deed, Entries, Eviction, Evictor, Key, PolicyKind, Pool, Rank, Seen, Shown};
 
-/// How many entries one step of a walk shows.
+/// The number of entries that one call of [`Entries::walk`] returns.
 const STRIDE: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct Resident {
     rank: Rank,
     cost: u64,
     expire_at_ms: Option<u64>,
@@ -20,11 +18,11 @@ struct Held {
     was_missed: bool,
 }
 
-/// What is in the cache, by hash.
+/// The resident keys, by hash.
 #[derive(Default)]
-struct Table(BTreeMap<u64, Held>);
+struct Table(BTreeMap<u64, Resident>);
 
-struct Entry<'a>(u64, &'a Held);
+struct Entry<'a>(u64, &'a Resident);
 
 impl Shown for Entry<'_> {
     fn hash(&self) -> u64 {
@@ -40,23 +38,24 @@ impl Entries for Table {
     type Handle = u64;
 
     fn find(&self, hash: u64, rank: Rank) -> Option<(u64, u64)> {
-        self.0.get(&hash).filter(|held| held.rank == rank).map(|held| (hash, held.cost))
+        self.0.get(&hash).filter(|resident| resident.rank == rank).map(|resident| (hash, resident.cost))
     }
 
     fn set_rank(&mut self, hash: u64, rank: Rank) {
-        if let Some(held) = self.0.get_mut(&hash) {
-            held.rank = rank;
+        if let Some(resident) = self.0.get_mut(&hash) {
+            resident.rank = rank;
         }
     }
 
     fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl Shown)>, Option<u64>) {
-        let some = self.0.range(from..).take(STRIDE).map(|(hash, held)| (held.rank, Entry(*hash, held)));
+        let some =
+            self.0.range(from..).take(STRIDE).map(|(hash, resident)| (resident.rank, Entry(*hash, resident)));
         (some, self.0.range(from..).nth(STRIDE).map(|(hash, _)| *hash))
     }
 }
 
-/// The cache.
-pub(crate) struct Miniature {
+/// A simulated cache. It stores no keys or values, only their hashes and costs.
+pub struct Miniature {
     pool: Pool,
     evictor: Evictor,
     table: Table,
@@ -66,90 +65,100 @@ pub(crate) struct Miniature {
 }
 
 impl Miniature {
-    /// An empty cache.
-    pub(crate) fn new(kind: PolicyKind, budget: u64) -> Miniature {
+    /// Creates an empty cache.
+    pub fn new(kind: PolicyKind, budget: u64) -> Miniature {
         let pool = Pool::new(kind, 1, budget);
         Miniature { pool, evictor: Evictor::new(kind), table: Table::default(), now: 0, evictions: 0 }
     }
 
-    /// One with the same keys that goes on by itself. It remembers no keys that left.
-    pub(crate) fn fork(&self) -> Miniature {
+    /// Returns an independent copy with the same keys and statistics, but without the history of evicted keys.
+    pub fn fork(&self) -> Miniature {
         let pool = self.pool.fork();
         let mut evictor = Evictor::new(pool.kind());
-        for (hash, held) in &self.table.0 {
-            evictor.resume(&pool, *hash, held.rank, held.cost);
+        for (hash, resident) in &self.table.0 {
+            evictor.resume(&pool, *hash, resident.rank, resident.cost);
         }
         pool.publish(0, &mut evictor);
         Miniature { pool, evictor, table: Table(self.table.0.clone()), now: self.now, evictions: 0 }
     }
 
-    /// Its budget and models.
-    pub(crate) fn pool(&self) -> &Pool {
+    /// Returns the pool, which has the budget and the models.
+    pub fn pool(&self) -> &Pool {
         &self.pool
     }
 
-    /// How many keys it has.
-    pub(crate) fn len(&self) -> usize {
+    /// Returns the number of resident keys.
+    pub fn len(&self) -> usize {
         self.table.0.len()
     }
 
-    /// How many keys had to go.
-    pub(crate) fn evictions(&self) -> u64 {
+    /// Returns true if no key is resident.
+    pub fn is_empty(&self) -> bool {
+        self.table.0.is_empty()
+    }
+
+    /// Returns the number of keys that were evicted.
+    pub fn evictions(&self) -> u64 {
         self.evictions
     }
 
-    /// Keeps the keys with a hash below `end`, within a budget.
-    pub(crate) fn resize(&mut self, end: u64, budget: u64) {
-        for (hash, held) in self.table.0.split_off(&end) {
-            self.evictor.remove(&self.pool, hash, held.rank, held.cost);
+    /// Removes the keys whose hash is not below `end`, and evicts down to `budget`.
+    pub fn resize(&mut self, end: u64, budget: u64) {
+        for (hash, resident) in self.table.0.split_off(&end) {
+            self.evictor.remove(&self.pool, hash, resident.rank, resident.cost);
         }
         self.pool.publish(0, &mut self.evictor);
         self.pool.set_budget(budget);
-        self.make_room(0);
+        self.evict_to_fit(0);
     }
 
-    /// Has what happened to a key in the real cache happen here; its rank, if it was found.
+    /// Reads a key, and stores it after a miss, as an application would. Returns true if it was a hit.
+    pub fn read(&mut self, hash: u64, cost: u64) -> bool {
+        self.see(hash, &Seen::new(hash, Deed::Hit, cost, None), 0).is_some()
+    }
+
+    /// Replays an access to the real cache. Returns the key's rank if it was found.
     ///
-    /// An application stores what it missed. So a key that only the real cache had comes in at once, and one that only this cache
-    /// had is not used a second time by the write that follows.
-    pub(crate) fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
+    /// An application stores what it misses. A key that only the real cache had is therefore inserted at once, and the write
+    /// that follows a miss of the real cache does not count as a second access.
+    pub fn see(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
         self.pool.learn();
         let found = self.apply(hash, seen, now_ms);
         if self.evictor.has_news() {
             self.pool.publish(0, &mut self.evictor);
         }
-        self.make_room(0);
+        self.evict_to_fit(0);
         found
     }
 
     fn apply(&mut self, hash: u64, seen: &Seen, now_ms: u64) -> Option<Rank> {
-        let Some(held) = self.table.0.get_mut(&hash) else {
+        let Some(resident) = self.table.0.get_mut(&hash) else {
             self.insert(hash, seen);
             return None;
         };
-        // A key that the real cache still has was given more time.
-        let is_over = held.expire_at_ms.take_if(|end| *end <= now_ms).is_some();
-        if seen.deed == Deed::Left || is_over && matches!(seen.deed, Deed::Missed | Deed::Entered) {
-            self.evictor.remove(&self.pool, hash, held.rank, held.cost);
+        // If the real cache still has the key, its expiration time was extended.
+        let has_expired = resident.expire_at_ms.take_if(|end| *end <= now_ms).is_some();
+        if seen.deed == Deed::Left || has_expired && matches!(seen.deed, Deed::Missed | Deed::Entered) {
+            self.evictor.remove(&self.pool, hash, resident.rank, resident.cost);
             self.table.0.remove(&hash);
             self.pool.publish(0, &mut self.evictor);
             self.insert(hash, seen);
             return None;
         }
-        if seen.deed != Deed::Missed && held.cost != seen.cost {
-            self.evictor.resize(&self.pool, held.rank, (held.cost, seen.cost));
-            held.cost = seen.cost;
+        if seen.deed != Deed::Missed && resident.cost != seen.cost {
+            self.evictor.resize(&self.pool, resident.rank, (resident.cost, seen.cost));
+            resident.cost = seen.cost;
         }
-        let was_missed = std::mem::replace(&mut held.was_missed, seen.deed == Deed::Missed);
+        let was_missed = std::mem::replace(&mut resident.was_missed, seen.deed == Deed::Missed);
         if seen.deed == Deed::Entered {
-            held.expire_at_ms = seen.expire_at_ms;
+            resident.expire_at_ms = seen.expire_at_ms;
             if was_missed {
                 return None;
             }
         }
         self.now += 1;
-        held.rank = self.evictor.hit(&self.pool, (hash, &|| held.cost), held.rank, self.now);
-        Some(held.rank)
+        resident.rank = self.evictor.hit(&self.pool, (hash, &|| resident.cost), resident.rank, self.now);
+        Some(resident.rank)
     }
 
     fn insert(&mut self, hash: u64, &Seen { deed, cost, expire_at_ms, .. }: &Seen) {
@@ -157,12 +166,12 @@ impl Miniature {
             return;
         }
         self.now += 1;
-        self.make_room(cost);
+        self.evict_to_fit(cost);
         let rank = self.evictor.insert(&self.pool, Key { hash, cost, expire_at_ms }, self.now);
-        self.table.0.insert(hash, Held { rank, cost, expire_at_ms, was_missed: false });
+        self.table.0.insert(hash, Resident { rank, cost, expire_at_ms, was_missed: false });
     }
 
-    fn make_room(&mut self, incoming: u64) {
+    fn evict_to_fit(&mut self, incoming: u64) {
         while self.pool.over_with(incoming)
             && let Some((_, class)) = self.pool.victim()
         {

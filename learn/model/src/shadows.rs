@@ -1,13 +1,15 @@
-//! What each of several policies would have scored on one tenant's traffic.
+//! Estimates the hit ratio that each of several policies would have had on one tenant's traffic.
 //!
 //! ```text
-//!   a share of the keys --> miniatures: lru, lfu, s3fifo, the tenant's policy; for a candidate also control and candidate
-//!                             |            '--block by block--> guard
-//!                             '--> drift, baselines
+//!   a sample of the keys --> shadow caches: lru, lfu, s3fifo and the tenant's policy --block by block--> guard
+//!                        |--> during an experiment: the control and the candidate
+//!                        |--> after a promotion: the replaced model
+//!                        '--> drift detection, baselines
 //! ```
-//! The share is halved while miniatures hold more than they need or cost more than they should, and doubled when both have been
-//! far off for long. Does not know nodes, or who follows its advice.
+//! The sampling rate is halved while the shadow caches hold too many entries or use too much CPU time. It is doubled again
+//! when both have been low for long.
 
+mod probation;
 mod runner;
 #[cfg(test)]
 mod tests;
@@ -20,50 +22,57 @@ use crate::baselines::{BaselineReport, Baselines, Hits};
 use crate::drift::{Ages, Drift, Read, Scores, Thresholds};
 use crate::guard::Guard;
 use crate::miniature::Miniature;
+use crate::sample::Recorder;
+use probation::Probation;
+pub use probation::{PROBATION_SHADOW_MS, ProbationScore};
 use runner::Runner;
 pub use runner::{Score, Who};
 
-/// The plain policies that are always asked. LRU comes first: by it the size of all is judged.
-const PLAIN: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyKind::S3fifo];
+/// The conventional policies that are always simulated. LRU is first, because its size stands for that of all caches.
+const CONVENTIONAL: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyKind::S3fifo];
 
-/// So many entries are enough.
-const ENTRIES: usize = 8_192;
+/// The maximum number of entries in a shadow cache.
+const MAX_ENTRIES: usize = 8_192;
 
-/// A miniature with fewer entries says too little of a larger cache for the guard to go by it.
-const FEWEST: usize = 100;
+/// With fewer entries, a sample says too little about the whole cache to base a decision on it.
+const MIN_ENTRIES: usize = 100;
 
-/// The least share of the keys.
-const LEAST_SHARE: f64 = 1e-6;
+/// The lowest sampling rate.
+const MIN_SHARE: f64 = 1e-6;
 
-/// How many reads a block has.
-const BLOCK: u64 = 500;
+/// The number of reads in one of the guard's blocks.
+const BLOCK_READS: u64 = 500;
 
-/// The allowance of so many calls may be used up at once.
-const BURST: usize = 16;
+/// A burst may use up the allowance of this many calls.
+const BURST_CALLS: usize = 16;
 
-/// The share is doubled after so many calls that together used a quarter of their allowance at most.
-const CALM: usize = 600;
+/// The sampling rate is doubled after this many calls, if they used at most a quarter of their allowance.
+const CALM_CALLS: usize = 600;
 
-/// A fork has chosen most of what it holds itself after so many reads for each entry.
-const SETTLES: u64 = 2;
+/// After this many reads for each entry, a forked cache's contents mostly result from its own decisions.
+const WARM_UP_READS_PER_ENTRY: u64 = 2;
 
-/// Ages are told apart up to so many reads for each entry.
-const HORIZON: usize = 8;
+/// Key ages are distinguished up to this many reads for each entry.
+const HORIZON_READS_PER_ENTRY: usize = 8;
 
-/// The shadows of one tenant on one node.
+/// The shadow caches of one tenant on one node.
 pub struct Shadows {
     policy: PolicyKind,
     budget: u64,
     share: f64,
     runners: Vec<Runner>,
-    /// While miniatures lack keys that the real cache has: nothing counts until LRU has evicted more than so many.
+    probation: Option<Probation>,
+    /// The time of the last call of [`Shadows::follow`].
+    followed_at_ms: u64,
+    /// Set while the shadow caches lack keys that the real cache has. No read counts until LRU's evictions exceed it.
     warm_after: Option<u64>,
-    /// What was seen beyond the allowance.
-    owed: usize,
-    /// The calls since the share was last looked at, and what they saw.
-    calls: (usize, usize),
+    /// The number of accesses that were replayed beyond the allowance.
+    excess_accesses: usize,
+    /// The calls since the sampling rate was last reviewed, and the accesses that they replayed.
+    recent_calls: usize,
+    recent_accesses: usize,
     in_block: u64,
-    /// What the last key took that was there: a miss has no size.
+    /// The size of the last key that existed, which stands in for the unknown size of a missed key.
     size: u64,
     guard: Guard,
     ages: Ages,
@@ -72,21 +81,25 @@ pub struct Shadows {
     /// The scores with which drift was last detected.
     detected_scores: Option<Scores>,
     baselines: Baselines,
+    sample: Recorder,
 }
 
 impl Shadows {
-    /// Of a tenant with this policy, whose keys are in this pool.
+    /// Creates the shadow caches of a tenant that has this policy, and whose keys are in `pool`.
     pub fn new(policy: PolicyKind, pool: &Pool) -> Shadows {
-        let kinds = PLAIN.into_iter().chain((!PLAIN.contains(&policy)).then_some(policy));
+        let kinds = CONVENTIONAL.into_iter().chain((!CONVENTIONAL.contains(&policy)).then_some(policy));
         let runner = |kind| Runner::new(Who::Policy(kind), Miniature::new(kind, pool.room()), 0);
         Shadows {
             policy,
             budget: pool.room(),
             share: 1.0,
             runners: kinds.map(runner).collect(),
+            probation: None,
+            followed_at_ms: 0,
             warm_after: (pool.items() > 0).then_some(0),
-            owed: 0,
-            calls: (0, 0),
+            excess_accesses: 0,
+            recent_calls: 0,
+            recent_accesses: 0,
             in_block: 0,
             size: 0,
             guard: Guard::default(),
@@ -95,25 +108,26 @@ impl Shadows {
             drifts: 0,
             detected_scores: None,
             baselines: Baselines::new(pool.room(), pool.items() > 0),
+            sample: Recorder::default(),
         }
     }
 
-    /// The tenant's policy, whoever stands in for it.
+    /// Returns the tenant's configured policy, even during a fallback.
     pub fn policy(&self) -> PolicyKind {
         self.policy
     }
 
-    /// Which share of the keys they see.
+    /// Returns the fraction of the keys that is sampled.
     pub fn share(&self) -> f64 {
         self.share
     }
 
-    /// How many entries a miniature holds.
+    /// Returns the number of entries in a shadow cache.
     pub fn entries(&self) -> usize {
         self.lru().len()
     }
 
-    /// What each would have scored.
+    /// Returns the score of each policy, and of both arms of an experiment.
     pub fn scores(&self) -> Vec<Score> {
         self.runners.iter().map(Runner::score).collect()
     }
@@ -121,6 +135,17 @@ impl Shadows {
     /// Returns what LRU at several sizes, and Redis's LFU, would have scored.
     pub fn baselines(&self) -> BaselineReport {
         self.baselines.report()
+    }
+
+    /// Returns the recent accesses to the sampled keys, which the trainer replays.
+    pub fn sample(&self) -> &Recorder {
+        &self.sample
+    }
+
+    /// Makes a replay of the sample start from the present model. Call it after the production model has been replaced.
+    pub fn rebase_sample(&mut self) {
+        let own = self.own();
+        self.sample.rebase(self.runners[own].cache.pool());
     }
 
     /// Continues the baselines' counts from those of the shadows that these replace.
@@ -133,12 +158,12 @@ impl Shadows {
         self.runners.iter_mut().for_each(|runner| runner.more_hits = 0.0);
     }
 
-    /// Who should run in place of a policy that learns, because that does not pay now.
+    /// Returns the fallback policy that should evict instead of `learned`, because it has a higher hit ratio.
     pub fn stand_in(&self) -> Option<PolicyKind> {
-        self.guard.stand_in()
+        self.guard.fallback()
     }
 
-    /// What the tests of drift say, and how often they found one.
+    /// Returns the scores of the drift tests, and the number of times that they have detected drift.
     pub fn drift(&self) -> (Scores, u64) {
         (self.drift.scores(), self.drifts)
     }
@@ -149,38 +174,52 @@ impl Shadows {
         self.detected_scores
     }
 
-    /// Changes from where on the tests of drift vote.
+    /// Sets the thresholds above which the drift tests vote for drift.
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.drift.set_thresholds(thresholds);
     }
 
-    /// The pool of the miniature that has the tenant's policy: it is to be given the models that the tenant's pool is given.
+    /// Returns the pool of the shadow cache with the tenant's policy. The caller gives it the same models as the real pool.
     pub fn pool(&self) -> &Pool {
         self.runners[self.own()].cache.pool()
     }
 
-    /// Begins to compare a model with how the tenant's policy goes on, or ends the last comparison.
+    /// Starts comparing a model with the tenant's policy as it is, and ends the previous comparison.
     pub fn set_candidate(&mut self, model: Option<&Arc<Model>>) {
         self.runners.retain(|runner| matches!(runner.who, Who::Policy(_)));
         let Some(model) = model else { return };
         let own = &self.runners[self.own()].cache;
         let [control, candidate] = [Who::Control, Who::Candidate]
-            .map(|who| Runner::new(who, own.fork(), SETTLES * own.len() as u64));
+            .map(|who| Runner::new(who, own.fork(), WARM_UP_READS_PER_ENTRY * own.len() as u64));
         candidate.cache.pool().begin_with(model.clone(), false);
         self.runners.extend([control, candidate]);
     }
 
-    /// The candidate is in force from now on, with what it has learned since.
+    /// Makes the candidate, with what it has learned, the tenant's model. Its control keeps running for the probation.
     pub fn promote_candidate(&mut self) {
         if let Some(candidate) = self.runners.pop_if(|runner| runner.who == Who::Candidate) {
             let own = self.own();
             self.runners[own].cache = candidate.cache;
         }
-        self.set_candidate(None);
+        let control = self.runners.pop_if(|runner| runner.who == Who::Control);
+        self.probation = control.map(|control| Probation::new(control.cache, self.followed_at_ms));
     }
 
-    /// Has the tenant's pool learn, and sees what was done there since the last call: `allowance` requests a call on average.
+    /// Stops simulating the replaced model. Call it when the promoted model leaves production.
+    pub fn end_probation(&mut self) {
+        self.probation = None;
+    }
+
+    /// Returns the results of the promoted and the replaced model, for [`PROBATION_SHADOW_MS`] after a promotion.
+    pub fn probation_score(&self) -> Option<ProbationScore> {
+        self.probation.as_ref().map(|probation| probation.score)
+    }
+
+    /// Lets the tenant's pool learn, and replays the accesses that it has sampled since the last call. The sampling rate is
+    /// adjusted so that a call replays at most `allowance` accesses on average.
     pub fn follow(&mut self, pool: &Pool, allowance: usize, now_ms: u64) {
+        self.followed_at_ms = now_ms;
+        self.probation.take_if(|probation| probation.has_ended(now_ms));
         if self.budget != pool.room() {
             self.budget = pool.room();
             self.set_share(self.share);
@@ -191,16 +230,26 @@ impl Shadows {
             pool.note_change();
             self.pool().note_change();
         }
-        // Keys that are flushed, or go with their partition, leave unseen.
+        // The sample does not show keys that are flushed, or that move away with their partition.
         let lacks =
             |of: fn(&Pool) -> u64| 2.0 * self.share * (of(pool) as f64) < of(self.lru().pool()) as f64;
-        if self.entries() >= FEWEST && lacks(Pool::items) && lacks(Pool::used) {
-            self.runners.iter_mut().for_each(|runner| runner.cache.resize(0, 0));
+        if self.entries() >= MIN_ENTRIES && lacks(Pool::items) && lacks(Pool::used) {
+            self.caches_mut().for_each(|cache| cache.resize(0, 0));
             self.set_share(self.share);
             self.warm_up();
         }
         self.pace(count, allowance);
         pool.ask_to_see(self.share);
+    }
+
+    fn caches_mut(&mut self) -> impl Iterator<Item = &mut Miniature> {
+        let previous = self.probation.iter_mut().map(|probation| &mut probation.previous);
+        self.runners.iter_mut().map(|runner| &mut runner.cache).chain(previous)
+    }
+
+    /// Returns true if the shadow caches are large enough to base a fallback or a rollback on them.
+    fn is_representative(&self) -> bool {
+        self.entries() >= MIN_ENTRIES || self.share == 1.0
     }
 
     fn lru(&self) -> &Miniature {
@@ -211,7 +260,7 @@ impl Shadows {
         self.runners.iter().position(|runner| runner.who == Who::Policy(self.policy)).unwrap_or_default()
     }
 
-    /// Where the hashes end that miniatures have. They count from the highest down.
+    /// Returns the end of the range of sampled hashes. They are inverted, because the sample has the highest ones.
     fn end(&self) -> u64 {
         (self.share * u64::MAX as f64) as u64
     }
@@ -219,46 +268,50 @@ impl Shadows {
     fn set_share(&mut self, share: f64) {
         self.share = share;
         let (end, budget) = (self.end(), (self.budget as f64 * share) as u64);
-        self.runners.iter_mut().for_each(|runner| runner.cache.resize(end, budget));
+        self.caches_mut().for_each(|cache| cache.resize(end, budget));
         self.baselines.resize(self.budget, share);
+        self.sample.set_share(share);
     }
 
-    /// Passes on what is in the share; how much that was.
+    /// Replays the accesses to sampled keys, and returns their number.
     fn see(&mut self, seen: &[Seen], allowance: usize, now_ms: u64) -> usize {
         let (mut count, mut end) = (0, self.end());
-        for sight in seen {
-            if !sight.hash >= end {
+        for access in seen {
+            if !access.hash >= end {
                 continue;
             }
-            self.see_one(sight, now_ms);
+            self.see_one(access, now_ms);
             count += 1;
-            self.owed += 1;
-            let is_much = self.owed > allowance.saturating_mul(BURST) || self.entries() > ENTRIES;
-            if is_much && self.share > LEAST_SHARE {
+            self.excess_accesses += 1;
+            let is_overloaded =
+                self.excess_accesses > allowance.saturating_mul(BURST_CALLS) || self.entries() > MAX_ENTRIES;
+            if is_overloaded && self.share > MIN_SHARE {
                 self.set_share(self.share / 2.0);
-                (self.owed, end) = (self.owed / 2, self.end());
+                (self.excess_accesses, end) = (self.excess_accesses / 2, self.end());
             }
         }
         count
     }
 
-    /// Doubles the share once the load that halved it is long over.
+    /// Doubles the sampling rate once the load that halved it has been gone for long.
     fn pace(&mut self, count: usize, allowance: usize) {
-        self.owed = self.owed.saturating_sub(allowance);
-        self.calls = (self.calls.0 + 1, self.calls.1 + count);
-        if self.calls.0 < CALM {
+        self.excess_accesses = self.excess_accesses.saturating_sub(allowance);
+        self.recent_calls += 1;
+        self.recent_accesses += count;
+        if self.recent_calls < CALM_CALLS {
             return;
         }
-        let is_calm = std::mem::take(&mut self.calls).1 / CALM <= allowance / 4;
+        self.recent_calls = 0;
+        let is_calm = std::mem::take(&mut self.recent_accesses) / CALM_CALLS <= allowance / 4;
         let when_full = self.entries() as f64 * self.lru().pool().budget() as f64
             / self.lru().pool().used().max(1) as f64;
-        if is_calm && self.share < 1.0 && when_full < (ENTRIES / 4) as f64 {
+        if is_calm && self.share < 1.0 && when_full < (MAX_ENTRIES / 4) as f64 {
             self.set_share(self.share * 2.0);
             self.warm_up();
         }
     }
 
-    /// Has nothing count until the miniatures are full again.
+    /// Stops counting reads until the shadow caches are full again.
     fn warm_up(&mut self) {
         self.warm_after = Some(self.lru().evictions());
         self.ages = Ages::default();
@@ -266,38 +319,50 @@ impl Shadows {
         self.baselines.restart(self.share);
     }
 
-    fn see_one(&mut self, sight: &Seen, now_ms: u64) {
-        self.baselines.see(!sight.hash, sight, now_ms);
+    fn see_one(&mut self, access: &Seen, now_ms: u64) {
+        self.baselines.see(!access.hash, access, now_ms);
+        let own = self.own();
+        self.sample.record(!access.hash, access, now_ms, &self.runners[own].cache);
         let evictions = self.lru().evictions();
         self.warm_after.take_if(|after| evictions > *after);
-        let counts = matches!(sight.deed, Deed::Hit | Deed::Missed) && self.warm_after.is_none();
-        let hit = sight.deed == Deed::Hit;
-        if sight.deed != Deed::Missed {
-            self.size = sight.cost;
+        let counts = matches!(access.deed, Deed::Hit | Deed::Missed) && self.warm_after.is_none();
+        let hit = access.deed == Deed::Hit;
+        if access.deed != Deed::Missed {
+            self.size = access.cost;
         }
         let mut prediction = None;
+        let mut is_learned_hit = false;
         for runner in &mut self.runners {
-            let found = runner.cache.see(!sight.hash, sight, now_ms);
+            let found = runner.cache.see(!access.hash, access, now_ms);
             if counts {
                 runner.count(found.is_some(), hit, self.share);
             }
             if runner.who == Who::Policy(PolicyKind::Learned) {
+                is_learned_hit = found.is_some();
                 prediction = found.and_then(|rank| runner.cache.pool().prediction(rank));
             }
         }
+        let is_representative = self.is_representative();
+        if let Some(probation) = &mut self.probation {
+            let is_previous_hit = probation.previous.see(!access.hash, access, now_ms).is_some();
+            if counts && is_representative {
+                probation.count_read(is_learned_hit, is_previous_hit);
+            }
+        }
         if counts && evictions > 0 {
-            // All is scaled to the whole cache, so that another share is no drift.
-            let horizon = (HORIZON * self.entries()) as f64 / self.share;
-            let age = self.ages.read(sight.hash, self.share.recip()).filter(|age| *age < horizon);
+            // Everything is scaled to the whole cache, so that a change of the sampling rate does not look like drift.
+            let horizon = (HORIZON_READS_PER_ENTRY * self.entries()) as f64 / self.share;
+            let age = self.ages.read(access.hash, self.share.recip()).filter(|age| *age < horizon);
             let prediction = prediction.map(|worth| f64::from(worth) * self.share);
             let read = Read { age, size: self.size, prediction, hit };
             if self.ages.longest() >= horizon && self.drift.see(&read) {
                 self.drifts += 1;
+                self.sample.mark_drift();
                 self.detected_scores = Some(self.drift.scores());
             }
         }
         self.in_block += u64::from(counts);
-        if self.in_block == BLOCK {
+        if self.in_block == BLOCK_READS {
             self.end_block();
         }
     }
@@ -309,8 +374,8 @@ impl Shadows {
             _ => None,
         });
         let hits: Vec<(PolicyKind, u64)> = hits.collect();
-        if self.entries() >= FEWEST || self.share == 1.0 {
-            self.guard.add(BLOCK, &hits);
+        if self.is_representative() {
+            self.guard.add(BLOCK_READS, &hits);
         }
     }
 }

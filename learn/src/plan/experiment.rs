@@ -119,6 +119,7 @@ impl Experiment {
             trial_blocks,
             trial_extra_hits,
             origin: self.origin.clone(),
+            probation: None,
         }
     }
 

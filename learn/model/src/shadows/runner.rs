@@ -1,47 +1,47 @@
-//! One miniature and its score.
+//! One shadow cache and its score.
 //!
-//! A few hot keys decide the hit ratio of a sample, and hit under every policy. So a miniature counts by how many hits it is ahead
-//! of the real cache on the same keys, scaled to all keys. Does not know the other miniatures.
+//! A few hot keys dominate the hit ratio of a sample, and they hit under every policy. A shadow cache is therefore scored by
+//! how many more hits it has than the real cache on the same keys, scaled to all keys.
 
 use predis_policy::PolicyKind;
 
 use crate::miniature::Miniature;
 
-/// What is left of the recent score after a block.
-const KEPT: f64 = 0.95;
+/// The factor by which the recent score decays after each block.
+const RECENT_DECAY: f64 = 0.95;
 
-/// What one policy would have scored.
+/// The result of one shadow cache.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Score {
-    /// Who.
+    /// What the cache simulates.
     pub who: Who,
-    /// The reads that it saw.
+    /// The sampled reads.
     pub requests: u64,
-    /// Those that hit.
+    /// The sampled reads that hit.
     pub hits: u64,
-    /// How many hits more than the real cache a whole cache would have had.
+    /// How many more hits than the real cache it would have had, scaled to all keys.
     pub more_hits: f64,
     /// The misses of the real cache that would have hit, scaled to all keys. Unlike `more_hits`, it is never reset.
     pub gained_hits: f64,
     /// The hits of the real cache that would have missed, likewise.
     pub lost_hits: f64,
-    /// By how much its hit ratio is above that of the real cache of late, on the keys that it sees.
+    /// Its recent hit ratio minus that of the real cache, on the sampled keys.
     pub recent_gain: f64,
 }
 
-/// Who is asked.
+/// What a shadow cache simulates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
-    /// A policy: a plain one, or that in force.
+    /// A conventional policy, or the tenant's own.
     Policy(PolicyKind),
-    /// The policy in force since the trial began, as it would have gone on.
+    /// A fork of the tenant's policy, made when the experiment began.
     Control,
-    /// The same if it had begun anew with the candidate then.
+    /// A fork made at the same time, which restarted from the candidate model.
     Candidate,
 }
 
 impl Who {
-    /// As it is named in metrics and tables.
+    /// Returns the name that metrics and tables use.
     pub fn name(self) -> &'static str {
         match self {
             Who::Policy(kind) => kind.name(),
@@ -51,42 +51,44 @@ impl Who {
     }
 }
 
-/// One miniature, and how it went.
+/// A shadow cache with its counters.
 pub(super) struct Runner {
     pub(super) who: Who,
     pub(super) cache: Miniature,
-    /// So many more reads do not count.
-    settling: u64,
+    /// The number of reads that remain of the warm-up, during which none counts.
+    warm_up_reads: u64,
     requests: u64,
     hits: u64,
     block_hits: u64,
     pub(super) more_hits: f64,
     gained_hits: f64,
     lost_hits: f64,
-    /// Recent reads, and how many more of them hit than in the real cache.
-    recent: (f64, f64),
+    recent_reads: f64,
+    /// How many more of the recent reads hit than in the real cache.
+    recent_extra_hits: f64,
 }
 
 impl Runner {
-    pub(super) fn new(who: Who, cache: Miniature, settling: u64) -> Runner {
+    pub(super) fn new(who: Who, cache: Miniature, warm_up_reads: u64) -> Runner {
         Runner {
             who,
             cache,
-            settling,
+            warm_up_reads,
             requests: 0,
             hits: 0,
             block_hits: 0,
             more_hits: 0.0,
             gained_hits: 0.0,
             lost_hits: 0.0,
-            recent: (0.0, 0.0),
+            recent_reads: 0.0,
+            recent_extra_hits: 0.0,
         }
     }
 
-    /// Counts a read of one in this share of the keys.
+    /// Counts a read. `share` is the sampling rate.
     pub(super) fn count(&mut self, hit: bool, real_hit: bool, share: f64) {
-        if self.settling > 0 {
-            self.settling -= 1;
+        if self.warm_up_reads > 0 {
+            self.warm_up_reads -= 1;
             return;
         }
         let more = f64::from(i8::from(hit) - i8::from(real_hit));
@@ -96,17 +98,19 @@ impl Runner {
         self.more_hits += more / share;
         self.gained_hits += more.max(0.0) / share;
         self.lost_hits -= more.min(0.0) / share;
-        self.recent = (self.recent.0 + 1.0, self.recent.1 + more);
+        self.recent_reads += 1.0;
+        self.recent_extra_hits += more;
     }
 
-    /// Ends a block; its hits.
+    /// Ends a block, and returns its hits.
     pub(super) fn end_block(&mut self) -> u64 {
-        self.recent = (self.recent.0 * KEPT, self.recent.1 * KEPT);
+        self.recent_reads *= RECENT_DECAY;
+        self.recent_extra_hits *= RECENT_DECAY;
         std::mem::take(&mut self.block_hits)
     }
 
     pub(super) fn score(&self) -> Score {
-        let &Runner { who, requests, hits, more_hits, gained_hits, lost_hits, recent, .. } = self;
+        let &Runner { who, requests, hits, more_hits, gained_hits, lost_hits, .. } = self;
         Score {
             who,
             requests,
@@ -114,7 +118,7 @@ impl Runner {
             more_hits,
             gained_hits,
             lost_hits,
-            recent_gain: recent.1 / recent.0.max(1.0),
+            recent_gain: self.recent_extra_hits / self.recent_reads.max(1.0),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Shadows beside a whole cache.
+//! Tests of the shadow caches beside a whole simulated cache.
 
 use super::*;
 use predis_types::{Rng, SplitMix64, mix64};
@@ -94,6 +94,35 @@ fn a_trial_begins_with_equals() {
     rig.shadows.promote_candidate();
     let names: Vec<&str> = rig.shadows.scores().iter().map(|score| score.who.name()).collect();
     assert_eq!(names, ["lru", "lfu", "s3fifo", "learned"]);
+}
+
+#[test]
+fn the_replaced_model_is_simulated_until_the_probation_ends() {
+    let mut rig = Rig::new(PolicyKind::Learned, 1_000);
+    rig.ask(skewed(10_000, 5_000));
+    rig.shadows.set_candidate(Some(&Model::start()));
+    assert_eq!(rig.shadows.probation_score(), None);
+    rig.shadows.follow(rig.cache.pool(), 1_000, 1_000);
+    rig.shadows.promote_candidate();
+    rig.shadows.pool().begin_with(Arc::new(Model::wrong()), true);
+
+    // The next experiment must not disturb the probation.
+    rig.shadows.set_candidate(Some(&Model::start()));
+    let before = rig.score(Who::Policy(PolicyKind::Learned));
+    rig.ask(skewed(10_000, 5_000));
+    let score = rig.shadows.probation_score().unwrap();
+    assert_eq!(score.reads, 10_000);
+    assert_eq!(score.hits, rig.score(Who::Policy(PolicyKind::Learned)).hits - before.hits);
+    assert!(score.previous_hits > score.hits + 500, "{score:?}");
+
+    rig.shadows.set_share(0.25);
+    let previous = &rig.shadows.probation.as_ref().unwrap().previous;
+    assert_eq!(previous.pool().budget(), 250, "it follows the sampling rate");
+
+    rig.shadows.follow(rig.cache.pool(), 1_000, PROBATION_SHADOW_MS + 999);
+    assert!(rig.shadows.probation_score().is_some());
+    rig.shadows.follow(rig.cache.pool(), 1_000, PROBATION_SHADOW_MS + 1_000);
+    assert_eq!(rig.shadows.probation_score(), None);
 }
 
 #[test]

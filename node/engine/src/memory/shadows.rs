@@ -10,7 +10,8 @@ use super::{Memory, models::Models, table::TenantTable};
 use predis_model::{
     baselines::BaselineReport,
     drift::{Scores, Thresholds},
-    shadows::{Score, Shadows},
+    sample::Recorder,
+    shadows::{ProbationScore, Score, Shadows},
 };
 use predis_policy::{Lesson, PolicyKind};
 use predis_types::{TenantId, lock};
@@ -46,10 +47,14 @@ impl TenantShadows {
         {
             self.caches.promote_candidate();
         } else if is_production_replaced {
+            self.caches.end_probation();
             previous.replace_production(models, self.caches.pool());
         }
         if is_production_replaced || previous_candidate != models.shadow_candidate() {
             self.caches.set_candidate(models.shadow_candidate().map(|named| &named.model));
+        }
+        if is_production_replaced {
+            self.caches.rebase_sample();
         }
     }
 }
@@ -63,6 +68,8 @@ pub struct ShadowReport {
     pub scores: Vec<(Score, f64)>,
     /// The ID of the candidate model that a shadow cache evaluates, if any.
     pub candidate: Option<String>,
+    /// The ID of a recently promoted model, and its results beside those of the model that it replaced.
+    pub probation: Option<(String, ProbationScore)>,
     /// The fallback policy that replaces the tenant's configured policy, if any.
     pub fallback: Option<PolicyKind>,
     /// The latest scores of the drift tests, and the number of times that they have detected a change in the traffic.
@@ -206,6 +213,11 @@ impl Memory {
         }
     }
 
+    /// Calls `read` with the sample of a tenant's recent traffic. Returns `None` if the tenant has no shadow caches.
+    pub fn read_traffic_sample<T>(&self, tenant: TenantId, read: impl FnOnce(&Recorder) -> T) -> Option<T> {
+        lock(&self.shadows).get(&tenant).map(|shadows| read(shadows.caches.sample()))
+    }
+
     /// Returns the results of a tenant's shadow caches, or `None` if the tenant has none.
     pub fn shadow_report(&self, tenant: TenantId) -> Option<ShadowReport> {
         let dropped = self.tenants.load().pool(tenant)?.dropped();
@@ -229,6 +241,9 @@ impl Memory {
                 .map(|score| (score, hit_ratio_with(score.more_hits)))
                 .collect(),
             candidate: models.shadow_candidate().map(|named| named.id.clone()),
+            probation: caches
+                .probation_score()
+                .and_then(|score| Some((models.production.as_ref()?.id.clone(), score))),
             fallback: caches.stand_in(),
             drift: caches.drift(),
             detected_scores: caches.detected_scores(),

@@ -1,6 +1,7 @@
 //! Shadows, hints and changes of policy.
 
 use super::*;
+use crate::{Models, NamedModel};
 use predis_types::Rng;
 
 #[test]
@@ -31,6 +32,26 @@ fn shadows_say_what_others_would_have_scored() {
     memory.configure_tenant(TENANT, PolicyKind::Noeviction, None, false);
     memory.learn(Default::default());
     assert!(memory.shadow_report(TENANT).is_none());
+}
+
+#[test]
+fn a_promotion_starts_a_probation_and_a_rollback_ends_it() {
+    let rig = Rig::with_memory(4, 44_000);
+    let memory = &rig.engine.memory;
+    memory.configure_tenant(TENANT, PolicyKind::Learned, None, false);
+    let named = |id: &str| Some(NamedModel { id: id.to_owned(), model: predis_policy::Model::start() });
+    let probation_with = |production: Option<NamedModel>, candidate: Option<NamedModel>| {
+        memory.set_models(TENANT, Models { production, candidate, ..Models::default() });
+        memory.learn(Default::default());
+        (0..100).for_each(|key| drop(rig.call(&format!("GET k{key}"))));
+        memory.learn(Default::default());
+        memory.shadow_report(TENANT).unwrap().probation.map(|(id, score)| (id, score.reads))
+    };
+    assert_eq!(probation_with(named("a"), named("b")), None, "this node has not seen the promotion of a");
+    assert_eq!(probation_with(named("b"), None), Some(("b".to_owned(), 100)));
+    assert_eq!(probation_with(named("b"), named("c")), Some(("b".to_owned(), 200)));
+    assert_eq!(probation_with(named("c"), None), Some(("c".to_owned(), 100)));
+    assert_eq!(probation_with(named("b"), None), None);
 }
 
 #[test]

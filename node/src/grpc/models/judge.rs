@@ -1,12 +1,12 @@
-//! What one node tells a trainer: which models decide there, what its shadows say, and how well it serves.
+//! Builds a node's reply to the trainer's poll: its active models, its shadow cache results, and its latency and errors.
 
 use crate::node::Running;
 use predis_engine::{ActiveModels, NamedModel, ShadowReport};
-use predis_proto::admin::{JudgeModelsReply, Judgement, ModelsInForce, ShadowScore};
+use predis_proto::admin::{JudgeModelsReply, Judgement, ModelsInForce, ProbationScore, ShadowScore};
 use predis_resp::CommandId;
 use predis_shard::Shard;
 
-/// The errors that eviction can cause: it frees too little, or keeps a node from its lease and its replicas.
+/// The errors that eviction can cause, by freeing too little memory or by delaying lease renewal and replication.
 const FAULTS: [&str; 4] = ["OOM", "AMBIGUOUS", "CLUSTERDOWN", "NOREPLICAS"];
 
 pub(super) fn reply(running: &Running) -> JudgeModelsReply {
@@ -30,32 +30,38 @@ pub(super) fn reply(running: &Running) -> JudgeModelsReply {
     }
 }
 
-fn judgement(tenant: &str, judged: ShadowReport) -> Judgement {
-    let scores = judged.scores.iter().map(|(score, ratio)| ShadowScore {
+fn judgement(tenant: &str, report: ShadowReport) -> Judgement {
+    let scores = report.scores.iter().map(|(score, ratio)| ShadowScore {
         name: score.who.name().to_owned(),
         requests: score.requests,
         hits: score.hits,
-        gain: ratio - judged.hit_ratio,
+        gain: ratio - report.hit_ratio,
         recent_gain: score.recent_gain,
     });
     Judgement {
         tenant: tenant.to_owned(),
         scores: scores.collect(),
-        stand_in: judged.fallback.map_or("", |kind| kind.name()).to_owned(),
-        share: judged.share,
-        drifts: judged.drift.1,
-        candidate: judged.candidate.unwrap_or_default(),
-        hit_ratio: judged.hit_ratio,
-        entries: judged.entries as u64,
+        stand_in: report.fallback.map_or("", |kind| kind.name()).to_owned(),
+        share: report.share,
+        drifts: report.drift.1,
+        candidate: report.candidate.unwrap_or_default(),
+        hit_ratio: report.hit_ratio,
+        entries: report.entries as u64,
+        probation: report.probation.map(|(model_id, score)| ProbationScore {
+            model_id,
+            reads: score.reads,
+            hits: score.hits,
+            previous_hits: score.previous_hits,
+        }),
     }
 }
 
 fn in_force(tenant: &str, ActiveModels { models, split, policy }: &ActiveModels) -> ModelsInForce {
-    let id = |known: Option<&NamedModel>| known.map(|known| known.id.clone()).unwrap_or_default();
+    let id = |named: Option<&NamedModel>| named.map(|named| named.id.clone()).unwrap_or_default();
     ModelsInForce {
         tenant: tenant.to_owned(),
         production: id(models.production.as_ref()),
-        trial: id(models.experiment.as_ref().map(|tried| &tried.treatment)),
+        trial: id(models.experiment.as_ref().map(|running| &running.treatment)),
         share: split.map_or(0, |(share, _)| share.into()),
         candidate: id(models.candidate.as_ref()),
         policy: policy.name().to_owned(),
