@@ -1,40 +1,51 @@
-//! Brings a deployment from what it is to what it is to be. The files say each step before it is taken, so a run that
-//! was cut short is completed by the next.
+//! Brings a deployment from its current state to the requested one.
+//!
+//! Each step is written to the folder before it is taken, so the next run completes one that was interrupted.
 
 use crate::{
     aws,
     error::Error,
     folder::Folder,
-    platform::{Docker, Kubernetes, Platform},
+    platform::{Docker, Kubernetes, Platform, kubernetes::custom_values},
     render::render,
     secrets::{Mint, Secrets},
-    spec::{Kind, Monitoring, Spec, Word},
+    spec::{Kind, Monitoring, Release, Spec, Word},
     upgrade::Cluster,
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// Is there once the cluster has passed its checks: from then on it holds keys, and changes by rollouts.
-const STARTED: &str = "started";
-
-/// How a run goes.
-pub struct Options<'a> {
-    /// Whether only the files are written.
-    pub no_start: bool,
-    /// Whether the secrets are renewed.
-    pub rotate: bool,
-    /// For how long tokens work that were replaced.
-    pub overlap: Duration,
-    /// A new key for Datadog.
-    pub datadog_key: Option<Word>,
-    /// Of a rollout: percent a step, the time of each, and the gate.
-    pub pace: (u32, Duration, f64),
-    /// Draws secrets.
-    pub mint: &'a dyn Mint,
-    /// Hears what is being done.
-    pub say: &'a dyn Fn(&str),
+/// How fast a rollout moves partitions to the new nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RolloutPace {
+    /// The share of the partitions that each step moves.
+    pub step_percent: u32,
+    /// The duration of a step.
+    pub step_duration: Duration,
+    /// The threshold of the health gate.
+    pub health: f64,
 }
 
-/// A run on one folder.
+/// The options of one run. Unlike the [`Spec`], they are not stored.
+pub struct Options<'a> {
+    /// Whether to write the files without starting or changing the cluster.
+    pub no_start: bool,
+    /// Whether to rotate the secrets.
+    pub rotate: bool,
+    /// How long replaced tokens stay valid.
+    pub overlap: Duration,
+    /// A new Datadog API key.
+    pub datadog_key: Option<Word>,
+    /// New Helm values of the customer's own, as YAML.
+    pub helm_values: Option<String>,
+    /// The pace of a rollout, if one is needed.
+    pub pace: RolloutPace,
+    /// Generates secrets.
+    pub mint: &'a dyn Mint,
+    /// Receives progress messages.
+    pub log: &'a dyn Fn(&str),
+}
+
+/// One run of `predis deploy` on a folder.
 pub struct Deployment<'a> {
     pub(crate) folder: &'a Folder,
     pub(crate) options: Options<'a>,
@@ -42,32 +53,42 @@ pub struct Deployment<'a> {
     pub(crate) secrets: Secrets,
     /// The files that were written.
     pub changed: BTreeSet<String>,
-    /// What was checked, and held.
+    /// The checks that passed.
     pub checks: Vec<String>,
 }
 
-fn platform<'f>(folder: &'f Folder, spec: &mut Spec) -> Result<Option<Box<dyn Platform + 'f>>, Error> {
+/// Returns the platform on which this program runs the containers itself, if the spec has one.
+fn find_platform<'f>(
+    folder: &'f Folder,
+    spec: &mut Spec,
+    log: &'f dyn Fn(&str),
+) -> Result<Option<Box<dyn Platform + 'f>>, Error> {
     Ok(match spec.kind {
         Kind::Docker => Some(Box::new(Docker::find(folder, spec)?)),
-        Kind::Kubernetes => Some(Box::new(Kubernetes::find(folder, spec)?)),
+        Kind::Kubernetes => Some(Box::new(Kubernetes::find(folder, spec, log)?)),
         Kind::Aws | Kind::Terraform => None,
     })
 }
 
 impl<'a> Deployment<'a> {
-    /// Writes, starts, upgrades and checks, as far as something differs.
+    /// Writes the files, then starts, upgrades and verifies the cluster. Whatever is up to date is left alone.
     ///
     /// # Errors
-    /// What is in the way. A release that fails its rollout leaves the one before.
+    /// Fails at the first step or check that fails. After a failed rollout, the nodes run the previous release.
     pub fn run(folder: &'a Folder, wanted: Spec, options: Options<'a>) -> Result<Deployment<'a>, Error> {
         if wanted.kind == Kind::Aws {
             aws::check(&wanted)?;
         }
         let _lock = folder.lock()?;
+        Deployment::run_locked(folder, wanted, options).inspect_err(|_| folder.remove_if_empty())
+    }
+
+    fn run_locked(folder: &'a Folder, mut spec: Spec, options: Options<'a>) -> Result<Deployment<'a>, Error> {
         let before = folder.spec()?;
-        let secrets = secrets(folder, before.as_ref(), &wanted, &options)?;
-        let (release, mut spec, is_started) = (wanted.blue.clone(), wanted, folder.path(STARTED).exists());
-        if let Some(before) = before.filter(|_| is_started) {
+        let secrets = prepare_secrets(folder, before.as_ref(), &spec, &options)?;
+        let release = spec.blue.clone();
+        // Running nodes keep their release in the files until a rollout has replaced them.
+        if let Some(before) = before.filter(|_| folder.is_started()) {
             if options.no_start && before.blue != release {
                 return Err(Error::Refused(
                     "changing the image, resources or settings of running nodes requires a rollout: \
@@ -75,65 +96,87 @@ impl<'a> Deployment<'a> {
                         .to_owned(),
                 ));
             }
-            (spec.blue, spec.green) = (before.blue, before.green);
+            spec.blue = before.blue;
+            spec.green = before.green;
         }
-        let platform = if options.no_start { None } else { platform(folder, &mut spec)? };
+        let platform = if options.no_start { None } else { find_platform(folder, &mut spec, options.log)? };
+        if let Some(platform) = &platform {
+            let green = spec.green.clone().or_else(|| (release != spec.blue).then(|| release.clone()));
+            platform.preflight(&Spec { green, ..spec.clone() })?;
+        }
+
         let mut run =
             Deployment { folder, options, spec, secrets, changed: BTreeSet::new(), checks: Vec::new() };
         run.write()?;
+        if run.spec.kind == Kind::Kubernetes {
+            let values = run.options.helm_values.as_deref();
+            run.changed.extend(custom_values::store(folder, values, run.options.no_start)?);
+        }
         if let Some(platform) = platform.as_deref() {
-            let mut cluster = Cluster { run: &mut run, platform };
-            match cluster.start(is_started) {
-                // The other release may be the cure.
-                Err(error) if is_started && release != cluster.run.spec.blue => {
-                    (cluster.run.options.say)(&error.to_string())
-                }
-                started => started?,
-            }
-            folder.lend(STARTED)?;
-            let upgraded = cluster.upgrade(release);
-            upgraded.and(platform.complete(&run.spec))?;
+            run.apply(platform, release)?;
         } else if run.spec.kind == Kind::Aws && !run.options.no_start {
-            (run.options.say)("updating the CloudFormation stack; this takes several minutes");
+            (run.options.log)("updating the CloudFormation stack; this takes several minutes");
             run.checks.push(format!("stack: complete, at {}", aws::apply(folder, &run.spec)?));
-            run.end_rotation()?;
+            run.confirm_tokens()?;
         }
         Ok(run)
     }
 
-    /// Removes the cluster and its folder; with `no_start` only the folder.
+    /// Starts the nodes, rolls `release` out to them, starts the other services, and verifies everything.
+    fn apply(&mut self, platform: &dyn Platform, release: Release) -> Result<(), Error> {
+        let is_started = self.folder.is_started();
+        let mut cluster = Cluster { run: self, platform };
+        match cluster.start(is_started) {
+            // The new release may be the fix for this error.
+            Err(error) if is_started && release != cluster.run.spec.blue => {
+                (cluster.run.options.log)(&error.to_string());
+            }
+            started => started?,
+        }
+        cluster.run.folder.mark_started()?;
+        // The services are brought up to date even if the rollout fails.
+        let upgraded = cluster.upgrade(release);
+        upgraded.and(platform.complete(&self.spec))?;
+        (self.options.log)("checking the services");
+        self.checks.extend(platform.verify(&self.spec, &self.secrets)?);
+        Ok(())
+    }
+
+    /// Removes the cluster and its folder, or only the folder with `no_start`.
     ///
     /// # Errors
-    /// What is in the way; then the folder stays.
+    /// Fails if the cluster cannot be removed. The folder is then kept.
     pub fn remove(folder: &Folder, mut spec: Spec, no_start: bool) -> Result<(), Error> {
         let _lock = folder.lock()?;
         match spec.kind {
             _ if no_start => {}
             Kind::Aws => aws::remove(folder, &spec)?,
-            _ => platform(folder, &mut spec)?.map_or(Ok(()), |platform| platform.remove())?,
+            _ => find_platform(folder, &mut spec, &|_| ())?.map_or(Ok(()), |platform| platform.remove())?,
         }
         folder.remove("")
     }
 
+    /// Writes the files that differ from the current spec and secrets.
     pub(crate) fn write(&mut self) -> Result<(), Error> {
         for file in render(&self.spec, &self.secrets)? {
-            // Programs read these files as they connect: they get a token only once the cluster has it.
-            let is_early = file.path.starts_with("tokens/") && self.secrets.is_rotating();
-            if !is_early && self.folder.write(&file)? {
+            // Running programs read the token files, so these change only after the cluster has the new tokens.
+            let is_premature = file.path.starts_with("tokens/") && self.secrets.is_rotating();
+            if !is_premature && self.folder.write(&file)? {
                 self.changed.insert(file.path);
             }
         }
         Ok(())
     }
 
-    /// The cluster has the new tokens.
-    pub(crate) fn end_rotation(&mut self) -> Result<(), Error> {
-        self.secrets.tokens.0.values_mut().for_each(|user| user.previous = None);
+    /// Records that the cluster has the current tokens, which ends a rotation.
+    pub(crate) fn confirm_tokens(&mut self) -> Result<(), Error> {
+        self.secrets.confirm_tokens();
         self.write()
     }
 }
 
-fn secrets(
+/// Loads or generates the secrets, and renews those that the options or the new spec require.
+fn prepare_secrets(
     folder: &Folder,
     before: Option<&Spec>,
     spec: &Spec,
@@ -144,17 +187,27 @@ fn secrets(
             "--rotate is not supported for Terraform deployments: use predis ctl users rotate".to_owned(),
         ));
     }
-    let mut secrets =
-        if before.is_some() { Secrets::read(folder)? } else { Secrets::draw(spec, options.mint)? };
-    if before.is_some_and(|before| options.rotate || before.hosts != spec.hosts) {
-        secrets.server = options.mint.member(&secrets.authority, spec.certified_hosts())?;
-    }
-    if before.is_some() && options.rotate {
-        secrets.rotate(options.mint)?;
-    }
+    let mint = options.mint;
+    let mut secrets = match before {
+        None => Secrets::generate(spec, mint)?,
+        Some(before) => {
+            let mut secrets = Secrets::load(folder, mint)?;
+            let hosts = spec.certified_hosts();
+            if options.rotate
+                || before.hosts != spec.hosts
+                || !mint.covers(&secrets.server.certificate, &hosts)
+            {
+                secrets.server = mint.member(&secrets.authority, hosts)?;
+            }
+            if options.rotate {
+                secrets.rotate(mint)?;
+            }
+            secrets
+        }
+    };
     let key = options.datadog_key.as_ref().map(Word::to_string).or(secrets.datadog_key.take());
     secrets.datadog_key = key.filter(|_| spec.monitoring == Monitoring::Datadog);
-    // On Kubernetes the cluster's own agent has the key.
+    // On Kubernetes, the cluster's own agent has the key.
     if spec.monitoring == Monitoring::Datadog
         && spec.kind != Kind::Kubernetes
         && secrets.datadog_key.is_none()

@@ -1,11 +1,11 @@
-//! Why a deployment does not go on.
+//! The errors of a deployment.
 
 use std::{fmt::Display, path::Path};
 
-/// In words that say what to do.
+/// Why a deployment stopped. Each message says what to do about it.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// What was asked for cannot be.
+    /// The request is invalid, so a retry will not help.
     #[error("{0}")]
     Refused(String),
     /// A step failed.
@@ -14,12 +14,17 @@ pub enum Error {
 }
 
 impl Error {
-    /// Of a file.
+    /// Returns an error about a file.
     pub(crate) fn at(path: &Path, error: impl Display) -> Error {
         Error::Failed(format!("{}: {error}", path.display()))
     }
 
-    /// The same, with what to do about it.
+    /// Returns the error of a failed check.
+    pub(crate) fn check(name: &str, problem: impl Display, remedy: &str) -> Error {
+        Error::Failed(format!("{name}: {problem}; {remedy}"))
+    }
+
+    /// Appends advice to the message.
     pub(crate) fn hint(self, hint: impl Display) -> Error {
         Error::Failed(format!("{self}; {hint}"))
     }

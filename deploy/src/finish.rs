@@ -1,214 +1,170 @@
-//! The last step of a deployment, wherever a node can be reached: the cluster gets its users, and is checked.
+//! The last step for the nodes of a deployment: creates the users and verifies the cluster. It runs wherever a node is reachable.
 
-use crate::{error::Error, secrets::Tokens};
+use crate::{error::Error, secrets::Tokens, services, users};
 use predis_client::{AdminChannel, Metrics, Tls, connect_admin, exchange, http_get};
-use predis_proto::admin::{
-    AddTokenRequest, CreateUserRequest, ListUsersRequest, NewToken, RevokeTokenRequest, StatusRequest,
-    cluster_client::ClusterClient, users_client::UsersClient,
-};
-use predis_types::{Secret, TokenDigest, limits::MAX_TOKENS};
-use std::{
-    fmt::Display,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
-};
+use predis_proto::admin::{StatusRequest, cluster_client::ClusterClient};
+use predis_types::Secret;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// How long one call may take, and one attempt at all of them.
-const CALL: Duration = Duration::from_secs(3);
-const ATTEMPT: Duration = Duration::from_secs(15);
+/// The timeout of one call.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A node, and what is expected of its cluster.
+/// The timeout of one attempt at all checks.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The pause between attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A node's addresses, and what is expected of its cluster.
 pub struct Target {
-    /// Its gRPC port.
+    /// The address of the node's gRPC port.
     pub addr: String,
-    /// Its proxy endpoint.
+    /// The address of its proxy endpoint.
     pub proxy: String,
-    /// Its metrics port.
+    /// The address of its metrics port.
     pub metrics: String,
-    /// The authority.
+    /// Trusts the deployment's CA.
     pub tls: Tls,
-    /// The users.
+    /// The users to create.
     pub tokens: Tokens,
-    /// For how long tokens work that were replaced.
+    /// How long replaced tokens stay valid.
     pub overlap: Duration,
-    /// How many nodes must be up.
+    /// The number of nodes that must be up.
     pub nodes: usize,
-    /// Whether it must have a GPU.
+    /// Whether the node must have a GPU.
     pub gpu: bool,
-}
-
-fn failed(check: &str, what: impl Display, cure: &str) -> Error {
-    Error::Failed(format!("{check}: {what}; {cure}"))
+    /// Whether a trainer must be running.
+    pub trainer: bool,
 }
 
 impl Target {
-    /// Tries until all holds, for this long at most; what was checked.
+    /// Retries until all checks pass, for at most `timeout`. Returns a line for each check.
     ///
     /// # Errors
-    /// The check that failed last, and what to do.
-    pub async fn finish(&self, patience: Duration) -> Result<Vec<String>, Error> {
-        let begun = Instant::now();
+    /// Returns the check that failed last, and what to do about it.
+    pub async fn finish(&self, timeout: Duration) -> Result<Vec<String>, Error> {
+        let began = Instant::now();
         loop {
-            let silent = |_| Err(failed("nodes", "timed out", "check the node logs"));
-            match tokio::time::timeout(ATTEMPT, self.attempt()).await.unwrap_or_else(silent) {
-                Err(Error::Failed(_)) if begun.elapsed() < patience => {
-                    tokio::time::sleep(Duration::from_millis(250)).await
-                }
+            let timed_out = |_| Err(Error::check("nodes", "timed out", "check the node logs"));
+            match tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt()).await.unwrap_or_else(timed_out) {
+                Err(Error::Failed(_)) if began.elapsed() < timeout => tokio::time::sleep(RETRY_PAUSE).await,
                 outcome => return outcome,
             }
         }
     }
 
     async fn attempt(&self) -> Result<Vec<String>, Error> {
-        let (admin, checked) = self.nodes().await?;
-        self.add_users(admin)
+        let (admin, nodes) = self.check_nodes().await?;
+        let overlap_ends = (SystemTime::now() + self.overlap).duration_since(UNIX_EPOCH).unwrap_or_default();
+        users::synchronize(&admin, &self.tokens, overlap_ends.as_millis() as u64)
             .await
-            .map_err(|status| failed("users", status.message(), "see predis ctl users list"))?;
-        let mut checks = vec![checked];
-        let (token, key) = (&self.tokens.of("app")?.token, "predis:deploy:check");
-        let request =
-            format!("GET {key}\r\nAUTH app {token}\r\nSET {key} held EX 10\r\nGET {key}\r\nQUIT\r\n");
-        let said = exchange(&self.proxy, Some(&self.tls), request.as_bytes(), CALL).await;
-        let said =
-            said.map_err(|error| failed("proxy endpoint", error, "check that the proxy port is reachable"))?;
-        match said.lines().collect::<Vec<_>>()[..] {
-            [first, ..] if !first.starts_with('-') => {
-                return Err(failed(
-                    "token",
-                    "the node accepts commands without one",
-                    "run predis ctl config set require-auth yes",
-                ));
-            }
-            [_, "+OK", "+OK", "$4", "held", ..] => {}
-            ref lines => {
-                let error = lines
-                    .iter()
-                    .find(|line| line.starts_with('-') && !line.starts_with("-NOAUTH"))
-                    .unwrap_or(&"GET did not return the value that was set");
-                return Err(failed(
-                    "SET and GET as app",
-                    error,
-                    "see predis ctl cluster status and users list",
-                ));
-            }
+            .map_err(|status| Error::check("users", status.message(), "see predis ctl users list"))?;
+
+        let mut checks = vec![nodes];
+        checks.extend(self.check_commands().await?);
+        checks.extend(self.check_metrics().await?);
+        if self.trainer {
+            checks.push(services::check_trainer(&admin).await?);
         }
-        checks.extend(
-            [
-                "token: the app token is accepted, and unauthenticated commands are rejected",
-                "SET and GET: the value was written and read back",
-            ]
-            .map(str::to_owned),
-        );
-        let page = http_get(&self.metrics, Some(&self.tls), "/metrics", CALL).await;
-        let metrics = Metrics::parse(
-            &page.map_err(|error| failed("metrics", error, "check that the metrics port is reachable"))?,
-        );
-        checks.push(format!("metrics: {} samples", metrics.0.len()));
-        if self.gpu {
-            let missing =
-                || failed("GPU", "the node has no GPU", "install NVIDIA's driver and container toolkit");
-            let bytes = metrics.sum("predis_device_capacity_bytes").ok_or_else(missing)?;
-            checks.push(format!("GPU: {} MiB for strings", bytes as u64 >> 20));
-        }
-        // Last, since the node logs it, and its log is shown where a check fails.
-        if exchange(&self.proxy, None, b"PING\r\nQUIT\r\n", CALL)
-            .await
-            .is_ok_and(|said| said.ends_with("+OK\r\n"))
-        {
-            return Err(failed(
-                "TLS",
-                "the node accepts plaintext connections",
-                "configure its TLS certificate",
-            ));
-        }
-        checks.push(
-            "TLS: the certificate is signed by the deployment's CA, and plaintext connections are rejected"
-                .to_owned(),
-        );
+        // This comes last because the node logs the rejected connection, and its log is shown when a check fails.
+        checks.push(self.check_plaintext_is_rejected().await?);
         Ok(checks)
     }
 
-    /// Connects by whichever of the admin's tokens the cluster has, once all nodes serve.
-    async fn nodes(&self) -> Result<(AdminChannel, String), Error> {
+    /// Connects with whichever admin token the cluster has, and checks that the nodes are up and serve all partitions.
+    async fn check_nodes(&self) -> Result<(AdminChannel, String), Error> {
         let admin = self.tokens.of("admin")?;
         for token in [&admin.token].into_iter().chain(&admin.previous) {
-            let channel = connect_admin(&self.addr, Some(&self.tls), Some(&Secret::new(token)), CALL).await;
+            let channel =
+                connect_admin(&self.addr, Some(&self.tls), Some(&Secret::new(token)), CALL_TIMEOUT).await;
             let channel = channel.map_err(|error| {
-                failed(
+                Error::check(
                     "TLS",
                     error,
                     "check that the node is running with a certificate from this deployment's CA",
                 )
             })?;
             let status = match ClusterClient::new(channel.clone()).status(StatusRequest::default()).await {
+                Ok(reply) => reply.into_inner(),
                 Err(status) if status.code() == tonic::Code::Unauthenticated => continue,
-                answer => answer
-                    .map_err(|status| {
-                        failed("nodes", status.message(), "a majority of the voters must be running")
-                    })?
-                    .into_inner(),
+                Err(status) => {
+                    return Err(Error::check(
+                        "nodes",
+                        status.message(),
+                        "a majority of the voters must be running",
+                    ));
+                }
             };
-            let (up, served) = (status.up_nodes().count(), status.partitions_served);
-            let words = format!("{up} up, serving {served} of {} partitions", status.partition_count);
+            let up = status.up_nodes().count();
+            let served = status.partitions_served;
+            let summary = format!("{up} up, serving {served} of {} partitions", status.partition_count);
             if up < self.nodes || served < status.partition_count {
-                return Err(failed("nodes", words, "check the logs of the missing nodes"));
+                return Err(Error::check("nodes", summary, "check the logs of the missing nodes"));
             }
-            return Ok((channel, format!("nodes: {words}")));
+            return Ok((channel, format!("nodes: {summary}")));
         }
-        Err(failed(
+        Err(Error::check(
             "token",
             "the cluster rejected the admin token",
             "put the cluster's current admin token into auth_tokens.json",
         ))
     }
 
-    /// What an operator has revoked or changed since stays so: a token is added to a new user, or by a rotation.
-    async fn add_users(&self, admin: AdminChannel) -> Result<(), tonic::Status> {
-        let mut client = UsersClient::new(admin);
-        let known = client.list(ListUsersRequest::default()).await?.into_inner().users;
-        let until_ms =
-            (SystemTime::now() + self.overlap).duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()
-                as u64;
-        for (name, wanted) in self.tokens.0.iter().map(|(name, wanted)| (name.to_string(), wanted)) {
-            let sha256 = TokenDigest::of(wanted.token.as_bytes()).to_string();
-            let token = NewToken { id: format!("deploy-{sha256:.8}"), sha256, expires_at_ms: None };
-            let user = known.iter().find(|user| user.name == name);
-            // After many rotations within one overlap the oldest token makes room.
-            let full = user
-                .filter(|user| wanted.previous.is_some() && user.tokens.len() >= MAX_TOKENS)
-                .into_iter()
-                .flat_map(|user| &user.tokens);
-            if let Some(oldest) =
-                full.filter(|has| has.expires_at_ms.is_some()).min_by_key(|has| has.created_at_ms)
-            {
-                client.revoke_token(RevokeTokenRequest { user: name.clone(), id: oldest.id.clone() }).await?;
-            }
-            match user {
-                None => {
-                    _ = client
-                        .create(CreateUserRequest {
-                            name,
-                            tenant: "default".to_owned(),
-                            role: wanted.role.clone(),
-                            tokens: vec![token],
-                        })
-                        .await?
-                }
-                Some(user)
-                    if wanted.previous.is_none() || user.tokens.iter().any(|has| has.id == token.id) => {}
-                Some(_) => match client
-                    .add_token(AddTokenRequest {
-                        user: name,
-                        token: Some(token),
-                        others_expire_at_ms: Some(until_ms),
-                    })
-                    .await
-                {
-                    // The cluster was founded with it.
-                    Err(status) if status.code() == tonic::Code::AlreadyExists => {}
-                    added => _ = added?,
-                },
+    /// Checks that the proxy endpoint requires a token, and that `app` can write and read.
+    async fn check_commands(&self) -> Result<[String; 2], Error> {
+        let token = &self.tokens.of("app")?.token;
+        let key = "predis:deploy:check";
+        let request =
+            format!("GET {key}\r\nAUTH app {token}\r\nSET {key} held EX 10\r\nGET {key}\r\nQUIT\r\n");
+        let replies = exchange(&self.proxy, Some(&self.tls), request.as_bytes(), CALL_TIMEOUT).await;
+        let replies = replies.map_err(|error| {
+            Error::check("proxy endpoint", error, "check that the proxy port is reachable")
+        })?;
+        match replies.lines().collect::<Vec<_>>()[..] {
+            [first, ..] if !first.starts_with('-') => Err(Error::check(
+                "token",
+                "the node accepts commands without one",
+                "run predis ctl config set require-auth yes",
+            )),
+            [_, "+OK", "+OK", "$4", "held", ..] => Ok([
+                "token: the app token is accepted, and unauthenticated commands are rejected".to_owned(),
+                "SET and GET: the value was written and read back".to_owned(),
+            ]),
+            ref lines => {
+                let error = lines
+                    .iter()
+                    .find(|line| line.starts_with('-') && !line.starts_with("-NOAUTH"))
+                    .unwrap_or(&"GET did not return the value that was set");
+                Err(Error::check("SET and GET as app", error, "see predis ctl cluster status and users list"))
             }
         }
-        Ok(())
+    }
+
+    async fn check_metrics(&self) -> Result<Vec<String>, Error> {
+        let page = http_get(&self.metrics, Some(&self.tls), "/metrics", CALL_TIMEOUT).await;
+        let page =
+            page.map_err(|error| Error::check("metrics", error, "check that the metrics port is reachable"))?;
+        let metrics = Metrics::parse(&page);
+        let mut checks = vec![format!("metrics: {} samples", metrics.0.len())];
+        if self.gpu {
+            let bytes = metrics.sum("predis_device_capacity_bytes").ok_or_else(|| {
+                Error::check("GPU", "the node has no GPU", "install NVIDIA's driver and container toolkit")
+            })?;
+            checks.push(format!("GPU: {} MiB for strings", bytes as u64 >> 20));
+        }
+        Ok(checks)
+    }
+
+    async fn check_plaintext_is_rejected(&self) -> Result<String, Error> {
+        let replies = exchange(&self.proxy, None, b"PING\r\nQUIT\r\n", CALL_TIMEOUT).await;
+        if replies.is_ok_and(|replies| replies.ends_with("+OK\r\n")) {
+            return Err(Error::check(
+                "TLS",
+                "the node accepts plaintext connections",
+                "configure its TLS certificate",
+            ));
+        }
+        Ok("TLS: the certificate is signed by the deployment's CA, and plaintext connections are rejected"
+            .to_owned())
     }
 }

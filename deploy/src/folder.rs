@@ -1,4 +1,4 @@
-//! A deployment's folder, closed to everybody but its owner. A file is written whole, and only if it differs.
+//! A deployment's folder, which only its owner can enter. A file is replaced atomically, and only if it differs.
 
 use crate::{
     error::Error,
@@ -8,44 +8,47 @@ use crate::{
 use std::{
     fs::{self, DirBuilder, Permissions},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, PermissionsExt, chown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown, lchown},
     path::{Path, PathBuf},
 };
 
-/// The image's own user.
+/// The image's default user.
 const NONROOT: u32 = 65_532;
 
-/// Containers run as whoever deploys, so that they can read its files; never as root.
+/// Exists once the cluster has passed its checks. From then on it may hold keys, so it is only changed by rollouts.
+const STARTED: &str = "started";
+
+/// Returns the user that containers run as: the one who deploys, so that they can read its files, but never root.
 pub(crate) fn container_user() -> u32 {
     Some(rustix::process::geteuid().as_raw()).filter(|user| *user != 0).unwrap_or(NONROOT)
 }
 
-/// One customer's.
+/// The folder of one customer's deployment.
 pub struct Folder {
     root: PathBuf,
     customer: CustomerId,
 }
 
 impl Folder {
-    /// Among the deployments in a folder; nothing is made yet.
+    /// Returns the customer's folder within `deployments`, without creating it.
     pub fn of(deployments: &Path, customer: &CustomerId) -> Folder {
         Folder { root: deployments.join(customer.to_string()), customer: customer.clone() }
     }
 
-    /// Of something in it.
+    /// Returns the full path of a file in the folder.
     pub fn path(&self, path: &str) -> PathBuf {
         self.root.join(path)
     }
 
-    /// What was deployed last, if anything was.
+    /// Returns the spec of the last run, or `None` for a new deployment.
     ///
     /// # Errors
-    /// When that cannot be read.
+    /// Fails if `deployment.json` is unreadable or belongs to another customer.
     pub fn spec(&self) -> Result<Option<Spec>, Error> {
-        let path = self.path("deployment.json");
-        if !path.try_exists().map_err(|error| Error::at(&path, error))? {
+        if !self.has("deployment.json")? {
             return Ok(None);
         }
+        let path = self.path("deployment.json");
         let spec: Spec =
             serde_json::from_str(&self.read("deployment.json")?).map_err(|error| Error::at(&path, error))?;
         if spec.customer != self.customer {
@@ -60,31 +63,51 @@ impl Folder {
         Ok(Some(spec))
     }
 
+    /// Returns true if the cluster has passed its checks at least once.
+    pub fn is_started(&self) -> bool {
+        self.path(STARTED).exists()
+    }
+
+    pub(crate) fn mark_started(&self) -> Result<(), Error> {
+        self.create_container_dir(STARTED)
+    }
+
+    pub(crate) fn has(&self, path: &str) -> Result<bool, Error> {
+        let path = self.path(path);
+        path.try_exists().map_err(|error| Error::at(&path, error))
+    }
+
     pub(crate) fn read(&self, path: &str) -> Result<String, Error> {
         let text = fs::read_to_string(self.path(path)).map_err(|error| Error::at(&self.path(path), error))?;
         Ok(text.trim_start_matches('\u{feff}').to_owned())
     }
 
-    /// Makes it, and keeps other runs out until the result is dropped.
+    /// Creates the folder, and keeps other runs out until the result is dropped.
     pub(crate) fn lock(&self) -> Result<fs::File, Error> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.root);
-        let closed = made.and_then(|()| fs::set_permissions(&self.root, Permissions::from_mode(0o700)));
-        let folder =
-            closed.and_then(|()| fs::File::open(&self.root)).map_err(|error| Error::at(&self.root, error))?;
+        let open = || {
+            DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
+            fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
+            fs::File::open(&self.root)
+        };
+        let folder = open().map_err(|error| Error::at(&self.root, error))?;
         folder.try_lock().map_err(|_| Error::at(&self.root, "locked by another predis deploy process"))?;
         Ok(folder)
     }
 
-    /// Whether the file had to be written.
+    /// Writes a file unless it is up to date. Returns true if it was written.
     pub(crate) fn write(&self, file: &File) -> Result<bool, Error> {
-        let (path, mode) = (self.path(&file.path), Permissions::from_mode(file.mode()));
+        if file.is_editable && self.has(&file.path)? {
+            return Ok(false);
+        }
+        let path = self.path(&file.path);
+        let mode = Permissions::from_mode(file.mode());
         let write = || -> io::Result<bool> {
-            if fs::read(&path).is_ok_and(|there| there == file.text.as_bytes()) {
+            if fs::read(&path).is_ok_and(|existing| existing == file.text.as_bytes()) {
                 return fs::set_permissions(&path, mode).map(|()| false);
             }
             let parent = path.parent().unwrap_or(&self.root);
             fs::create_dir_all(parent)?;
-            // Containers of other users enter the folders that they are given, whatever the umask.
+            // Containers that run as other users must be able to enter the folders that they mount, whatever the umask.
             for folder in parent.ancestors().take_while(|folder| *folder != self.root) {
                 fs::set_permissions(folder, Permissions::from_mode(0o755))?;
             }
@@ -99,15 +122,54 @@ impl Folder {
         write().map_err(|error| Error::at(&path, error))
     }
 
-    /// Makes a folder that a container writes to.
-    pub(crate) fn lend(&self, path: &str) -> Result<(), Error> {
+    /// Writes a file that holds no secret, like [`Folder::write`].
+    pub(crate) fn write_text(&self, path: &str, text: &str) -> Result<bool, Error> {
+        self.write(&File {
+            path: path.to_owned(),
+            text: text.to_owned(),
+            reader: Reader::Any,
+            is_editable: false,
+        })
+    }
+
+    /// Creates a folder that a container can write to.
+    pub(crate) fn create_container_dir(&self, path: &str) -> Result<(), Error> {
         let path = self.path(path);
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(&path);
-        made.and_then(|()| chown(&path, Some(container_user()), None))
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created
+            .and_then(|()| chown(&path, Some(container_user()), None))
             .map_err(|error| Error::at(&path, error))
     }
 
-    /// Removes a folder in it, or by the empty path all of it.
+    /// Makes the containers' user the owner of the regular files in a subfolder, so that it can read those that the customer
+    /// has added with mode 600. Returns their paths within the deployment's folder, sorted.
+    pub(crate) fn share_with_containers(&self, subfolder: &str) -> Result<Vec<PathBuf>, Error> {
+        let folder = self.path(subfolder);
+        let mut paths = Vec::new();
+        for entry in fs::read_dir(&folder).map_err(|error| Error::at(&folder, error))? {
+            let entry = entry.map_err(|error| Error::at(&folder, error))?;
+            let metadata = entry.metadata().map_err(|error| Error::at(&entry.path(), error))?;
+            if !metadata.is_file() {
+                continue;
+            }
+            let is_world_readable = metadata.mode() & 0o004 != 0;
+            if !is_world_readable && metadata.uid() != container_user() {
+                lchown(entry.path(), Some(container_user()), None)
+                    .map_err(|error| Error::at(&entry.path(), error))?;
+            }
+            paths.push(Path::new(subfolder).join(entry.file_name()));
+        }
+        paths.sort();
+        Ok(paths)
+    }
+
+    /// Removes the folder if nothing has been written to it.
+    pub(crate) fn remove_if_empty(&self) {
+        // This fails for a folder that has files, which is the intent.
+        let _ = fs::remove_dir(&self.root);
+    }
+
+    /// Removes a subfolder, or the whole folder if `path` is empty.
     pub(crate) fn remove(&self, path: &str) -> Result<(), Error> {
         match fs::remove_dir_all(self.path(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::at(&self.path(path), error)),

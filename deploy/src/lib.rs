@@ -1,9 +1,9 @@
-//! Customers' deployments: render, draw secrets, start, check; cost and compliance.
+//! Customer deployments: generates secrets, renders files, starts and verifies clusters, and reports on cost and compliance.
 //!
 //! ```text
-//!   Spec + Secrets --render--> files --Folder--> Platform: Docker, Kubernetes, AWS --> finish: users, checks
+//! Spec + Secrets --render--> files --Folder--> Platform (Docker, Kubernetes) or AWS --> finish: users, checks
 //! ```
-//! Reaches a cluster as anyone does, and knows nothing of a node's insides.
+//! This crate reaches a cluster only through its public APIs.
 
 pub mod advice;
 mod aws;
@@ -17,16 +17,21 @@ mod platform;
 pub mod prices;
 mod render;
 mod secrets;
+mod services;
+mod sizes;
 mod spec;
 mod tool;
 mod upgrade;
+mod users;
 
 #[cfg(test)]
 mod tests;
 
-pub use deployment::{Deployment, Options};
+pub use deployment::{Deployment, Options, RolloutPace};
 pub use error::Error;
 pub use folder::Folder;
-pub use render::{File, render};
+pub use render::{File, docker::OPS_TOML, render};
 pub use secrets::{Mint, Pair, Secrets, Tokens};
-pub use spec::{CustomerId, DEFAULT_CACHE_BYTES, Kind, Monitoring, Placement, Release, Spec, Word};
+pub use spec::{
+    CustomerId, DEFAULT_CACHE_BYTES, DEFAULT_IMAGE, Kind, Monitoring, Placement, Release, Spec, Word,
+};

@@ -1,66 +1,105 @@
-//! A deployment's secrets: drawn once, kept in its folder, renewed when asked.
+//! A deployment's secrets. They are generated once, stored in its folder, and rotated on request.
 
 use crate::{
     error::Error,
     folder::Folder,
+    render::SIGNING_KEY,
     spec::{Spec, Word},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The users that a deployment has, with their roles.
-const USERS: [(&str, &str); 4] =
-    [("admin", "admin"), ("app", "read_write"), ("reader", "read_only"), ("monitor", "operator")];
+/// The user that the trainer runs as. Adding, testing and promoting models all need the admin role.
+const TRAINER: &str = "trainer";
+
+/// The users of every deployment, with their roles.
+const USERS: [(&str, &str); 5] = [
+    ("admin", "admin"),
+    ("app", "read_write"),
+    ("reader", "read_only"),
+    ("monitor", "operator"),
+    (TRAINER, "admin"),
+];
 
 /// What a dry run shows in place of a secret.
 const MASK: &str = "********";
 
-/// A certificate and its key, as PEM.
+/// A certificate and its private key, in PEM format.
 #[derive(Clone, Serialize)]
 pub struct Pair {
     /// The certificate.
     pub certificate: String,
-    /// Its key.
+    /// The private key.
     pub key: String,
 }
 
-/// Draws secrets from the operating system.
+/// Generates and inspects tokens, keys and certificates.
 pub trait Mint {
-    /// A token or password.
+    /// Generates a token or password.
     fn token(&self) -> Result<String, Error>;
-    /// A new authority.
+    /// Generates a CA.
     fn authority(&self) -> Result<Pair, Error>;
-    /// A member's certificate for these hosts and loopback.
+    /// Issues a node certificate for these hosts and for loopback.
     fn member(&self, authority: &Pair, hosts: Vec<String>) -> Result<Pair, Error>;
+    /// Returns true if a certificate names all of these hosts.
+    fn covers(&self, certificate: &str, hosts: &[String]) -> bool;
+    /// Generates an Ed25519 key for signing models, in PEM format.
+    fn signing_key(&self) -> Result<String, Error>;
+    /// Returns the public half of a signing key, in hexadecimal.
+    fn public_key(&self, signing_key: &str) -> Result<String, Error>;
 }
 
-/// A user's.
+/// A user's entry in `auth_tokens.json`.
+///
+/// `predis deploy finish` reads it inside the nodes' image, which may be of an earlier release. That ignores unknown fields.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Token {
     pub(crate) role: String,
     pub(crate) token: String,
-    /// The one that it replaces, until the cluster is known to have the new one.
+    /// The token that this one replaces, until the cluster is known to have the new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<String>,
+    /// Whether the user was added to an existing folder, and the cluster is not yet known to have its token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_new: bool,
+    /// The public key of the models that this user submits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) model_signer: Option<String>,
 }
 
-/// `auth_tokens.json`: by user.
+impl Token {
+    fn generate(role: &str, mint: &dyn Mint) -> Result<Token, Error> {
+        Ok(Token {
+            role: role.to_owned(),
+            token: mint.token()?,
+            previous: None,
+            is_new: false,
+            model_signer: None,
+        })
+    }
+
+    /// Returns the token that running programs should use: during a rotation, the cluster may only know the old one.
+    pub(crate) fn in_use(&self) -> &str {
+        self.previous.as_deref().unwrap_or(&self.token)
+    }
+}
+
+/// The contents of `auth_tokens.json`, by user name.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Tokens(pub(crate) BTreeMap<Word, Token>);
 
 impl Tokens {
-    /// Reads the file's text.
+    /// Parses the file.
     ///
     /// # Errors
-    /// Where it is wrong; not what stands there.
+    /// Names the invalid line, without quoting it.
     pub fn parse(text: &str) -> Result<Tokens, Error> {
-        let wrong = |error: serde_json::Error| {
+        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
             Error::Refused(format!(
                 "auth_tokens.json, line {}: each user must have a role and a token",
                 error.line()
             ))
-        };
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(wrong)
+        })
     }
 
     pub(crate) fn of(&self, user: &str) -> Result<&Token, Error> {
@@ -71,16 +110,23 @@ impl Tokens {
     }
 }
 
-/// All that must not be seen.
+fn user_name(name: &'static str) -> Word {
+    name.parse().expect("the built-in user names are valid")
+}
+
+/// All secrets of a deployment.
 #[derive(Clone, Serialize)]
 pub struct Secrets {
     pub(crate) authority: Pair,
     pub(crate) server: Pair,
     pub(crate) tokens: Tokens,
+    /// The key with which the trainer signs models, in PEM format.
+    pub(crate) signing_key: String,
     pub(crate) grafana_password: String,
     pub(crate) datadog_key: Option<String>,
 }
 
+/// Returns [`MASK`] for every secret.
 struct Masks;
 
 impl Mint for Masks {
@@ -95,41 +141,84 @@ impl Mint for Masks {
     fn member(&self, _: &Pair, _: Vec<String>) -> Result<Pair, Error> {
         self.authority()
     }
+
+    fn covers(&self, _: &str, _: &[String]) -> bool {
+        true
+    }
+
+    fn signing_key(&self) -> Result<String, Error> {
+        self.token()
+    }
+
+    fn public_key(&self, _: &str) -> Result<String, Error> {
+        self.token()
+    }
 }
 
 impl Secrets {
-    /// None at all, for a dry run.
+    /// Returns placeholders, for a dry run.
     pub fn masked(spec: &Spec) -> Result<Secrets, Error> {
-        Ok(Secrets { datadog_key: Some(MASK.to_owned()), ..Secrets::draw(spec, &Masks)? })
+        Ok(Secrets { datadog_key: Some(MASK.to_owned()), ..Secrets::generate(spec, &Masks)? })
     }
 
-    pub(crate) fn draw(spec: &Spec, mint: &dyn Mint) -> Result<Secrets, Error> {
-        let (authority, mut tokens) = (mint.authority()?, Tokens::default());
+    /// Generates the secrets of a new deployment.
+    pub(crate) fn generate(spec: &Spec, mint: &dyn Mint) -> Result<Secrets, Error> {
+        let authority = mint.authority()?;
+        let mut tokens = Tokens::default();
         for (user, role) in USERS {
-            let token = Token { role: role.to_owned(), token: mint.token()?, previous: None };
-            tokens.0.extend(user.parse().map(|user| (user, token)));
+            tokens.0.insert(user_name(user), Token::generate(role, mint)?);
         }
-        let server = mint.member(&authority, spec.certified_hosts())?;
-        Ok(Secrets { authority, server, tokens, grafana_password: mint.token()?, datadog_key: None })
+        let mut secrets = Secrets {
+            server: mint.member(&authority, spec.certified_hosts())?,
+            authority,
+            tokens,
+            signing_key: mint.signing_key()?,
+            grafana_password: mint.token()?,
+            datadog_key: None,
+        };
+        secrets.complete_trainer(mint)?;
+        Ok(secrets)
     }
 
-    pub(crate) fn read(folder: &Folder) -> Result<Secrets, Error> {
+    /// Reads the secrets of an existing deployment. The trainer's are generated if an earlier release wrote the folder.
+    pub(crate) fn load(folder: &Folder, mint: &dyn Mint) -> Result<Secrets, Error> {
         let pair = |certificate, key| {
             Ok::<_, Error>(Pair { certificate: folder.read(certificate)?, key: folder.read(key)? })
         };
         let env = folder.read(".env")?;
         let variable = |name| env.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
-        Ok(Secrets {
+        let mut secrets = Secrets {
             authority: pair("authority/ca.crt", "authority/ca.key")?,
             server: pair("certs/server.crt", "certs/server.key")?,
             tokens: Tokens::parse(&folder.read("auth_tokens.json")?)?,
+            signing_key: if folder.has(SIGNING_KEY)? {
+                folder.read(SIGNING_KEY)?
+            } else {
+                mint.signing_key()?
+            },
             grafana_password: variable("GRAFANA_PASSWORD=")
                 .ok_or_else(|| Error::at(&folder.path(".env"), "has no GRAFANA_PASSWORD"))?,
             datadog_key: variable("DD_API_KEY="),
-        })
+        };
+        secrets.complete_trainer(mint).map_err(|error| Error::at(&folder.path(SIGNING_KEY), error))?;
+        Ok(secrets)
     }
 
-    /// Renews the tokens and the password. A token that the cluster may not have yet stays.
+    /// Adds the trainer's user if it is missing, and records the public half of the signing key with it.
+    fn complete_trainer(&mut self, mint: &dyn Mint) -> Result<(), Error> {
+        let name = user_name(TRAINER);
+        let mut trainer = match self.tokens.0.remove(&name) {
+            Some(existing) => existing,
+            None => Token { is_new: true, ..Token::generate("admin", mint)? },
+        };
+        trainer.model_signer = Some(mint.public_key(&self.signing_key)?);
+        self.tokens.0.insert(name, trainer);
+        Ok(())
+    }
+
+    /// Replaces the tokens and the Grafana password. A token that the cluster may not have yet is kept.
+    ///
+    /// The signing key is kept too, because the models in production are signed with it.
     pub(crate) fn rotate(&mut self, mint: &dyn Mint) -> Result<(), Error> {
         for user in self.tokens.0.values_mut().filter(|user| user.previous.is_none()) {
             user.previous = Some(std::mem::replace(&mut user.token, mint.token()?));
@@ -138,8 +227,16 @@ impl Secrets {
         Ok(())
     }
 
-    /// Whether a rotation is under way.
+    /// Returns true if a rotation has begun, and the cluster is not yet known to have the new tokens.
     pub(crate) fn is_rotating(&self) -> bool {
         self.tokens.0.values().any(|user| user.previous.is_some())
+    }
+
+    /// Records that the cluster has all current tokens.
+    pub(crate) fn confirm_tokens(&mut self) {
+        for user in self.tokens.0.values_mut() {
+            user.previous = None;
+            user.is_new = false;
+        }
     }
 }

@@ -1,20 +1,28 @@
-//! What a deployment is to be. All text in it is of characters that mean nothing to YAML, TOML, compose or a shell
-//! between double quotes; other text is refused, never repaired.
+//! The options of a deployment, as `deployment.json` stores them.
+//!
+//! Its text values consist of characters that have no meaning between double quotes in YAML, TOML, Compose or a shell. Any other
+//! text is rejected, never escaped.
 
 use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
-/// Every partition has so many copies.
-const COPIES: u64 = 2;
+/// The number of nodes that store each partition.
+const REPLICATION_FACTOR: u64 = 2;
+
+/// The names of the two groups of nodes. Green exists only during an upgrade.
+pub(crate) const GROUPS: [&str; 2] = ["blue", "green"];
+
+/// The image of a deployment without `--image`.
+pub const DEFAULT_IMAGE: &str = concat!("predis:", env!("CARGO_PKG_VERSION"));
 
 /// The capacity of a deployment without `--cache-memory`.
 pub const DEFAULT_CACHE_BYTES: u64 = 1 << 30;
 
-/// The nodes' settings that a deployment leaves to its operator.
+/// The node settings that `--set` may change.
 const SETTINGS: [&str; 5] = ["client_query_buffer_limit", "log", "max_clients", "memory", "timeout"];
 
-fn fits(setting: &str, value: &str) -> bool {
+fn is_valid_setting(setting: &str, value: &str) -> bool {
     match setting {
         "log" => true,
         "max_clients" | "timeout" => value.parse::<u32>().is_ok(),
@@ -54,7 +62,7 @@ macro_rules! checked_text {
 }
 
 checked_text!(
-    /// Names a customer, its folder and all that is made for it.
+    /// Identifies a customer, and names its folder and resources.
     CustomerId,
     "must be 3 to 50 lower-case letters, digits or hyphens, starting with a letter",
     |text: &[u8]| (3..=50).contains(&text.len())
@@ -63,7 +71,7 @@ checked_text!(
 );
 
 checked_text!(
-    /// An image, an id of a cloud, a setting's value.
+    /// A value that is safe in any template, such as an image, a cloud resource's id or a setting.
     Word,
     "must be 1 to 255 letters, digits or any of . _ : / @ = , + - and start with a letter or digit",
     |text: &[u8]| (1..=255).contains(&text.len())
@@ -71,31 +79,31 @@ checked_text!(
         && text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._:/@=,+-".contains(byte))
 );
 
-/// Where it runs.
+/// The platform of a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// On this machine, by compose.
+    /// This machine, with Docker Compose.
     Docker,
-    /// By the Helm chart.
+    /// Kubernetes, with the Helm chart.
     #[serde(alias = "k8s")]
     Kubernetes,
-    /// By CloudFormation.
+    /// AWS, with CloudFormation.
     Aws,
-    /// By the modules, which their user applies: only the secrets are made.
+    /// The Terraform modules. The user applies them, so only the secrets are generated.
     #[serde(alias = "opentofu")]
     Terraform,
 }
 
-/// Who watches it.
+/// The monitoring system of a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Monitoring {
-    /// With Grafana.
+    /// Prometheus, with Grafana.
     Prometheus,
-    /// Its agent.
+    /// Datadog's agent.
     Datadog,
-    /// Nobody.
+    /// No monitoring system.
     None,
 }
 
@@ -110,60 +118,80 @@ pub enum Placement {
     Colocated,
 }
 
-/// What a group of nodes runs. Another one reaches a cluster by a rollout.
+/// The image, resources and settings of a group of nodes. A running cluster changes them only by a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Release {
     /// The image.
     pub image: Word,
-    /// What keys may take on each node, copies included.
+    /// Each node's memory for keys, including replicas.
     pub memory_mib: u64,
-    /// The processors of each node.
+    /// The number of CPUs of each node.
     pub cpus: f64,
-    /// Whether strings lie on a GPU.
+    /// Whether strings are stored on a GPU.
     pub gpu: bool,
-    /// Settings of nodes.
+    /// The node settings from `--set`.
     pub settings: BTreeMap<Word, Word>,
 }
 
-/// A deployment, as `deployment.json` keeps it.
+impl Release {
+    /// Returns a node's memory for keys, which `--set memory` may have raised.
+    pub(crate) fn memory_budget_mib(&self) -> u64 {
+        let setting = self.settings.iter().find(|(name, _)| name.0 == "memory");
+        let set_bytes = setting.and_then(|(_, value)| predis_types::parse_size(&value.0).ok());
+        self.memory_mib.max(set_bytes.unwrap_or_default() >> 20)
+    }
+}
+
+fn enabled() -> bool {
+    true
+}
+
+/// The options of a deployment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Spec {
-    /// Whose.
+    /// The customer that owns it.
     pub customer: CustomerId,
-    /// Where.
+    /// The platform.
     pub kind: Kind,
-    /// Who watches it.
+    /// The monitoring system.
     pub monitoring: Monitoring,
-    /// How many nodes a group has.
+    /// The Datadog site, such as `datadoghq.eu`, if it is not the default.
+    pub datadog_site: Option<Word>,
+    /// Whether a trainer runs.
+    #[serde(default = "enabled")]
+    pub trainer: bool,
+    /// The number of nodes in a group.
     pub nodes: u32,
     /// The placement of the default tenant. It is fixed when the cluster is bootstrapped.
     #[serde(default)]
     pub placement: Placement,
     /// Added to every port that Docker publishes.
     pub port_offset: u32,
-    /// More names and addresses for the nodes' certificate.
+    /// Additional names and addresses for the nodes' certificate.
     pub hosts: Vec<Word>,
-    /// AWS's region.
+    /// The AWS region.
     pub region: Option<Word>,
-    /// Parameters of the stack.
+    /// The parameters of the CloudFormation stack.
     pub parameters: BTreeMap<Word, Word>,
-    /// The context of kubectl that it was made in.
+    /// The kubectl context in which it was created.
     pub context: Option<Word>,
-    /// What the nodes run.
+    /// The release that the nodes run.
     pub blue: Release,
-    /// What is being tried beside them.
+    /// The release that is being rolled out, during an upgrade.
     pub green: Option<Release>,
 }
 
 impl Spec {
-    /// Three nodes for 1 GiB of keys, with Prometheus.
+    /// Returns the defaults: three nodes for 1 GiB of keys, with a trainer and Prometheus.
     pub fn new(customer: CustomerId, kind: Kind) -> Spec {
-        let image = Word(concat!("predis:", env!("CARGO_PKG_VERSION")).to_owned());
+        let image = Word(DEFAULT_IMAGE.to_owned());
         let blue = Release { image, memory_mib: 0, cpus: 2.0, gpu: false, settings: BTreeMap::new() };
         let mut spec = Spec {
             customer,
             kind,
             monitoring: Monitoring::Prometheus,
+            datadog_site: None,
+            trainer: true,
             nodes: 3,
             placement: Placement::Spread,
             port_offset: 0,
@@ -174,30 +202,33 @@ impl Spec {
             blue,
             green: None,
         };
-        spec.make_room_for(DEFAULT_CACHE_BYTES);
+        spec.set_cache_memory(DEFAULT_CACHE_BYTES);
         spec
     }
 
-    /// Sizes the nodes for so many bytes of keys and their copies.
-    pub fn make_room_for(&mut self, cache_bytes: u64) {
+    /// Sizes the nodes to hold `cache_bytes` of keys, and their replicas.
+    pub fn set_cache_memory(&mut self, cache_bytes: u64) {
         self.blue.memory_mib = match self.placement {
-            Placement::Spread => ((cache_bytes >> 20) * COPIES).div_ceil(self.nodes.max(1).into()),
+            Placement::Spread => {
+                ((cache_bytes >> 20) * REPLICATION_FACTOR).div_ceil(self.nodes.max(1).into())
+            }
             // Any node may have to hold the one partition.
             Placement::Colocated => cache_bytes >> 20,
         };
     }
 
-    /// Of its project, namespace or stack. It ends with a letter, whatever the id does.
+    /// Returns the name of the Compose project, namespace or stack. Unlike the customer id, it always ends with a letter.
     pub fn name(&self) -> String {
         format!("{}-predis", self.customer)
     }
 
-    /// Refuses what cannot be, or cannot become of the one before.
+    /// Validates the options, and the change from those of the previous run.
     ///
     /// # Errors
-    /// The rule.
+    /// Names the first rule that is broken.
     pub fn check(&self, before: Option<&Spec>) -> Result<(), Error> {
-        let (before, Release { memory_mib, cpus, settings, .. }) = (before.unwrap_or(self), &self.blue);
+        let before = before.unwrap_or(self);
+        let Release { memory_mib, cpus, settings, .. } = &self.blue;
         let rule = if !(3..=49).contains(&self.nodes) {
             format!("--nodes must be 3 to 49, got {}", self.nodes)
         } else if self.nodes < before.nodes && self.kind != Kind::Aws {
@@ -213,7 +244,9 @@ impl Spec {
             format!("--port-offset must be at most 50000, got {}", self.port_offset)
         } else if let Some(name) = settings.keys().find(|name| !SETTINGS.contains(&&*name.0)) {
             format!("--set must name one of {}, got {name}", SETTINGS.join(", "))
-        } else if let Some((name, value)) = settings.iter().find(|(name, value)| !fits(&name.0, &value.0)) {
+        } else if let Some((name, value)) =
+            settings.iter().find(|(name, value)| !is_valid_setting(&name.0, &value.0))
+        {
             format!(
                 "--set {name} must be a number (or a size such as 1gb for memory and buffer limits), \
                  got {value}"
@@ -240,9 +273,19 @@ impl Spec {
         Err(Error::Refused(rule))
     }
 
-    /// By which clients reach its nodes.
+    /// Returns the name and release of each group that exists.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (&'static str, &Release)> {
+        GROUPS.into_iter().zip(std::iter::once(&self.blue).chain(&self.green))
+    }
+
+    /// Returns the hosts at which clients reach the nodes, and which their certificate must therefore name.
     pub fn certified_hosts(&self) -> Vec<String> {
         let own = match (self.kind, &self.region) {
+            // The green names are always there, so that an upgrade needs no new certificate.
+            (Kind::Docker, _) => GROUPS
+                .iter()
+                .flat_map(|group| (1..=self.nodes).map(move |number| format!("{group}-{number}")))
+                .collect(),
             (Kind::Kubernetes, _) => {
                 ["*.predis-nodes", "predis"].map(|host| format!("{host}.{}.svc", self.name())).to_vec()
             }

@@ -1,19 +1,20 @@
-//! Text stays text in every template; secrets stay in their files; plans and controls follow their inputs.
+//! Tests of the rendered files, the secrets in a folder, cost plans and compliance controls.
 
 use crate::compliance::{self, Facts, Standard};
 use crate::plan::Demand;
 use crate::prices::{EXAMPLE, GB, Prices};
 use crate::*;
 use proptest::prelude::*;
-use std::{cell::Cell, os::unix::fs::PermissionsExt, time::Duration};
+use std::{cell::Cell, collections::BTreeSet, fs, os::unix::fs::PermissionsExt, time::Duration};
 
 const KINDS: [Kind; 4] = [Kind::Docker, Kind::Kubernetes, Kind::Aws, Kind::Terraform];
 
-/// With this word wherever a user's text goes.
+/// Returns a spec that has `word` in every field that takes a user's text.
 fn spec(customer: &str, kind: Kind, monitoring: Monitoring, word: &Word) -> Spec {
     let mut spec = Spec {
         monitoring,
         region: Some(word.clone()),
+        datadog_site: Some(word.clone()),
         hosts: vec![word.clone()],
         ..Spec::new(customer.parse().unwrap(), kind)
     };
@@ -67,15 +68,16 @@ fn a_colocated_deployment_tells_its_nodes_and_cannot_change_back() {
         };
         assert!(mentions_placement(&colocated) && !mentions_placement(&spread), "{path}");
         assert!(spread.check(Some(&colocated)).unwrap_err().to_string().contains("placement"));
-        colocated.make_room_for(3 << 30);
+        colocated.set_cache_memory(3 << 30);
         assert_eq!(colocated.blue.memory_mib, 3072);
     }
 }
 
+/// Numbers its secrets, which all contain "hush". A certificate lists its hosts.
 #[derive(Default)]
-struct Numbered(Cell<u32>);
+struct NumberedMint(Cell<u32>);
 
-impl Mint for Numbered {
+impl Mint for NumberedMint {
     fn token(&self) -> Result<String, Error> {
         Ok(format!("hush-{}", self.0.replace(self.0.get() + 1)))
     }
@@ -84,44 +86,165 @@ impl Mint for Numbered {
         Ok(Pair { certificate: format!("certificate {}", self.0.get()), key: self.token()? })
     }
 
-    fn member(&self, _: &Pair, _: Vec<String>) -> Result<Pair, Error> {
-        self.authority()
+    fn member(&self, _: &Pair, hosts: Vec<String>) -> Result<Pair, Error> {
+        Ok(Pair {
+            certificate: format!("certificate {} {}", self.0.get(), hosts.join(" ")),
+            key: self.token()?,
+        })
+    }
+
+    fn covers(&self, certificate: &str, hosts: &[String]) -> bool {
+        hosts.iter().all(|host| certificate.split_whitespace().any(|name| name == host))
+    }
+
+    fn signing_key(&self) -> Result<String, Error> {
+        self.token()
+    }
+
+    fn public_key(&self, signing_key: &str) -> Result<String, Error> {
+        Ok(signing_key.trim().replace("hush", "public"))
+    }
+}
+
+/// A folder in which deployments are written, but not started.
+struct Fixture {
+    _root: tempfile::TempDir,
+    folder: Folder,
+    mint: NumberedMint,
+}
+
+impl Fixture {
+    fn new() -> Fixture {
+        let root = tempfile::tempdir().unwrap();
+        let folder = Folder::of(root.path(), &"acme-corp".parse().unwrap());
+        Fixture { _root: root, folder, mint: NumberedMint::default() }
+    }
+
+    /// Returns the files that were written.
+    fn deploy(&self, spec: &Spec, rotate: bool) -> BTreeSet<String> {
+        let options = Options {
+            no_start: true,
+            rotate,
+            overlap: Duration::ZERO,
+            datadog_key: "hush-key".parse().ok(),
+            helm_values: None,
+            pace: RolloutPace::default(),
+            mint: &self.mint,
+            log: &|_| (),
+        };
+        Deployment::run(&self.folder, spec.clone(), options).unwrap().changed
+    }
+
+    fn read(&self, path: &str) -> String {
+        self.folder.read(path).unwrap()
+    }
+
+    fn read_json(&self, path: &str) -> serde_json::Value {
+        serde_json::from_str(&self.read(path)).unwrap()
+    }
+
+    fn remove_field(&self, path: &str, field: &str) {
+        let mut json = self.read_json(path);
+        json.as_object_mut().unwrap().remove(field).unwrap();
+        fs::write(self.folder.path(path), json.to_string()).unwrap();
+    }
+}
+
+fn docker_spec() -> Spec {
+    Spec::new("acme-corp".parse().unwrap(), Kind::Docker)
+}
+
+fn rendered(spec: &Spec, path: &str) -> String {
+    let files = render(spec, &Secrets::masked(spec).unwrap()).unwrap();
+    files.into_iter().find(|file| file.path == path).unwrap().text
+}
+
+#[test]
+fn secrets_are_private_and_a_second_run_writes_only_what_differs() {
+    for kind in &KINDS[..3] {
+        let fixture = Fixture::new();
+        let spec = spec("acme-corp", *kind, Monitoring::Datadog, &"a/b".parse().unwrap());
+        for path in fixture.deploy(&spec, false) {
+            let mode = fixture.folder.path(&path).metadata().unwrap().permissions().mode() & 0o777;
+            // The customer may put credentials into the console's files.
+            let may_hold_secrets = path == "secret.json" || path.starts_with("console/");
+            assert_eq!(mode == 0o600, may_hold_secrets || fixture.read(&path).contains("hush"), "{path}");
+        }
+        assert_eq!(fixture.deploy(&spec, false), [].into());
+        let rotated = fixture.deploy(&spec, true);
+        assert!(["auth_tokens.json", "certs/server.key", ".env"].iter().all(|path| rotated.contains(*path)));
+        assert!(
+            ["authority/ca.key", "trainer/signing.key", "tokens/app.token"]
+                .iter()
+                .all(|path| !rotated.contains(*path))
+        );
+        assert!(
+            !fixture.deploy(&spec, true).contains("auth_tokens.json"),
+            "the cluster lacks the last tokens"
+        );
     }
 }
 
 #[test]
-fn secrets_are_closed_and_a_second_run_writes_only_what_differs() {
-    for kind in &KINDS[..3] {
-        let (root, mint) = (tempfile::tempdir().unwrap(), Numbered::default());
-        let spec = spec("acme-corp", *kind, Monitoring::Datadog, &"a/b".parse().unwrap());
-        let folder = Folder::of(root.path(), &spec.customer);
-        let run = |rotate| {
-            let (datadog_key, pace) = ("hush-key".parse().ok(), Default::default());
-            let options = Options {
-                no_start: true,
-                rotate,
-                overlap: Duration::ZERO,
-                datadog_key,
-                pace,
-                mint: &mint,
-                say: &|_| (),
-            };
-            Deployment::run(&folder, spec.clone(), options).unwrap().changed
-        };
-        for path in run(false) {
-            let is_closed = folder.path(&path).metadata().unwrap().permissions().mode() & 0o777 == 0o600;
-            assert_eq!(
-                is_closed,
-                folder.read(&path).unwrap().contains("hush") || path == "secret.json",
-                "{path}"
-            );
-        }
-        assert_eq!(run(false), [].into());
-        let rotated = run(true);
-        assert!(["auth_tokens.json", "certs/server.key", ".env"].iter().all(|path| rotated.contains(*path)));
-        assert!(!rotated.contains("authority/ca.key") && !rotated.contains("tokens/app.token"));
-        assert!(!run(true).contains("auth_tokens.json"), "the cluster has not got the last tokens yet");
-    }
+fn a_folder_of_release_0_1_gets_a_trainer_and_a_certificate_with_the_node_names() {
+    let fixture = Fixture::new();
+    fixture.deploy(&docker_spec(), false);
+    fixture.remove_field("deployment.json", "trainer");
+    fixture.remove_field("auth_tokens.json", "trainer");
+    fixture.folder.remove("trainer").unwrap();
+    fs::write(fixture.folder.path("certs/server.crt"), "certificate").unwrap();
+
+    let changed = fixture.deploy(&fixture.folder.spec().unwrap().unwrap(), false);
+    assert!(!changed.contains("tokens/app.token") && !changed.contains("authority/ca.crt"));
+    assert!(fixture.read("certs/server.crt").contains("blue-1 blue-2 blue-3 green-1 green-2 green-3"));
+    assert!(fixture.read("docker-compose.yml").contains("\n  trainer:"));
+    let trainer = &fixture.read_json("auth_tokens.json")["trainer"];
+    assert_eq!(trainer["token"], fixture.read("tokens/trainer/trainer.token").trim());
+    assert_eq!(
+        trainer["model_signer"],
+        fixture.mint.public_key(&fixture.read("trainer/signing.key")).unwrap()
+    );
+    assert_eq!(trainer["is_new"], true);
+    assert_eq!(fixture.deploy(&docker_spec(), false), [].into());
+}
+
+#[test]
+fn a_new_node_is_certified_mapped_and_scraped() {
+    let fixture = Fixture::new();
+    fixture.deploy(&docker_spec(), false);
+    fixture.deploy(&Spec { nodes: 4, ..docker_spec() }, false);
+    let map = |path| fixture.read(path).parse::<predis_client::AddressMap>().unwrap();
+    assert!(fixture.read("certs/server.crt").contains("green-4"));
+    assert_eq!(map("addresses/host.txt").get("blue-4:7379"), Some("127.0.0.1:7204"));
+    assert_eq!(map("addresses/containers.txt").get("127.0.0.1:7054"), Some("green-4:6379"));
+    assert_eq!(fixture.read_json("monitoring/targets.json")[0]["targets"][3], "blue-4:9090");
+}
+
+#[test]
+fn the_customers_ops_toml_survives_the_next_run() {
+    let fixture = Fixture::new();
+    fixture.deploy(&docker_spec(), false);
+    fs::write(fixture.folder.path(OPS_TOML), "tags = {}").unwrap();
+    fixture.deploy(&docker_spec(), true);
+    assert_eq!(fixture.read(OPS_TOML), "tags = {}");
+}
+
+#[test]
+fn every_published_port_is_checked_beforehand() {
+    let spec = Spec { green: Some(docker_spec().blue), port_offset: 7, ..docker_spec() };
+    let compose = rendered(&spec, "docker-compose.yml");
+    let mappings = compose.split("127.0.0.1:").skip(1).filter_map(|rest| rest.split_once(':'));
+    let published: BTreeSet<u32> = mappings.filter_map(|(port, _)| port.parse().ok()).collect();
+    assert_eq!(published.len(), 6 * 4 + 3);
+    assert_eq!(published, render::docker::published_ports(&spec).iter().map(|port| port.number).collect());
+}
+
+#[test]
+fn the_compose_file_follows_the_cache_memory_and_the_trainer_option() {
+    let mut spec = Spec { trainer: false, ..docker_spec() };
+    spec.set_cache_memory(150 << 30);
+    let compose = rendered(&spec, "docker-compose.yml");
+    assert!(compose.contains("stop_grace_period: 2168s") && !compose.contains("trainer"), "{compose}");
 }
 
 #[test]

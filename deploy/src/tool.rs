@@ -1,25 +1,31 @@
-//! Other programs, run in a deployment's folder and never by a shell. Secrets reach them by files or standard input.
+//! Runs other programs in a deployment's folder, never through a shell. Secrets reach them in files or on standard input.
 
 use crate::{error::Error, folder::Folder};
 use std::{
     ffi::OsStr,
     io::Write,
-    process::{Command, Stdio},
+    process::{Command, Output, Stdio},
 };
 
-/// Variables that would win over a deployment's own files.
-const SHADOWING: [&str; 4] = ["PREDIS_", "COMPOSE_", "GRAFANA_PASSWORD", "DD_API_KEY"];
+/// The prefixes of environment variables that would override a deployment's own files.
+const OVERRIDING_VARIABLES: [&str; 4] = ["PREDIS_", "COMPOSE_", "GRAFANA_PASSWORD", "DD_API_KEY"];
 
-/// A program that is about to run.
+/// The number of lines of a failed program's standard error that go into the error message.
+const ERROR_LINES: usize = 3;
+
+/// A program that is ready to run.
 pub(crate) struct Tool(Command);
 
 impl Tool {
-    /// With the words of a line as arguments: no text of a spec has a space.
+    /// Splits `line` into arguments at whitespace. That is safe because no value in a spec contains any.
     pub(crate) fn new(folder: &Folder, program: impl AsRef<OsStr>, line: &str) -> Tool {
         let mut command = Command::new(program);
         command.args(line.split_whitespace()).current_dir(folder.path(""));
         for (name, _) in std::env::vars_os() {
-            if SHADOWING.iter().any(|prefix| name.as_encoded_bytes().starts_with(prefix.as_bytes())) {
+            if OVERRIDING_VARIABLES
+                .iter()
+                .any(|prefix| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
+            {
                 command.env_remove(name);
             }
         }
@@ -27,22 +33,28 @@ impl Tool {
         Tool(command)
     }
 
-    /// Lets its progress be seen.
-    pub(crate) fn aloud(mut self) -> Tool {
+    /// Sets an environment variable.
+    pub(crate) fn env(mut self, name: &str, value: &str) -> Tool {
+        self.0.env(name, value);
+        self
+    }
+
+    /// Passes the program's standard error through to the user.
+    pub(crate) fn show_progress(mut self) -> Tool {
         self.0.stderr(Stdio::inherit());
         self
     }
 
-    /// What it printed.
+    /// Runs the program, and returns its standard output.
     pub(crate) fn run(self) -> Result<String, Error> {
-        self.fed("")
+        self.run_with_input("")
     }
 
-    /// The same, with something short to read.
-    pub(crate) fn fed(mut self, input: &str) -> Result<String, Error> {
+    /// Like [`Tool::run`]. The input is written before any output is read, so it must be short.
+    pub(crate) fn run_with_input(mut self, input: &str) -> Result<String, Error> {
         let program = self.0.get_program().to_string_lossy().into_owned();
         let output = self.0.spawn().and_then(|mut child| {
-            // One that ends without reading says why itself.
+            // A program that exits without reading its input reports the reason itself.
             let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
             child.wait_with_output()
         });
@@ -54,17 +66,22 @@ impl Tool {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        let lines: Vec<&str> = said
-            .lines()
-            .map(|line| line.trim().trim_start_matches("error: "))
-            .filter(|line| !line.is_empty())
-            .collect();
-        let last = if lines.is_empty() {
-            output.status.to_string()
-        } else {
-            lines[lines.len().saturating_sub(3)..].join("; ")
-        };
-        Err(Error::Failed(format!("{}: {last}", program.rsplit('/').next().unwrap_or_default())))
+        let name = program.rsplit('/').next().unwrap_or_default();
+        Err(Error::Failed(format!("{name}: {}", failure_reason(&output))))
+    }
+}
+
+/// Returns the last lines of standard error, or the exit status if there are none.
+fn failure_reason(output: &Output) -> String {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let lines: Vec<&str> = stderr
+        .lines()
+        .map(|line| line.trim().trim_start_matches("error: "))
+        .filter(|line| !line.is_empty())
+        .collect();
+    if lines.is_empty() {
+        output.status.to_string()
+    } else {
+        lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ")
     }
 }

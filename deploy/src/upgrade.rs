@@ -1,8 +1,8 @@
-//! A cluster of containers is started, and gets another release without another address.
+//! Starts a cluster of containers, and upgrades it with a blue-green rollout that keeps its addresses.
 //!
 //! ```text
-//! green starts with it -> rollout to green, gated -> blue, empty now, starts anew with it -> rollout to blue -> green goes
-//!                             '-- goes back --------------------------------------------------------------------^
+//! start green with the new release -> roll out to green -> recreate blue, now empty -> roll out to blue -> remove green
+//!                                          '-- unhealthy: rolled back ------------------------------------------^
 //! ```
 
 use crate::{deployment::Deployment, error::Error, platform::Platform, spec::Release};
@@ -13,173 +13,193 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long nodes may take to come up or be missed.
-const PATIENCE: Duration = Duration::from_secs(45);
+/// How long nodes may take to come up, to be marked as down, or to elect a leader.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(45);
 
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The nodes of a deployment on a platform.
 pub(crate) struct Cluster<'r, 'a> {
     pub(crate) run: &'r mut Deployment<'a>,
     pub(crate) platform: &'r dyn Platform,
 }
 
 impl Cluster<'_, '_> {
-    /// Starts what is not there, gives the cluster its users, and checks it.
+    /// Starts the missing nodes, creates the users, and verifies the cluster.
     pub(crate) fn start(&mut self, is_started: bool) -> Result<(), Error> {
-        self.say("starting the nodes");
+        self.log("starting the nodes");
         self.platform.start(&self.run.spec, "blue")?;
         if !is_started {
-            // What a first run has left that failed holds no keys.
+            // Nodes that a failed first run has left behind hold no keys, so they need no rollout.
             (1..=self.run.spec.nodes).try_for_each(|number| self.platform.replace(number))?;
         }
         self.finish()
     }
 
+    /// Runs `predis deploy finish` against the first blue node.
     fn finish(&mut self) -> Result<(), Error> {
-        let (spec, overlap) = (&self.run.spec, self.run.options.overlap.as_secs());
-        let ((proxy, metrics), gpu) =
-            (self.platform.ports(spec), if spec.blue.gpu && spec.green.is_none() { "--gpu" } else { "" });
+        let spec = &self.run.spec;
+        let overlap_s = self.run.options.overlap.as_secs();
+        let (proxy, metrics) = self.platform.ports(spec);
+        let gpu = if spec.blue.gpu && spec.green.is_none() { "--gpu" } else { "" };
         let line = format!(
-            "deploy finish --proxy 127.0.0.1:{proxy} --metrics 127.0.0.1:{metrics} --nodes {} --overlap {overlap}s {gpu}",
+            "deploy finish --proxy 127.0.0.1:{proxy} --metrics 127.0.0.1:{metrics} --nodes {} --overlap {overlap_s}s {gpu}",
             spec.nodes
         );
-        let checked = self.platform.predis(spec, &line)?.fed(&json!(self.run.secrets.tokens).to_string());
+        let checks =
+            self.platform.predis(spec, &line)?.run_with_input(&json!(self.run.secrets.tokens).to_string());
         self.run.checks =
-            checked.map_err(|error| self.with_log(error, "blue"))?.lines().map(str::to_owned).collect();
-        self.run.end_rotation()
+            checks.map_err(|error| self.with_log(error, "blue"))?.lines().map(str::to_owned).collect();
+        self.run.confirm_tokens()
     }
 
-    /// Has the nodes run a release, after the one that an earlier run has begun with.
+    /// Upgrades the nodes to `release`, after completing or rolling back an upgrade that an earlier run began.
     pub(crate) fn upgrade(&mut self, release: Release) -> Result<(), Error> {
-        if let Some(begun) = self.run.spec.green.clone() {
-            self.say("resuming the interrupted upgrade");
-            let is_wanted = release == begun;
-            // These fail where there is no rollout or it goes back; its status says what came of it.
+        if let Some(interrupted) = self.run.spec.green.clone() {
+            self.log("resuming the interrupted upgrade");
+            let is_wanted = release == interrupted;
+            // These commands fail if there is no rollout, or if it is rolled back. Its status tells the outcome.
             if !is_wanted && self.ctl("rollouts status")?["serving_group"] == "blue" {
-                let _ = self.follow("rollouts back");
+                let _ = self.ctl_with_progress("rollouts back");
             }
-            let _ = self.follow("rollouts wait");
-            if self.conclude()? && is_wanted {
+            let _ = self.ctl_with_progress("rollouts wait");
+            if self.return_to_blue()? && is_wanted {
                 return self.finish();
             }
         }
         if release == self.run.spec.blue {
             return Ok(());
         }
-        self.say(&format!("starting green nodes with {}", release.image));
+        self.log(&format!("starting green nodes with {}", release.image));
         self.run.spec.green = Some(release);
         self.run.write()?;
-        let (step, every, health) = self.run.options.pace;
+        let pace = self.run.options.pace;
         let line = format!(
-            "rollouts start --no-wait --from blue --to green --step {step}% --every {}s --health {health}",
-            every.as_secs()
+            "rollouts start --no-wait --from blue --to green --step {}% --every {}s --health {}",
+            pace.step_percent,
+            pace.step_duration.as_secs(),
+            pace.health
         );
-        let started = self.platform.start(&self.run.spec, "green").and_then(|()| self.until_up("green"));
-        let rolled = started.and_then(|()| self.begin(&line)).map(|()| self.follow("rollouts wait"));
-        match (self.conclude()?, rolled) {
+        let started = self
+            .platform
+            .start(&self.run.spec, "green")
+            .and_then(|()| self.wait_until_up("green"))
+            .and_then(|()| self.start_rollout(&line));
+        if started.is_ok() {
+            let _ = self.ctl_with_progress("rollouts wait");
+        }
+        match (self.return_to_blue()?, started) {
             (true, _) => self.finish(),
             (false, Err(error)) => Err(error.hint("the nodes still run the previous release")),
-            (false, Ok(_)) => Err(Error::Failed(
+            (false, Ok(())) => Err(Error::Failed(
                 "the rollout did not complete: the nodes still run the previous release".to_owned(),
             )),
         }
     }
 
-    /// Leaves blue alone, with green's release if that has proved itself; whether it has.
-    fn conclude(&mut self) -> Result<bool, Error> {
-        let (status, nodes) = (self.ctl("rollouts status")?, self.run.spec.nodes);
+    /// Ends an upgrade so that only the blue nodes remain. Returns true if the rollout succeeded, and they run green's release.
+    fn return_to_blue(&mut self) -> Result<bool, Error> {
+        let status = self.ctl("rollouts status")?;
         let phase = RolloutPhase::from_wire(text(&status["last"]["phase"]));
         if matches!(phase, RolloutPhase::Running | RolloutPhase::Paused | RolloutPhase::Returning) {
             return Err(Error::Failed(format!(
                 "the rollout is {phase}: check predis ctl rollouts status, then run this command again"
             )));
         }
-        let proved = self.run.spec.green.clone().filter(|_| status["serving_group"] == "green");
-        if let Some(release) = &proved {
-            self.say(
-                "the rollout to green succeeded: restarting the blue nodes with the new release and \
-                 moving the partitions back",
-            );
-            self.run.spec.blue = release.clone();
-            self.run.write()?;
-            self.ctl("cluster wait --timeout 1h")?;
-            for number in 1..=nodes {
-                self.platform.replace(number)?;
-                self.until_up("blue")?;
-            }
-            // A restart is not held against them.
-            self.members("blue")?
-                .iter()
-                .try_for_each(|node| self.ctl(&format!("cluster activate {}", node["id"])).map(drop))?;
-            let line = format!(
-                "rollouts start --no-wait --from green --to blue --step 25% --every 1s --health {}",
-                self.run.options.pace.2
-            );
-            self.begin(&line)
-                .and_then(|()| self.follow("rollouts wait"))
-                .map_err(|error| error.hint("the green nodes are still serving: run this command again"))?;
+        let accepted = self.run.spec.green.clone().filter(|_| status["serving_group"] == "green");
+        let has_succeeded = accepted.is_some();
+        if let Some(release) = accepted {
+            self.recreate_blue(release)?;
         }
-        self.say("removing the green nodes");
+        self.remove_green()?;
+        Ok(has_succeeded)
+    }
+
+    /// Recreates the blue nodes with `release` while green serves, and moves the partitions back to them.
+    fn recreate_blue(&mut self, release: Release) -> Result<(), Error> {
+        self.log(
+            "the rollout to green succeeded: restarting the blue nodes with the new release and \
+             moving the partitions back",
+        );
+        self.run.spec.blue = release;
+        self.run.write()?;
         self.ctl("cluster wait --timeout 1h")?;
-        // One at a time, each after it has lost its vote: they may be the majority.
-        for number in (1..=nodes).rev() {
+        for number in 1..=self.run.spec.nodes {
+            self.platform.replace(number)?;
+            self.wait_until_up("blue")?;
+        }
+        // This ends a quarantine that the restart may have caused.
+        for node in self.members("blue")? {
+            self.ctl(&format!("cluster activate {}", node["id"]))?;
+        }
+        let line = format!(
+            "rollouts start --no-wait --from green --to blue --step 25% --every 1s --health {}",
+            self.run.options.pace.health
+        );
+        self.start_rollout(&line)
+            .and_then(|()| self.ctl_with_progress("rollouts wait"))
+            .map_err(|error| error.hint("the green nodes are still serving: run this command again"))
+    }
+
+    fn remove_green(&mut self) -> Result<(), Error> {
+        self.log("removing the green nodes");
+        self.ctl("cluster wait --timeout 1h")?;
+        // The green nodes may be a majority of the voters, so each must have lost its vote before the next one stops.
+        for number in (1..=self.run.spec.nodes).rev() {
             self.platform.discard(number)?;
-            let is_it = |node: &&Value| {
-                node["name"].as_str().is_some_and(|name| name.ends_with(&format!("green-{number}")))
-            };
-            patiently(|| {
-                self.members("green")?.iter().filter(is_it).try_for_each(|node| {
-                    match RaftRole::from_wire(text(&node["role"])) {
-                        RaftRole::Voter | RaftRole::Leader => {
-                            Err(Error::Failed(format!("node {} is still a Raft voter", node["id"])))
-                        }
-                        _ => self.ctl(&format!("cluster forget {}", node["id"])).map(drop),
-                    }
-                })
-            })?;
+            retry(|| self.forget_green(number))?;
         }
         self.run.spec.green = None;
-        self.run.write().map(|()| proved.is_some())
+        self.run.write()
     }
 
-    /// Starts a rollout, and only one: an attempt that failed may have begun it.
-    fn begin(&self, line: &str) -> Result<(), Error> {
-        let last = || self.ctl("rollouts status").map(|status| status["last"]["number"].clone());
-        let before = last()?;
-        patiently(|| if last()? == before { self.follow(line) } else { Ok(()) })
+    /// Removes a stopped green node from the member list. Fails while it is still a voter.
+    fn forget_green(&self, number: u32) -> Result<(), Error> {
+        let suffix = format!("green-{number}");
+        for node in self.members("green")?.iter().filter(|node| text(&node["name"]).ends_with(&suffix)) {
+            if matches!(RaftRole::from_wire(text(&node["role"])), RaftRole::Voter | RaftRole::Leader) {
+                return Err(Error::Failed(format!("node {} is still a Raft voter", node["id"])));
+            }
+            self.ctl(&format!("cluster forget {}", node["id"]))?;
+        }
+        Ok(())
     }
 
-    fn until_up(&self, group: &str) -> Result<(), Error> {
+    /// Starts exactly one rollout. An attempt that reported an error may have started it nevertheless.
+    fn start_rollout(&self, line: &str) -> Result<(), Error> {
+        let latest = || self.ctl("rollouts status").map(|status| status["last"]["number"].clone());
+        let before = latest()?;
+        retry(|| if latest()? == before { self.ctl_with_progress(line) } else { Ok(()) })
+    }
+
+    fn wait_until_up(&self, group: &str) -> Result<(), Error> {
         let nodes = self.run.spec.nodes as usize;
         let is_up = |node: &&Value| NodeStatus::from_wire(text(&node["status"])) == NodeStatus::Up;
         let all_up = || match self.members(group)?.iter().filter(is_up).count() {
             up if up < nodes => Err(Error::Failed(format!("{up} of {nodes} {group} nodes are up"))),
             _ => Ok(()),
         };
-        patiently(all_up).map_err(|error| self.with_log(error, group))
+        retry(all_up).map_err(|error| self.with_log(error, group))
     }
 
     fn members(&self, group: &str) -> Result<Vec<Value>, Error> {
         let status = self.ctl("cluster status")?;
-        Ok(status["nodes"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter(|node| node["group"] == group)
-            .cloned()
-            .collect())
+        let nodes = status["nodes"].as_array().into_iter().flatten();
+        Ok(nodes.filter(|node| node["group"] == group).cloned().collect())
     }
 
-    /// Asks, again while there may be an election.
+    /// Runs `predis ctl --json`, with retries in case of an election, and returns its output.
     fn ctl(&self, line: &str) -> Result<Value, Error> {
         let line = format!("ctl --json --token-file /dev/stdin {line}");
-        let said = patiently(|| {
-            self.platform.predis(&self.run.spec, &line)?.fed(&self.run.secrets.tokens.of("admin")?.token)
-        })?;
-        serde_json::from_str(&said).map_err(|error| Error::Failed(format!("predis {line}: {error}")))
+        let token = &self.run.secrets.tokens.of("admin")?.token;
+        let output = retry(|| self.platform.predis(&self.run.spec, &line)?.run_with_input(token))?;
+        serde_json::from_str(&output).map_err(|error| Error::Failed(format!("predis {line}: {error}")))
     }
 
-    fn follow(&self, line: &str) -> Result<(), Error> {
+    /// Runs `predis ctl` once, and shows its progress to the user.
+    fn ctl_with_progress(&self, line: &str) -> Result<(), Error> {
         let tool = self.platform.predis(&self.run.spec, &format!("ctl --token-file /dev/stdin {line}"))?;
-        tool.aloud().fed(&self.run.secrets.tokens.of("admin")?.token).map(drop)
+        tool.show_progress().run_with_input(&self.run.secrets.tokens.of("admin")?.token).map(drop)
     }
 
     fn with_log(&self, error: Error, group: &str) -> Error {
@@ -189,8 +209,8 @@ impl Cluster<'_, '_> {
         ))
     }
 
-    fn say(&self, words: &str) {
-        (self.run.options.say)(words);
+    fn log(&self, message: &str) {
+        (self.run.options.log)(message);
     }
 }
 
@@ -199,11 +219,12 @@ fn text(field: &Value) -> &str {
     field.as_str().unwrap_or_default()
 }
 
-fn patiently<T>(attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
-    let begun = Instant::now();
+/// Repeats `attempt` until it succeeds, for at most [`RETRY_TIMEOUT`].
+fn retry<T>(attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+    let began = Instant::now();
     loop {
         match attempt() {
-            Err(_) if begun.elapsed() < PATIENCE => thread::sleep(Duration::from_millis(250)),
+            Err(_) if began.elapsed() < RETRY_TIMEOUT => thread::sleep(RETRY_PAUSE),
             outcome => return outcome,
         }
     }

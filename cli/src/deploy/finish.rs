@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// Which node, and what is expected.
+/// The arguments of `predis deploy finish`.
 #[derive(Debug, Args)]
 pub(super) struct FinishArgs {
     /// gRPC address of a node.
@@ -34,6 +34,9 @@ pub(super) struct FinishArgs {
     /// Require the node to have a GPU.
     #[arg(long)]
     gpu: bool,
+    /// Require a trainer to be running.
+    #[arg(long)]
+    trainer: bool,
     /// How long the old tokens stay valid after a rotation.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     overlap: Duration,
@@ -52,6 +55,7 @@ pub(super) fn run(args: &FinishArgs) -> Result<(), Failure> {
         overlap: args.overlap,
         nodes: args.nodes,
         gpu: args.gpu,
+        trainer: args.trainer,
     };
     output::print(predis_cli_common::runtime::block_on(target.finish(args.timeout))??.join("\n"))
 }

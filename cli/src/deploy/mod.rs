@@ -10,8 +10,8 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::output;
 use predis_ctl::{answer::Answer, rollouts::Pace, show, time::parse_duration, words::variant};
 use predis_deploy::{
-    CustomerId, DEFAULT_CACHE_BYTES, Deployment, Folder, Kind, Monitoring, Options, Placement, Secrets, Spec,
-    Word, render,
+    CustomerId, DEFAULT_CACHE_BYTES, DEFAULT_IMAGE, Deployment, Folder, Kind, Monitoring, OPS_TOML, Options,
+    Placement, RolloutPace, Secrets, Spec, Word, render,
 };
 use predis_types::parse_size;
 use serde_json::json;
@@ -52,6 +52,12 @@ pub(crate) struct DeployArgs {
     /// File that contains the Datadog API key.
     #[arg(long, value_name = "FILE")]
     datadog_key_file: Option<PathBuf>,
+    /// Datadog site, such as datadoghq.eu [default: datadoghq.com]
+    #[arg(long, value_name = "SITE", value_parser = |text: &str| certs::host(text)?.parse::<Word>().map_err(str::to_owned))]
+    datadog_site: Option<Word>,
+    /// Run a trainer, which retrains the eviction model when the traffic changes [default: yes]
+    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new())]
+    trainer: Option<bool>,
     /// Container image [default: predis:VERSION]
     #[arg(long)]
     image: Option<Word>,
@@ -77,6 +83,10 @@ pub(crate) struct DeployArgs {
     /// Docker only: offset added to every port, to run several deployments on one machine.
     #[arg(long, value_name = "N")]
     port_offset: Option<u32>,
+    /// Kubernetes only: Helm values of your own, such as storageClass. The file is copied to custom-values.yaml in the
+    /// deployment's directory, which later runs keep.
+    #[arg(long, value_name = "FILE")]
+    values: Option<PathBuf>,
     /// AWS only: the region.
     #[arg(long)]
     region: Option<Word>,
@@ -142,12 +152,14 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 impl DeployArgs {
-    /// What was given, over what there is.
-    fn over(&self, mut spec: Spec) -> Spec {
-        // An upgrade that was cut short is what was last asked for.
+    /// Returns `spec` with the options that were passed.
+    fn apply_to(&self, mut spec: Spec) -> Spec {
+        // The release of an interrupted upgrade is the one that was last requested.
         spec.blue = spec.green.take().unwrap_or(spec.blue);
         spec.kind = self.deployment_type.unwrap_or(spec.kind);
         spec.monitoring = self.monitoring.unwrap_or(spec.monitoring);
+        spec.datadog_site = self.datadog_site.clone().or(spec.datadog_site);
+        spec.trainer = self.trainer.unwrap_or(spec.trainer);
         spec.nodes = self.nodes.unwrap_or(spec.nodes);
         spec.port_offset = self.port_offset.unwrap_or(spec.port_offset);
         spec.region = self.region.clone().or(spec.region);
@@ -158,9 +170,11 @@ impl DeployArgs {
         if let Some(placement) = self.placement.filter(|placement| *placement != spec.placement) {
             // Only a new deployment can get here and pass its check, so it still has the default capacity.
             spec.placement = placement;
-            spec.make_room_for(DEFAULT_CACHE_BYTES);
+            spec.set_cache_memory(DEFAULT_CACHE_BYTES);
         }
-        self.cache_memory.into_iter().for_each(|bytes| spec.make_room_for(bytes));
+        if let Some(bytes) = self.cache_memory {
+            spec.set_cache_memory(bytes);
+        }
         for (known, given) in [(&mut spec.blue.settings, &self.set), (&mut spec.parameters, &self.parameter)]
         {
             for (name, value) in given.iter().cloned() {
@@ -179,19 +193,34 @@ impl DeployArgs {
                 .parse()
                 .map_err(|rule| Failure::usage(anyhow!("--datadog-key-file: the key {rule}")))
         };
+        // An invalid file would otherwise be noticed only after the running console has been stopped.
+        if spec.kind == Kind::Docker && folder.path(OPS_TOML).exists() {
+            crate::ops::config(Some(&folder.path(OPS_TOML)))?;
+        }
+        let image = spec.blue.image.to_string();
         let options = Options {
             no_start: self.no_start,
             rotate: self.rotate,
             overlap: self.overlap,
             datadog_key: self.datadog_key_file.as_deref().map(key).transpose()?,
-            pace: (self.pace.step, self.pace.every, self.pace.health),
+            helm_values: self.values.as_deref().map(read).transpose()?,
+            pace: RolloutPace {
+                step_percent: self.pace.step,
+                step_duration: self.pace.every,
+                health: self.pace.health,
+            },
             mint: &SystemMint,
-            say: &|words| output::say(words),
+            log: &|message| output::say(message),
         };
         let Deployment { changed, checks, .. } = Deployment::run(folder, spec, options)?;
-        let held: String = checks.iter().map(|check| format!("ok  {check}\n")).collect();
+        if self.image.is_none() && is_earlier_default(&image) {
+            output::say(format_args!(
+                "note: the nodes run {image}; to upgrade them, run this command again with --image {DEFAULT_IMAGE}"
+            ));
+        }
+        let passed: String = checks.iter().map(|check| format!("ok  {check}\n")).collect();
         let text = format!(
-            "{held}{} files written; connection instructions: {}",
+            "{passed}{} files written; connection instructions: {}",
             changed.len(),
             folder.path("ONBOARDING.md").display()
         );
@@ -222,6 +251,14 @@ impl DeployArgs {
     }
 }
 
+/// Returns true if `image` is the default image of an earlier release, such as `predis:0.1.0`.
+fn is_earlier_default(image: &str) -> bool {
+    let version = |image: &str| -> Option<Vec<u32>> {
+        image.strip_prefix("predis:")?.split('.').map(|number| number.parse().ok()).collect()
+    };
+    version(image).is_some_and(|given| Some(given) < version(DEFAULT_IMAGE))
+}
+
 fn dry_run(folder: &Folder, spec: &Spec) -> Result<Answer, Failure> {
     let shown = render(spec, &Secrets::masked(spec)?)?.into_iter().map(|file| {
         let mode = format!("{:o}", file.mode());
@@ -234,7 +271,7 @@ fn dry_run(folder: &Folder, spec: &Spec) -> Result<Answer, Failure> {
     Ok(Answer::new(text + "dry run: nothing was written", json!({"files": files})))
 }
 
-/// Does what is asked.
+/// Runs `predis deploy` or one of its subcommands.
 pub(crate) fn run(args: DeployArgs) -> Result<(), Failure> {
     let customer = match (&args.command, &args.customer_id) {
         (Some(DeployCommand::Plan(args)), _) => return cost::plan(args),
@@ -256,10 +293,15 @@ pub(crate) fn run(args: DeployArgs) -> Result<(), Failure> {
             folder.path("").display()
         )));
     }
-    let spec = args.over(before.clone().unwrap_or_else(|| Spec::new(customer.clone(), Kind::Docker)));
+    let spec = args.apply_to(before.clone().unwrap_or_else(|| Spec::new(customer.clone(), Kind::Docker)));
     if args.pace.every.as_secs() == 0 {
         return Err(Failure::usage(anyhow!("--every must be at least 1s")));
     }
-    spec.check(before.as_ref())?;
+    if args.values.is_some() && spec.kind != Kind::Kubernetes {
+        return Err(Failure::usage(anyhow!("--values applies only to --deployment-type kubernetes")));
+    }
+    // No client depends on the ports of a cluster that has never started, so they may still move.
+    let port_offset = |before: &Spec| if folder.is_started() { before.port_offset } else { spec.port_offset };
+    spec.check(before.map(|before| Spec { port_offset: port_offset(&before), ..before }).as_ref())?;
     show(&if args.dry_run { dry_run(&folder, &spec) } else { args.deploy(&folder, spec) }?, args.json)
 }

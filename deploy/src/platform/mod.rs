@@ -1,36 +1,44 @@
-//! Where groups of nodes run as containers. Each platform does what the files in the folder say.
+//! The platforms on which `predis deploy` runs the nodes as containers. Each applies the files in the deployment's folder.
 
 mod docker;
-mod kubernetes;
+pub(crate) mod kubernetes;
 
 pub(crate) use docker::Docker;
 pub(crate) use kubernetes::Kubernetes;
 
-use crate::{error::Error, spec::Spec, tool::Tool};
+use crate::{error::Error, secrets::Secrets, spec::Spec, tool::Tool};
 
-/// Runs nodes. Whatever it is told, twice does what once does.
+/// Runs a deployment's containers. Every operation is idempotent.
 pub(crate) trait Platform {
-    /// Starts the nodes of a group that are not there, and leaves the others alone.
+    /// Reports what would keep the containers of `spec` from starting. It is called before anything is written or started.
+    fn preflight(&self, _spec: &Spec) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Starts the missing nodes of a group, and leaves the running ones alone.
     fn start(&self, spec: &Spec, group: &str) -> Result<(), Error>;
 
-    /// Starts a blue node anew if it differs from the files; or all, one at a time, where the platform does that itself.
+    /// Recreates a blue node if it differs from the files. A platform with rolling updates recreates all of them instead.
     fn replace(&self, number: u32) -> Result<(), Error>;
 
-    /// Stops the last green node, and removes what it kept.
+    /// Stops the green node with the highest number, which is `number`, and deletes its data.
     fn discard(&self, number: u32) -> Result<(), Error>;
 
-    /// Has the nodes take up their certificate, and starts or removes all that is no node.
+    /// Makes the nodes load their current certificate, and starts, updates or removes all services that are not nodes.
     fn complete(&self, spec: &Spec) -> Result<(), Error>;
 
-    /// `predis` with these arguments, aimed at the first blue node.
+    /// Checks the services that [`Platform::complete`] has started. Returns a line for each check that passed.
+    fn verify(&self, spec: &Spec, secrets: &Secrets) -> Result<Vec<String>, Error>;
+
+    /// Returns the command `predis` with these arguments, directed at the first blue node.
     fn predis(&self, spec: &Spec, line: &str) -> Result<Tool, Error>;
 
-    /// Where that reaches the node's proxy endpoint and metrics.
+    /// Returns the ports at which that command reaches the node's proxy endpoint and its metrics.
     fn ports(&self, spec: &Spec) -> (u32, u32);
 
-    /// The last lines that a group's first node has logged.
+    /// Returns the last log lines of a group's first node.
     fn log(&self, group: &str) -> Result<String, Error>;
 
-    /// Removes all that was made.
+    /// Removes everything that the deployment has created.
     fn remove(&self) -> Result<(), Error>;
 }

@@ -12,6 +12,6 @@ scrape_configs:
         port: 9090
         filters: [{name: "tag:aws:autoscaling:groupName", values: ["{{ name }}"]}]
     {% else %}
-    dns_sd_configs:
-      - {names: [nodes], type: A, port: 9090, refresh_interval: 10s}
+    file_sd_configs:
+      - {files: [targets.json], refresh_interval: 10s}
     {% endif %}

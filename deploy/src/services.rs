@@ -1,0 +1,208 @@
+//! Checks the services around the nodes as a user would: the console, the trainer and Prometheus.
+//!
+//! Each function makes one attempt, and returns the line to print if the check passes. The services may run an earlier release.
+
+use crate::{error::Error, finish::CALL_TIMEOUT};
+use predis_client::{AdminChannel, exchange};
+use predis_proto::admin::{
+    ListAuditRequest, ListExperimentsRequest, audit_client::AuditClient, models_client::ModelsClient,
+};
+use serde::{Deserialize, de::IgnoredAny};
+use std::{fmt::Display, io, time::Duration};
+use tonic::{Code, Status};
+
+/// The timeout of an HTTP request. A login makes the console call the cluster, which takes a [`CALL_TIMEOUT`] at worst.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How much of an unexpected response goes into an error message.
+const MAX_QUOTED_CHARS: usize = 200;
+
+/// The parts of an HTTP response that the checks use.
+struct Response {
+    status: u16,
+    /// The name and value of the cookie that was set.
+    cookie: Option<String>,
+    body: String,
+}
+
+impl Response {
+    fn parse(text: &str) -> Option<Response> {
+        let (head, body) = text.split_once("\r\n\r\n")?;
+        let cookie = head.lines().find_map(|line| {
+            let (name, value) = line.split_once(':')?;
+            let cookie = value.split(';').next()?.trim();
+            name.eq_ignore_ascii_case("set-cookie").then(|| cookie.to_owned())
+        });
+        Some(Response { status: head.split(' ').nth(1)?.parse().ok()?, cookie, body: body.to_owned() })
+    }
+
+    fn summary(&self) -> String {
+        let line = self.body.lines().next().unwrap_or_default();
+        format!("HTTP {} {line:.MAX_QUOTED_CHARS$}", self.status)
+    }
+}
+
+/// Sends a request in HTTP/1.0, whose response is never chunked. Each of `headers` ends with CRLF.
+async fn request(addr: &str, method_and_path: &str, headers: &str, body: &str) -> io::Result<Response> {
+    let request = format!(
+        "{method_and_path} HTTP/1.0\r\nHost: {addr}\r\nContent-Length: {}\r\n{headers}\r\n{body}",
+        body.len()
+    );
+    let text = exchange(addr, None, request.as_bytes(), HTTP_TIMEOUT).await?;
+    Response::parse(&text).ok_or_else(|| io::Error::other("no HTTP response"))
+}
+
+/// Logs in to the console with `token`, and checks that the console itself sees at least `nodes` nodes.
+pub(crate) async fn check_console(addr: &str, token: &str, nodes: usize) -> Result<String, Error> {
+    #[derive(Deserialize)]
+    struct Overview {
+        nodes: Vec<IgnoredAny>,
+    }
+
+    let failed = |problem: &dyn Display| Error::Failed(format!("console: {problem}"));
+    let unreachable = |error: io::Error| failed(&format_args!("cannot reach {addr}: {error}"));
+    // An operator may have put any token into the file, so every byte is escaped.
+    let escaped: String = token.bytes().map(|byte| format!("%{byte:02x}")).collect();
+    let form = "Content-Type: application/x-www-form-urlencoded\r\n";
+    let login = request(addr, "POST /login", form, &format!("token={escaped}")).await.map_err(unreachable)?;
+    let Some(cookie) = &login.cookie else {
+        return Err(failed(&format_args!("the login as monitor failed: {}", login.summary())));
+    };
+    let cookie = format!("Cookie: {cookie}\r\n");
+    let overview = request(addr, "GET /api/cluster", &cookie, "").await.map_err(unreachable)?;
+    // The number of sessions is limited, so this one must not displace a user's.
+    request(addr, "POST /logout", &cookie, "").await.map_err(unreachable)?;
+    let seen = serde_json::from_str::<Overview>(&overview.body)
+        .map_err(|_| failed(&overview.summary()))?
+        .nodes
+        .len();
+    if seen < nodes {
+        return Err(failed(&format_args!("it shows {seen} of {nodes} nodes")));
+    }
+    Ok(format!("console: logged in at http://{addr}, which shows {seen} nodes"))
+}
+
+/// Checks that a trainer holds the trainer lease.
+pub(crate) async fn check_trainer(admin: &AdminChannel) -> Result<String, Error> {
+    match tokio::time::timeout(CALL_TIMEOUT, has_trainer(admin)).await {
+        Ok(Ok(true)) => Ok("trainer: it holds the trainer lease".to_owned()),
+        Ok(Ok(false)) => Err(Error::Failed("trainer: no trainer holds the trainer lease".to_owned())),
+        Ok(Err(status)) => Err(Error::Failed(format!("trainer: {}", status.message()))),
+        Err(_) => Err(Error::Failed("trainer: the node did not reply".to_owned())),
+    }
+}
+
+async fn has_trainer(admin: &AdminChannel) -> Result<bool, Status> {
+    match ModelsClient::new(admin.clone()).experiments(ListExperimentsRequest::default()).await {
+        // Release 0.1 shows the lease only in its audit log.
+        Err(status) if status.code() == Code::Unimplemented => {
+            let audit = AuditClient::new(admin.clone())
+                .list(ListAuditRequest { limit: u32::MAX })
+                .await?
+                .into_inner();
+            Ok(audit.changes.iter().any(|entry| entry.subject.starts_with("role trainer")))
+        }
+        reply => Ok(reply?.into_inner().has_trainer),
+    }
+}
+
+/// Checks that Prometheus scrapes at least `nodes` targets, and that all of its targets are up.
+pub(crate) async fn check_prometheus(addr: &str, nodes: usize) -> Result<String, Error> {
+    let failed = |problem: String| Error::Failed(format!("Prometheus: {problem}"));
+    let response = request(addr, "GET /api/v1/targets?state=active", "", "").await;
+    let response = response.map_err(|error| failed(format!("cannot reach {addr}: {error}")))?;
+    let up = count_targets(&response, nodes).map_err(failed)?;
+    Ok(format!("Prometheus: {up} of {up} targets are up at http://{addr}"))
+}
+
+/// Returns the number of targets in a reply of Prometheus's targets API, or the first problem with them.
+fn count_targets(response: &Response, nodes: usize) -> Result<usize, String> {
+    #[derive(Deserialize)]
+    struct Reply {
+        data: Targets,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Targets {
+        active_targets: Vec<Target>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Target {
+        scrape_url: String,
+        health: String,
+        last_error: String,
+    }
+
+    let reply: Reply = serde_json::from_str(&response.body).map_err(|_| response.summary())?;
+    let targets = reply.data.active_targets;
+    match targets.iter().find(|target| target.health != "up") {
+        Some(target) if target.last_error.is_empty() => {
+            Err(format!("{} has not been scraped", target.scrape_url))
+        }
+        Some(target) => Err(format!("{} is down: {}", target.scrape_url, target.last_error)),
+        None if targets.len() < nodes => Err(format!("it has {} targets for {nodes} nodes", targets.len())),
+        None => Ok(targets.len()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
+    /// Serves one response to each connection, and returns the address.
+    async fn serve(responses: Vec<String>) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            for response in responses {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        addr
+    }
+
+    fn ok(body: &str) -> String {
+        format!("HTTP/1.0 200 OK\r\n\r\n{body}")
+    }
+
+    #[tokio::test]
+    async fn the_console_must_accept_the_login_and_see_every_node() {
+        let session = |nodes: &str| {
+            let login = "HTTP/1.0 303 See Other\r\nset-cookie: id=1; HttpOnly\r\n\r\n".to_owned();
+            serve(vec![login, ok(&format!(r#"{{"nodes":[{nodes}]}}"#)), ok("")])
+        };
+        assert!(check_console(&session("{},{}").await, "t", 2).await.unwrap().contains("2 nodes"));
+        let error = check_console(&session("").await, "t", 2).await.unwrap_err();
+        assert_eq!(error.to_string(), "console: it shows 0 of 2 nodes");
+
+        let rejecting =
+            serve(vec!["HTTP/1.0 503 Service Unavailable\r\n\r\ninvalid peer certificate".to_owned()]);
+        let error = check_console(&rejecting.await, "t", 2).await.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "console: the login as monitor failed: HTTP 503 invalid peer certificate"
+        );
+    }
+
+    #[test]
+    fn every_node_must_be_a_target_that_is_up() {
+        let count = |health: &str, error: &str, nodes| {
+            let target = format!(r#"{{"scrapeUrl":"https://a","health":"{health}","lastError":"{error}"}}"#);
+            let text = ok(&format!(r#"{{"data":{{"activeTargets":[{target}]}}}}"#));
+            count_targets(&Response::parse(&text).unwrap(), nodes)
+        };
+        assert_eq!(count("up", "", 1), Ok(1));
+        assert_eq!(count("up", "", 3).unwrap_err(), "it has 1 targets for 3 nodes");
+        assert_eq!(count("unknown", "", 1).unwrap_err(), "https://a has not been scraped");
+        assert_eq!(count("down", "bad certificate", 1).unwrap_err(), "https://a is down: bad certificate");
+    }
+}
