@@ -1,18 +1,24 @@
 # docker build -t predis:0.2.0 .
-# Of a program that is built already: deploy/rootfs.sh PROGRAM target/rootfs, then --build-arg ROOTFS=prebuilt.
-ARG ROOTFS=build
+# To pack an existing binary instead: deploy/rootfs.sh PROGRAM target/rootfs, then add --build-arg ROOTFS=prebuilt.
+#
+# Without BuildKit, Docker runs every stage, even an unused one. So the two sources of the root file system are ONBUILD
+# instructions, which run only in the stage `rootfs`, and a prebuilt binary does not pull the Rust image.
+ARG ROOTFS
+ARG RUST_IMAGE=rust:1.95.0-bookworm
+ARG NO_TOOLCHAIN=${ROOTFS:+scratch}
 
-FROM rust:1.95.0-bookworm AS build
-WORKDIR /src
-COPY . .
-RUN cargo build --release --locked && deploy/rootfs.sh target/release/predis /rootfs
+# checkov:skip=CKV_DOCKER_7:the arguments name a tagged image and the stages of this file
+# hadolint ignore=DL3006
+FROM ${NO_TOOLCHAIN:-$RUST_IMAGE} AS source
+ONBUILD WORKDIR /src
+ONBUILD COPY . .
+ONBUILD RUN cargo build --release --locked && deploy/rootfs.sh target/release/predis /rootfs
 
 FROM scratch AS prebuilt
-COPY target/rootfs /rootfs
+ONBUILD COPY target/rootfs /rootfs
 
-# checkov:skip=CKV_DOCKER_7:ROOTFS names a stage of this file
 # hadolint ignore=DL3006
-FROM ${ROOTFS} AS rootfs
+FROM ${ROOTFS:-source} AS rootfs
 
 FROM scratch
 COPY --from=rootfs /rootfs/system /
