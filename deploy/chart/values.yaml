@@ -9,8 +9,8 @@ adminSha256: ""
 # keys.
 placement: spread
 
-# Each group is a StatefulSet. The first pod of the group named by `founder` bootstraps the cluster. Other groups
-# receive partitions through a rollout.
+# Each group is a StatefulSet. The first pod of the group named by `founder` bootstraps the cluster, and the console and
+# the trainer run that group's image. Other groups receive partitions through a rollout.
 founder: blue
 groups:
   blue:
@@ -22,19 +22,70 @@ groups:
     # Node settings, passed as PREDIS_* environment variables.
     settings:
       memory: 1gb
+    # Two more values are optional, and otherwise follow memoryLimit:
+    #   volumeSize: the size of each node's volume. It must hold the node's saved keys twice.
+    #   stopSeconds: how long a node may take to save its keys, after drainSeconds.
 
 # How long a terminating pod may spend moving its replicas to other nodes.
 drainSeconds: 120
+# The StorageClass of all volumes. If empty, the cluster's default class is used.
 storageClass: ""
+# Overrides the volume size of every group, such as 20Gi.
+volumeSize: ""
+# These three apply to all pods.
 imagePullSecrets: []
 nodeSelector: {}
 tolerations: []
 
-# prometheus: create a ServiceMonitor, if that CRD is installed. datadog: add annotations for the agent. none: neither.
+# The web console (`predis ops`), on port 8889 of the Service RELEASE-console.
+console:
+  enabled: true
+  # Name of the Secret whose `token` key holds an operator's token.
+  tokenSecret: predis-console
+  # The volume stores the metric history and the incidents.
+  volumeSize: 1Gi
+  memoryLimit: 512Mi
+  # `kubectl port-forward` always works. For an Ingress, list its controller's namespace and its host names.
+  allowedNamespaces: []
+  hosts: []
+  # Name of a Secret with tls.crt and tls.key. If set, the console serves HTTPS.
+  tlsSecret: ""
+  # The text of ops.toml, which configures exporters and remediation rules.
+  config: ""
+  # Name of a Secret with the files that `config` refers to. It is mounted at /exporters.
+  exporterSecret: ""
+  # NetworkPolicy egress rules for the exporters. They apply only if `config` is set.
+  egress:
+    - ports: [{port: 443}]
+  # Environment variables, such as HTTPS_PROXY.
+  env: {}
+  # A ServiceAccount, such as one with an IAM role for CloudWatch.
+  serviceAccountName: ""
+
+# The trainer (`predis trainer`), which retrains the eviction models.
+trainer:
+  enabled: true
+  # Name of the Secret with an admin's token in `token`, and an Ed25519 private key in `signing.key`.
+  secret: predis-trainer
+  memoryLimit: 512Mi
+  # Additional flags, such as --min-gain=0.5.
+  extraArgs: []
+
+# prometheus: create a ServiceMonitor and a PrometheusRule, if Prometheus Operator is installed.
+# datadog: add annotations for the agent. none: neither.
 monitoring: prometheus
 # The namespace that may scrape metrics. Clients may connect from the release's namespace and from namespaces labelled
 # predis-client/NAMESPACE=yes.
 monitoringNamespace: monitoring
+serviceMonitor:
+  # kube-prometheus-stack selects only objects with the label `release: NAME_OF_ITS_RELEASE`.
+  labels: {}
+  # The scrape interval, such as 15s. If empty, Prometheus's default is used.
+  interval: ""
+prometheusRule:
+  enabled: true
+  # Added to the labels of the ServiceMonitor, which the rules also get.
+  labels: {}
 
 # If `to` is set, `helm upgrade` moves the partitions to that group, and fails if the rollout is rolled back. Pass --wait
 # and a --timeout that covers all steps. Afterwards, clear `to`, set `founder` to the new group, and stop and forget the

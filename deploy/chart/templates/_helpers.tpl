@@ -1,3 +1,4 @@
+{{/* The labels of the nodes. The console and the trainer have other names, so that no selector of nodes matches them. */}}
 {{- define "predis.labels" -}}
 app.kubernetes.io/name: predis
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -8,6 +9,8 @@ automountServiceAccountToken: false
 # Service links would inject PREDIS_* variables, which a node reads as settings.
 enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -26,4 +29,36 @@ securityContext:
 {{- define "predis.unchecked" -}}
 checkov.io/skip1: CKV_K8S_43=The image is the user's choice, by tag or digest
 checkov.io/skip2: CKV_K8S_15=A node must be able to start while its registry is down
+{{- end }}
+
+{{/* Converts a size such as 2Gi to mebibytes. */}}
+{{- define "predis.mib" -}}
+{{- mul (regexFind "^[0-9]+" . | atoi) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trunc -2 .)) }}
+{{- end }}
+
+{{/* The image of the console and the trainer. */}}
+{{- define "predis.image" -}}
+{{- dig .Values.founder "image" "" .Values.groups | quote }}
+{{- end }}
+
+{{/* The flags with which a client reaches the cluster. It must mount ca.crt and token in /secrets. */}}
+{{- define "predis.clientArgs" -}}
+- --addr={{ .Release.Name }}.{{ .Release.Namespace }}.svc:7379
+- --tls-authority=/secrets/ca.crt
+- --token-file=/secrets/token
+{{- end }}
+
+{{/*
+Renders "true" if the Secret `name` is known to be missing. A user can only be created once the nodes run, so the console
+and the trainer are left out until their Secrets exist. Without a connection to the cluster, as in `helm template`, no
+Secret is found at all, and none counts as missing.
+*/}}
+{{- define "predis.isSecretMissing" -}}
+{{- $namespace := .root.Release.Namespace }}
+{{- if and (lookup "v1" "Secret" $namespace .root.Values.tlsSecret) (not (lookup "v1" "Secret" $namespace .name)) }}true{{ end }}
+{{- end }}
+
+{{/* A digest of the Secret `name`. As a pod annotation, it restarts the pod when the Secret changes. */}}
+{{- define "predis.secretVersion" -}}
+{{- (lookup "v1" "Secret" .root.Release.Namespace .name).data | toJson | sha256sum | quote }}
 {{- end }}

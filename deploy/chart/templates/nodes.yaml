@@ -8,6 +8,9 @@
 {{- if gt (len (print $release "-" $name)) 52 }}
 {{- fail "RELEASE-GROUP must have at most 52 characters, or Kubernetes cannot label its pods" }}
 {{- end }}
+{{- if has $name (list "console" "trainer") }}
+{{- fail "a group cannot be named console or trainer" }}
+{{- end }}
 {{- range until (int (min 3 $group.nodes)) }}
 {{- $seeds = append $seeds (printf "%s-%s-%d.%s:7379" $release $name (add1 .) $domain) }}
 {{- end }}
@@ -47,6 +50,15 @@ spec:
     matchLabels: {{- include "predis.labels" . | nindent 6 }}
 {{- range $name, $group := .Values.groups }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: %q" (include "predis.labels" $) $name }}
+{{- $memoryMib := include "predis.mib" $group.memoryLimit | int }}
+{{- /* A StatefulSet's volume size cannot be changed, so an existing one is kept unless a size is given. */}}
+{{- $existingSize := "" }}
+{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $release "-" $name) }}
+{{- $existingSize = (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- end }}
+{{- /* These formulas are those of deploy/src/sizes.rs. */}}
+{{- $defaultSize := printf "%dGi" (add1 (div (add (mul 2 $memoryMib) 1023) 1024)) }}
+{{- $stopSeconds := dig "stopSeconds" (add 120 (div (add $memoryMib 49) 50)) $group }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -76,9 +88,7 @@ spec:
         {{- end }}
     spec:
       {{- include "predis.pod" $ | nindent 6 }}
-      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 120 }}
-      nodeSelector: {{ toJson $.Values.nodeSelector }}
-      tolerations: {{ toJson $.Values.tolerations }}
+      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds $stopSeconds }}
       topologySpreadConstraints:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - topologyKey: {{ . }}
@@ -136,5 +146,5 @@ spec:
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
-          requests: {storage: 1Gi}
+          requests: {storage: {{ coalesce $.Values.volumeSize $group.volumeSize $existingSize $defaultSize }}}
 {{- end }}

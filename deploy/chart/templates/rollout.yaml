@@ -24,9 +24,7 @@ spec:
           {{- include "predis.container" $ | nindent 10 }}
           args:
             - ctl
-            - --addr={{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:7379
-            - --tls-authority=/secrets/ca.crt
-            - --token-file=/secrets/token
+            {{- include "predis.clientArgs" $ | nindent 12 }}
             - rollouts
             - start
             {{- range $flag, $value := omit . "tokenSecret" }}
