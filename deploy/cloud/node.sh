@@ -1,14 +1,18 @@
 # shellcheck shell=bash
-# A node on a machine of its own, in any cloud. Needs docker, jq, IMAGE and the node's PREDIS_* variables.
+# Runs a node on a machine of its own, in any cloud. Needs docker, jq, IMAGE and the node's PREDIS_* variables.
+# STOP_SECONDS is the time that the node gets to save its keys. With TRAINER=no, this machine runs no trainer.
 set -euo pipefail
 umask 077
 home=${NODE_HOME:-/var/lib/predis}
+stop_seconds=${STOP_SECONDS:-120}
+hardened=(--detach --restart unless-stopped --read-only --cap-drop ALL --security-opt no-new-privileges
+    --log-opt max-size=10m --log-opt max-file=5)
 
 ctl() {
     jq -r .tokens.admin.token "$home/secret.json" | docker exec -i predis predis ctl --token-file /dev/stdin "$@"
 }
 
-# Reads the deployment's secret.json, starts the node, and checks it.
+# Reads the deployment's secret.json from standard input, starts the node, and verifies it.
 start_node() {
     mkdir -p "$home/certs" "$home/data"
     cat >"$home/secret.json"
@@ -16,15 +20,23 @@ start_node() {
         jq -er --arg file "$file" '.certs[$file]' "$home/secret.json" >"$home/certs/$file"
     done
     chown -R 65532:65532 "$home/certs" "$home/data"
+    extend_shutdown_timeout
     if ! docker container inspect predis >/dev/null 2>&1; then
-        docker image inspect "$IMAGE" >/dev/null 2>&1 || patiently docker pull "$IMAGE"
-        docker run --detach --name predis --restart unless-stopped --stop-timeout 15 --read-only --cap-drop ALL \
-            --security-opt no-new-privileges --log-opt max-size=10m --log-opt max-file=5 ${PREDIS_DEVICE:+--gpus=1} \
+        docker image inspect "$IMAGE" >/dev/null 2>&1 || retry docker pull "$IMAGE"
+        docker run --name predis "${hardened[@]}" --stop-timeout "$stop_seconds" ${PREDIS_DEVICE:+--gpus=1} \
             --publish 6379-6380:6379-6380 --publish 7379:7379 --publish 9090:9090 \
             --volume "$home/certs:/certs:ro" --volume "$home/data:/data" --env-file <(settings) "$IMAGE"
     fi
-    patiently finish
+    retry finish
+    start_trainer
     start_datadog
+}
+
+# When the machine shuts down, systemd would otherwise kill Docker before the node has saved its keys.
+extend_shutdown_timeout() {
+    install -D --mode 644 <(printf '[Service]\nTimeoutStopSec=%d\n' $((stop_seconds + 30))) \
+        /etc/systemd/system/docker.service.d/predis.conf
+    systemctl daemon-reload
 }
 
 finish() {
@@ -38,8 +50,8 @@ settings() {
     env | grep ^PREDIS_
 }
 
-# For ten minutes: the founder may be later than the others, and a new role takes its time to count.
-patiently() {
+# Retries for ten minutes, because the bootstrap node may start last, and a new IAM role takes time to apply.
+retry() {
     local end=$((SECONDS + 600))
     until "$@"; do
         ((SECONDS < end)) || return 1
@@ -47,11 +59,30 @@ patiently() {
     done
 }
 
+# Any machine may be replaced, so each runs a trainer. The one that holds the lease is active.
+start_trainer() {
+    [ "${TRAINER:-yes}" = yes ] || return 0
+    if ! jq -e .signing_key "$home/secret.json" >/dev/null; then
+        echo "no trainer is started, because secret.json has no signing key"
+        return 0
+    fi
+    mkdir -p "$home/trainer"
+    jq -r .signing_key "$home/secret.json" >"$home/trainer/signing.key"
+    jq -er .tokens.trainer.token "$home/secret.json" >"$home/trainer/token"
+    cp "$home/certs/ca.crt" "$home/trainer"
+    chown -R 65532:65532 "$home/trainer"
+    docker container inspect predis-trainer >/dev/null 2>&1 ||
+        docker run --name predis-trainer "${hardened[@]}" --no-healthcheck --cpus 1 --memory 512m \
+            --volume "$home/trainer:/trainer:ro" "$IMAGE" trainer --addr "$PREDIS_ADVERTISE:7379" \
+            --tls-authority /trainer/ca.crt --token-file /trainer/token --key /trainer/signing.key
+}
+
 start_datadog() {
-    jq -er '"DD_API_KEY=" + (.datadog_key // empty)' "$home/secret.json" >"$home/datadog.env" || return 0
+    jq -er 'select(.datadog_key) | "DD_API_KEY=\(.datadog_key)", "DD_SITE=\(.datadog_site // "datadoghq.com")"' \
+        "$home/secret.json" >"$home/datadog.env" || return 0
     jq -n '{instances: [{openmetrics_endpoint: "https://localhost:9090/metrics", metrics: ["predis_.*"],
         tls_ca_cert: "/ca.crt"}]}' >"$home/openmetrics.yaml"
-    docker start datadog 2>/dev/null || docker run --detach --name datadog --restart unless-stopped --network host \
+    docker start datadog 2>/dev/null || docker run --name datadog --detach --restart unless-stopped --network host \
         --env-file "$home/datadog.env" --env "DD_HOSTNAME=$PREDIS_NAME" --volume "$home/certs/ca.crt:/ca.crt:ro" \
         --volume "$home/openmetrics.yaml:/etc/datadog-agent/conf.d/openmetrics.d/conf.yaml:ro" gcr.io/datadoghq/agent:7.69.0
 }

@@ -1,9 +1,11 @@
-//! A stack on AWS, by its command line. Instances check themselves before they signal: nobody outside can reach them.
+//! Creates, updates and deletes a CloudFormation stack with the `aws` command.
+//!
+//! The instances are in private subnets, so each verifies itself before it signals success to the stack.
 
 use crate::{error::Error, folder::Folder, spec::Spec, tool::Tool};
 
 /// The stack's parameters that have no default.
-const NEEDED: [&str; 3] = ["VpcId", "SubnetIds", "ClientCidr"];
+const REQUIRED_PARAMETERS: [&str; 3] = ["VpcId", "SubnetIds", "ClientCidr"];
 
 fn aws(folder: &Folder, spec: &Spec, line: &str) -> Result<String, Error> {
     let region = spec
@@ -12,25 +14,26 @@ fn aws(folder: &Folder, spec: &Spec, line: &str) -> Result<String, Error> {
         .ok_or_else(|| Error::Refused("an AWS deployment requires --region".to_owned()))?;
     Tool::new(folder, "aws", &format!("{line} --region {region} --output text"))
         .run()
-        .map(|said| said.trim().to_owned())
+        .map(|output| output.trim().to_owned())
 }
 
-/// `None` for what is not there.
-fn found(answer: Result<String, Error>) -> Result<Option<String>, Error> {
-    match answer {
+/// Turns the error for a missing resource into `None`.
+fn found(reply: Result<String, Error>) -> Result<Option<String>, Error> {
+    match reply {
         Err(error)
             if ["NotFound", "does not exist"].iter().any(|words| error.to_string().contains(words)) =>
         {
             Ok(None)
         }
-        answer => answer.map(Some),
+        reply => reply.map(Some),
     }
 }
 
+/// Fails if a flag that AWS requires is missing.
 pub(crate) fn check(spec: &Spec) -> Result<(), Error> {
-    // Beyond these sizes the template chooses no instance.
+    // Beyond these sizes, the template has no default instance type.
     let is_large = spec.blue.memory_mib > if spec.blue.gpu { 42 << 10 } else { 380 << 10 };
-    let missing = NEEDED
+    let missing = REQUIRED_PARAMETERS
         .iter()
         .chain(is_large.then_some(&"InstanceType"))
         .filter(|name| spec.parameters.keys().all(|given| given.to_string() != **name));
@@ -45,7 +48,7 @@ pub(crate) fn check(spec: &Spec) -> Result<(), Error> {
     }
 }
 
-/// Creates or updates secret and stack; where clients connect.
+/// Creates or updates the secret and the stack. Returns the address that clients connect to.
 pub(crate) fn apply(folder: &Folder, spec: &Spec) -> Result<String, Error> {
     let (name, aws) = (spec.name(), |line: String| aws(folder, spec, &line));
     let secret = "--secret-string file://secret.json --query ARN";
@@ -53,13 +56,13 @@ pub(crate) fn apply(folder: &Folder, spec: &Spec) -> Result<String, Error> {
         match found(aws(format!("secretsmanager get-secret-value --secret-id {name} --query SecretString")))?
         {
             None => format!("secretsmanager create-secret --name {name} {secret}"),
-            Some(there) if there == folder.read("secret.json")?.trim() => {
+            Some(stored) if stored == folder.read("secret.json")?.trim() => {
                 format!("secretsmanager describe-secret --secret-id {name} --query ARN")
             }
             Some(_) => format!("secretsmanager put-secret-value --secret-id {name} {secret}"),
         },
     )?;
-    // A first attempt that failed has left a stack that cannot be updated, and the name of a founder that is gone.
+    // A failed first attempt leaves a stack that cannot be updated, and the name of a bootstrap node that is gone.
     let status = found(aws(format!(
         "cloudformation describe-stacks --stack-name {name} --query Stacks[0].StackStatus"
     )))?;
@@ -83,6 +86,7 @@ fn remove_stack(folder: &Folder, spec: &Spec) -> Result<(), Error> {
     aws(format!("ssm delete-parameter --name /predis/{name}/founder"))
 }
 
+/// Deletes the stack and its secret.
 pub(crate) fn remove(folder: &Folder, spec: &Spec) -> Result<(), Error> {
     remove_stack(folder, spec)?;
     found(aws(

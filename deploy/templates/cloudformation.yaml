@@ -1,10 +1,13 @@
 {% set blue = groups[0] %}
 {% set sizes = ["large", "xlarge", "2xlarge", "4xlarge", "8xlarge", "16xlarge"] %}
 {% set size = [14, 29, 59, 119, 239] | select("lt", blue.limit_mib / 1024) | list | length %}
-{# An update keeps the values that parameters had: no default may depend on the deployment. #}
+{# An update keeps the previous values of parameters, so no default may depend on the deployment. #}
 {% set machine_image = "GpuMachineImage" if blue.gpu else "MachineImage" %}
 {% set path = blue.image | split("/") | list %}
 {% set host = path[0] | split(".") | list %}
+{# A terminating instance first leaves the cluster, and then stops its node. AWS waits for at most two hours. #}
+{% set leave_s = [960 + blue.stop_timeout_s, 7080] | min %}
+{% set heartbeat_s = [leave_s + blue.stop_timeout_s + 120, 7200] | min %}
 AWSTemplateFormatVersion: "2010-09-09"
 Description: "Predis for {{ spec.customer }}"
 Parameters:
@@ -96,12 +99,14 @@ Resources:
         SecurityGroupIds: [!GetAtt Firewall.GroupId]
         MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1}
         BlockDeviceMappings:
-          - {DeviceName: /dev/xvda, Ebs: {Encrypted: true, VolumeType: gp3, VolumeSize: 30}}
+          # 30 GiB are for the operating system and the images, and the rest is for saved keys.
+          - {DeviceName: /dev/xvda, Ebs: {Encrypted: true, VolumeType: gp3, VolumeSize: {{ 30 + blue.volume_gib }}}}
         UserData:
           Fn::Base64: |
             #!/bin/bash
-            # With another certificate the instances are replaced: {{ certificate_sha256 }}
+            # This digest replaces the instances when a certificate, a key or the Datadog site changes: {{ secret_sha256 }}
             export STACK="{{ name }}" IMAGE="{{ blue.image }}" AWS_DEFAULT_REGION="{{ spec.region }}"
+            export STOP_SECONDS="{{ blue.stop_timeout_s }}" LEAVE_SECONDS="{{ leave_s }}"
             {% if spec.placement == "colocated" %}
             export PREDIS_PLACEMENT="colocated"
             {% endif %}
@@ -164,7 +169,7 @@ Resources:
       LifecycleHookSpecificationList:
         - LifecycleHookName: drain
           LifecycleTransition: autoscaling:EC2_INSTANCE_TERMINATING
-          HeartbeatTimeout: 1200
+          HeartbeatTimeout: {{ heartbeat_s }}
           DefaultResult: CONTINUE
   Scaling:
     Type: AWS::AutoScaling::ScalingPolicy

@@ -142,10 +142,10 @@ resource "aws_instance" "node" {
   }
   root_block_device {
     encrypted   = true
-    volume_size = 30
+    volume_size = each.value.disk_gib
   }
   # Replacing all nodes at once would destroy the cluster. Replace them one at a time with -replace.
   lifecycle {
-    ignore_changes = [ami, user_data, instance_type]
+    ignore_changes = [ami, user_data, instance_type, root_block_device[0].volume_size]
   }
 }

@@ -147,6 +147,7 @@ resource "azurerm_linux_virtual_machine" "node" {
   os_disk {
     caching              = "None"
     storage_account_type = "Premium_LRS"
+    disk_size_gb         = each.value.disk_gib
   }
   source_image_reference {
     publisher = "Debian"
@@ -156,6 +157,6 @@ resource "azurerm_linux_virtual_machine" "node" {
   }
   # Replacing all nodes at once would destroy the cluster. Replace them one at a time with -replace.
   lifecycle {
-    ignore_changes = [custom_data, size]
+    ignore_changes = [custom_data, size, os_disk[0].disk_size_gb]
   }
 }

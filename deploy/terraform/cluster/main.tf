@@ -15,7 +15,7 @@ variable "image" {
 }
 
 variable "memory" {
-  description = "Cache memory per node, including replicas, such as 8gb."
+  description = "Cache memory per node, including replicas, such as 8gb. The disk size and the stop timeout follow it."
   type        = string
 }
 
@@ -92,6 +92,14 @@ variable "nodes" {
 
 locals {
   founder = [for name, node in var.nodes : name if node.region == var.home][0]
+
+  # Decimal units count as binary ones, which rounds up. A size that cannot be parsed is rejected by the node.
+  memory     = try(regex("^(?P<count>[0-9]+)(?P<unit>[kmgt]?)i?b?$", lower(var.memory)), { count = "0", unit = "" })
+  memory_mib = ceil(local.memory.count * pow(1024, index(["", "k", "m", "g", "t"], local.memory.unit) - 2))
+
+  # These formulas are those of deploy/src/sizes.rs, with 30 GiB for the operating system and the images.
+  disk_gib     = 30 + ceil(2 * local.memory_mib / 1024) + 1
+  stop_seconds = 120 + ceil(local.memory_mib / 50)
 }
 
 output "name" {
@@ -108,17 +116,18 @@ output "cidrs" {
 }
 
 output "nodes" {
-  description = "The nodes with their startup scripts. Each cloud module defines the shell functions install_tools (docker and jq) and read_secret."
-  value = { for name, node in var.nodes : name => merge(node, { script = <<-SCRIPT
+  description = "The nodes with their disk sizes and startup scripts. Each cloud module defines the shell functions install_tools (docker and jq) and read_secret."
+  value = { for name, node in var.nodes : name => merge(node, { disk_gib = node.region == var.witness ? 30 : local.disk_gib, script = <<-SCRIPT
     export IMAGE="${var.image}" PREDIS_MEMORY="${var.memory}" PREDIS_ROUND_TRIP_MS="${var.round_trip_ms}"
     export PREDIS_NAME="${name}" PREDIS_ADVERTISE="${node.ip}" PREDIS_REGION="${node.region}" PREDIS_ZONE="${node.zone}"
     export PREDIS_FOUNDER="${local.founder}" PREDIS_JOIN="${join(",", formatlist("%s:7379", values(var.nodes)[*].ip))}"
     export PREDIS_GROUP="${node.region == var.witness ? "witness" : "blue"}"${var.placement == "colocated" ? " PREDIS_PLACEMENT=colocated" : ""}
+    export STOP_SECONDS="${local.stop_seconds}" TRAINER="${node.region == var.home ? "yes" : "no"}"
     ${file("${path.module}/../../cloud/node.sh")}
     if [ -e "$home/started" ]; then exit; fi
-    patiently install_tools
-    if declare -F log_in >/dev/null; then patiently log_in; fi
-    patiently read_secret | start_node
+    retry install_tools
+    if declare -F log_in >/dev/null; then retry log_in; fi
+    retry read_secret | start_node
     %{if name == local.founder && var.round_trip_ms > 0}
     ctl config set home-region "${var.home}"
     ctl config set region-copies 1

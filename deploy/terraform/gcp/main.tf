@@ -66,7 +66,7 @@ resource "google_compute_firewall" "nodes" {
 }
 
 resource "google_compute_instance" "node" {
-  #checkov:skip=CKV_GCP_38:Google's own keys encrypt the disk, which holds no cached data
+  #checkov:skip=CKV_GCP_38:Google's own keys encrypt the disk
   for_each                = local.nodes
   name                    = "${var.cluster.name}-${each.key}"
   machine_type            = var.size
@@ -83,6 +83,9 @@ resource "google_compute_instance" "node" {
   boot_disk {
     initialize_params {
       image = "debian-cloud/debian-12"
+      size  = each.value.disk_gib
+      # The default type is too slow to save the keys within the stop timeout.
+      type = "pd-balanced"
     }
   }
   network_interface {
@@ -98,7 +101,7 @@ resource "google_compute_instance" "node" {
   }
   # Replacing all nodes at once would destroy the cluster. Replace them one at a time with -replace.
   lifecycle {
-    ignore_changes = [metadata_startup_script, machine_type]
+    ignore_changes = [metadata_startup_script, machine_type, boot_disk[0].initialize_params]
   }
 }
 
