@@ -1,9 +1,9 @@
 //! The configuration file of `predis ops`: export destinations and remediation rules.
 //!
-//! The file holds no credentials, only the paths of files that do. `docs/reference/ops-toml.md` describes every field.
+//! The file need not hold credentials, only the paths of files that do. `docs/reference/ops-toml.md` describes every field.
 
 use crate::incident::Rule;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// CloudWatch allows 30 dimensions for a metric, and the exporters add a few of their own.
@@ -38,13 +38,28 @@ pub(crate) enum Destination {
     Webhook(WebhookConfig),
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OtlpConfig {
     /// The collector's base URL, without `/v1/metrics`.
     pub(crate) url: String,
     /// Contains a bearer token.
     pub(crate) token_file: Option<PathBuf>,
+    /// The user for Basic authorization.
+    pub(crate) username: Option<String>,
+    pub(crate) password_file: Option<PathBuf>,
+    /// Further headers that are not secret.
+    #[serde(default, deserialize_with = "header_table")]
+    pub(crate) headers: BTreeMap<String, String>,
+    /// Contains further headers, one `Name: value` on each line.
+    pub(crate) headers_file: Option<PathBuf>,
+}
+
+/// Reads a table of headers. The usual error would quote a value of the wrong type, which may be a secret.
+fn header_table<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+    BTreeMap::deserialize(deserializer).map_err(|_| {
+        D::Error::custom("headers must be a table of strings, such as { X-Scope-OrgID = \"shop\" }")
+    })
 }
 
 #[derive(Deserialize)]
@@ -71,12 +86,29 @@ pub(crate) struct NewRelicConfig {
 #[serde(deny_unknown_fields)]
 pub(crate) struct CloudWatchConfig {
     pub(crate) region: String,
-    /// An AWS credentials file with one profile.
-    pub(crate) credentials_file: PathBuf,
+    /// Where the credentials come from. By default, the other settings and the environment decide.
+    pub(crate) credentials: Option<AwsSource>,
+    /// Replaces the shared files in `~/.aws`.
+    pub(crate) credentials_file: Option<PathBuf>,
+    pub(crate) profile: Option<String>,
+    /// Replaces the URL of the region's Security Token Service.
+    pub(crate) sts_url: Option<String>,
+    /// Replaces the URL of the instance metadata service.
+    pub(crate) metadata_url: Option<String>,
     /// The ARN of the SNS topic that the alarm notifies.
     pub(crate) alarm_topic: Option<String>,
     /// Replaces the URL of the region's endpoint.
     pub(crate) url: Option<String>,
+}
+
+/// A source of AWS credentials.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum AwsSource {
+    Environment,
+    Profile,
+    WebIdentity,
+    InstanceRole,
 }
 
 #[derive(Deserialize)]
@@ -84,6 +116,22 @@ pub(crate) struct CloudWatchConfig {
 pub(crate) struct WebhookConfig {
     /// Contains the URL, which is a secret for most chat services.
     pub(crate) url_file: PathBuf,
+    #[serde(default = "EventKind::all")]
+    pub(crate) events: Vec<EventKind>,
+}
+
+/// What an exported event is about.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum EventKind {
+    Incident,
+    Learning,
+}
+
+impl EventKind {
+    fn all() -> Vec<EventKind> {
+        vec![EventKind::Incident, EventKind::Learning]
+    }
 }
 
 impl Config {
@@ -95,7 +143,7 @@ impl Config {
     /// # Errors
     /// Returns a message for the user that names the invalid field or rule.
     pub fn parse(text: &str) -> Result<Config, String> {
-        let config: Config = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+        let config: Config = toml::from_str(text).map_err(|error| describe(&error, text))?;
         if config.tags.len() > MAX_TAGS {
             return Err(format!("at most {MAX_TAGS} tags are allowed, got {}", config.tags.len()));
         }
@@ -104,6 +152,14 @@ impl Config {
         }
         Ok(config)
     }
+}
+
+/// Returns a parser's message with the number of the line. The line itself is left out, because a URL in it may have a
+/// password.
+fn describe(error: &toml::de::Error, text: &str) -> String {
+    let Some(span) = error.span() else { return error.message().to_owned() };
+    let line = 1 + text.bytes().take(span.start).filter(|&byte| byte == b'\n').count();
+    format!("TOML parse error at line {line}: {}", error.message())
 }
 
 #[cfg(test)]
@@ -145,9 +201,15 @@ mod tests {
             ("export = [{ to = 'datadog' }]", "missing field `key_file`"),
             ("export = [{ to = 'webhook', url = 'https://example.com' }]", "unknown field `url`"),
             ("exports = []", "unknown field `exports`"),
+            ("export = [{ to = 'otlp', url = 'https://ann:secret@host', tokn = 1 }]", "unknown field `tokn`"),
+            ("export = [{ to = 'otlp', url = '', headers = 'key=secret' }]", "headers must be a table"),
+            ("export = [{ to = 'cloudwatch', region = '', credentials = 'ec2' }]", "`instance-role`"),
         ] {
             let error = error_of(text);
-            assert!(error.contains(cause) && error.contains("line 1"), "{error}");
+            assert!(
+                error.contains(cause) && error.contains("line 1") && !error.contains("secret"),
+                "{error}"
+            );
         }
         let tags: String = (0..=MAX_TAGS).map(|number| format!("tags.t{number} = 'x'\n")).collect();
         assert_eq!(error_of(&tags), "at most 25 tags are allowed, got 26");

@@ -149,15 +149,26 @@ impl Ops {
             self.report_incidents();
             incident::remediate(self, &mut lease).await;
             self.report_incidents();
-            // These calls need a Raft majority. Without one they would only time out, and delay the next poll.
-            if let Some(channel) =
-                self.admin_channel().filter(|_| poll.error.is_none() && poll.snapshot.has_lease())
-            {
-                tokio::join!(
-                    self.learning.observe(&channel, &poll.snapshot),
-                    self.rollouts.observe(&channel, &poll.snapshot)
-                );
+            if poll.error.is_none() {
+                self.follow_changes(&poll.snapshot).await;
             }
+        }
+    }
+
+    /// Records what a snapshot shows about learning and rollouts, and logs and exports the new events of learning.
+    async fn follow_changes(&self, snapshot: &Snapshot) {
+        // Further calls need a Raft majority. Without one they would only time out, and delay the next poll.
+        if let Some(channel) = self.admin_channel().filter(|_| snapshot.has_lease()) {
+            tokio::join!(
+                self.learning.observe(&channel, snapshot),
+                self.rollouts.observe(&channel, snapshot)
+            );
+        } else {
+            self.learning.observe_without_majority(snapshot);
+        }
+        for event in self.learning.take_events() {
+            tracing::info!(cause = %event.step.name(), tenant = event.tenant, "{}", event.text);
+            self.exporters.offer(Item::Event(event.into()));
         }
     }
 

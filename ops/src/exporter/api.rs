@@ -1,7 +1,10 @@
 //! The [`Exporter`] trait, which describes one API of a vendor and encodes requests for it.
 
-use super::{error::ExportError, item::Record};
+use super::{error::ExportError, item::Record, transport::Response};
 use crate::series::UnixSeconds;
+use data_encoding::BASE64;
+use futures_util::future::BoxFuture;
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -26,17 +29,51 @@ pub(super) struct Api {
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(test, derive(Debug))]
 pub(super) struct Header {
-    pub(super) name: &'static str,
+    /// In lower case.
+    pub(super) name: String,
     pub(super) value: String,
+    /// True if the value must be removed from a reply before that is logged.
+    pub(super) is_secret: bool,
 }
 
 impl Header {
-    pub(super) fn new(name: &'static str, value: impl Into<String>) -> Header {
-        Header { name, value: value.into() }
+    /// Returns a header whose value may be a secret.
+    pub(super) fn new(name: &str, value: impl Into<String>) -> Header {
+        Header { name: name.to_ascii_lowercase(), value: value.into(), is_secret: true }
+    }
+
+    pub(super) fn public(name: &str, value: impl Into<String>) -> Header {
+        Header { is_secret: false, ..Header::new(name, value) }
     }
 
     pub(super) fn json_content() -> Header {
-        Header::new("content-type", "application/json")
+        Header::public("content-type", "application/json")
+    }
+
+    pub(super) fn form_content() -> Header {
+        Header::public("content-type", "application/x-www-form-urlencoded")
+    }
+
+    pub(super) fn basic_authorization(user: &[u8], password: &[u8]) -> Header {
+        Header::new("authorization", format!("Basic {}", BASE64.encode(&[user, b":", password].concat())))
+    }
+
+    pub(super) fn is_authorization(&self) -> bool {
+        self.name == "authorization"
+    }
+
+    /// Checks that HTTP allows the name and the value.
+    pub(super) fn validate(&self) -> Result<(), ExportError> {
+        self.append_to(&mut HeaderMap::new())
+    }
+
+    pub(super) fn append_to(&self, headers: &mut HeaderMap) -> Result<(), ExportError> {
+        let name = HeaderName::try_from(&self.name).map_err(|_| ExportError::InvalidHeaderName)?;
+        let mut value = HeaderValue::try_from(&self.value)
+            .map_err(|_| ExportError::InvalidHeaderValue(self.name.clone()))?;
+        value.set_sensitive(self.is_secret);
+        headers.append(name, value);
+        Ok(())
     }
 }
 
@@ -46,6 +83,11 @@ pub(super) trait Exporter: Send + Sync + 'static {
     type Record: Record;
 
     fn api(&self) -> Api;
+
+    /// Returns true if the path and query of the URL are credentials.
+    fn has_secret_path(&self) -> bool {
+        false
+    }
 
     /// Returns true if the API receives this record.
     fn accepts(&self, _record: &Self::Record) -> bool {
@@ -66,10 +108,34 @@ pub(super) trait Exporter: Send + Sync + 'static {
     /// Fails if the credentials cannot be read.
     fn headers(&self, body: &str, now: UnixSeconds) -> Result<Vec<Header>, ExportError>;
 
+    /// Returns the headers that are checked at startup, before [`Exporter::renew_credentials`] has run.
+    ///
+    /// # Errors
+    /// Fails if the credentials cannot be read.
+    fn sample_headers(&self) -> Result<Vec<Header>, ExportError> {
+        self.headers("", crate::now())
+    }
+
+    /// Fetches credentials that another service issues, if that is due. It runs before every request.
+    fn renew_credentials(&self, _now: UnixSeconds) -> BoxFuture<'_, Result<(), ExportError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns true if a request that got this error response is sent again. Otherwise its records are dropped.
+    fn is_retryable(&self, response: &Response) -> bool {
+        !blames_records(response)
+    }
+
     /// Returns the number of records that a successful response reports as rejected.
     fn rejected_records(&self, _response_body: &str) -> usize {
         0
     }
+}
+
+/// Returns true if the status says that the request's body is invalid. Other errors include a wrong key or URL, which the
+/// operator can correct.
+pub(super) fn blames_records(response: &Response) -> bool {
+    matches!(response.status, 400 | 422)
 }
 
 /// Appends a path to a configured base URL, which may end with a slash.

@@ -1,6 +1,6 @@
 //! Reads credentials from their files.
 
-use super::error::ExportError;
+use super::{api::Header, error::ExportError};
 use std::path::Path;
 
 /// Returns the contents of a file without the byte order mark and the white space that editors add.
@@ -14,35 +14,17 @@ pub(super) fn read_secret(path: &Path) -> Result<String, ExportError> {
     Ok(secret.to_owned())
 }
 
-pub(super) struct AwsCredentials {
-    pub(super) access_key_id: String,
-    pub(super) secret_access_key: String,
-    /// Only temporary credentials have one.
-    pub(super) session_token: Option<String>,
-}
-
-impl AwsCredentials {
-    /// Reads a file in the format of `~/.aws/credentials`. It must have a single profile, so that the account is
-    /// never guessed.
-    pub(super) fn read(path: &Path) -> Result<AwsCredentials, ExportError> {
-        let text = read_secret(path)?;
-        let only = |field: &'static str| {
-            let mut values = text
-                .lines()
-                .filter_map(|line| line.split_once('='))
-                .filter(|(name, _)| name.trim().eq_ignore_ascii_case(field))
-                .map(|(_, value)| value.trim());
-            match (values.next(), values.next()) {
-                (Some(value), None) => Ok(value.to_owned()),
-                _ => Err(ExportError::AwsField { path: path.to_owned(), field }),
-            }
-        };
-        Ok(AwsCredentials {
-            secret_access_key: only("aws_secret_access_key")?,
-            access_key_id: only("aws_access_key_id")?,
-            session_token: only("aws_session_token").ok(),
-        })
-    }
+/// Reads a file with one `Name: value` on each line. Empty lines and those that begin with `#` are skipped.
+pub(super) fn read_headers(path: &Path) -> Result<Vec<Header>, ExportError> {
+    let text = read_secret(path)?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let parse = |line: &str| {
+        let (name, value) = line.split_once(':')?;
+        Some(Header::new(name.trim(), value.trim())).filter(|header| header.validate().is_ok())
+    };
+    // A line that is not a header may be a bare secret, so the error does not repeat it.
+    let invalid = || ExportError::invalid_file(path, "each line must have the form `Name: value`");
+    lines.map(|line| parse(line).ok_or_else(invalid)).collect()
 }
 
 #[cfg(test)]
@@ -58,14 +40,15 @@ mod tests {
     }
 
     #[test]
-    fn aws_credentials_come_from_exactly_one_profile() {
-        let profile = "[default]\nAWS_ACCESS_KEY_ID=id\naws_secret_access_key = key\n";
-        let read = AwsCredentials::read(&file_with(&format!("{profile}aws_session_token = a/b=="))).unwrap();
-        assert_eq!(read.access_key_id, "id");
-        assert_eq!(read.secret_access_key, "key");
-        assert_eq!(read.session_token.as_deref(), Some("a/b=="));
-
-        let error = AwsCredentials::read(&file_with(&profile.repeat(2))).err().unwrap();
-        assert!(error.to_string().ends_with("must contain exactly one aws_secret_access_key"), "{error}");
+    fn a_file_of_headers_has_one_on_each_line() {
+        let headers = read_headers(&file_with("# Team\r\nX-Team : a:b\r\n\r\napi-key:secret")).unwrap();
+        assert_eq!(headers, [Header::new("x-team", "a:b"), Header::new("api-key", "secret")]);
+        for text in ["secret", "api-key=secret", "key secret: 1", ": secret"] {
+            let error = read_headers(&file_with(text)).unwrap_err().to_string();
+            assert!(
+                error.ends_with("must have the form `Name: value`") && !error.contains("secret"),
+                "{error}"
+            );
+        }
     }
 }

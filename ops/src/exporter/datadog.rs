@@ -10,6 +10,7 @@ use super::{
 use crate::{
     config::{DatadogConfig, Tags},
     incident::EventState,
+    learning::LearningStep,
     series::{Metric, UnixSeconds},
 };
 use serde::Serialize;
@@ -129,11 +130,7 @@ impl Exporter for Events {
             title: &title,
             text: &event.message,
             date_happened: event.at as u64,
-            alert_type: match event.state {
-                EventState::Open => "warning",
-                EventState::Escalated => "error",
-                EventState::Resolved => "success",
-            },
+            alert_type: alert_type(event),
             aggregation_key: &title,
             tags: tag_list(&event.tags(&self.0.tags)),
         })
@@ -141,6 +138,16 @@ impl Exporter for Events {
 
     fn headers(&self, _body: &str, _now: UnixSeconds) -> Result<Vec<Header>, ExportError> {
         self.0.headers()
+    }
+}
+
+fn alert_type(event: &Event) -> &'static str {
+    match (event.learning_step(), event.state) {
+        (Some(step), _) if step.is_warning() => "warning",
+        (Some(LearningStep::ModelPromoted), _) | (None, EventState::Resolved) => "success",
+        (Some(_), _) => "info",
+        (None, EventState::Open) => "warning",
+        (None, EventState::Escalated) => "error",
     }
 }
 
@@ -187,7 +194,9 @@ impl Exporter for Checks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exporter::fixtures::{ENV, event, file_with, header_lines, json_body, point, points, tags};
+    use crate::exporter::fixtures::{
+        ENV, event, event_with_id, file_with, header_lines, json_body, point, points, rollback, tags,
+    };
     use serde_json::json;
 
     fn site() -> Site {
@@ -230,6 +239,22 @@ mod tests {
             });
             assert_eq!(json_body(&Events(site()), &[event(state)]), expected);
         }
+    }
+
+    #[test]
+    fn tags_name_the_incident_or_the_model() {
+        assert_eq!(json_body(&Events(site()), &[event_with_id()])["tags"][2], "incident_id:7");
+        let body = json_body(&Events(site()), &[rollback()]);
+        let tags = [
+            "cause:model-rolled-back",
+            &env_tag(),
+            "model:abc123",
+            "state:resolved",
+            "subject:shop",
+            "tenant:shop",
+        ];
+        assert_eq!(body["tags"], json!(tags));
+        assert_eq!(body["alert_type"], "warning");
     }
 
     #[test]

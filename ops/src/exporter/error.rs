@@ -1,6 +1,10 @@
 //! The errors of the exporters. No message contains a credential or a URL, because a webhook's URL is a secret.
 
-use std::{io, path::PathBuf};
+use std::{
+    error::Error,
+    io,
+    path::{Path, PathBuf},
+};
 
 /// Why a request could not be made, or did not succeed.
 #[derive(Debug, thiserror::Error)]
@@ -9,22 +13,57 @@ pub(super) enum ExportError {
     UnreadableFile { path: PathBuf, error: io::Error },
     #[error("{} is empty", path.display())]
     EmptyFile { path: PathBuf },
-    #[error("{} must contain exactly one {field}", path.display())]
-    AwsField { path: PathBuf, field: &'static str },
+    #[error("{}: {problem}", path.display())]
+    InvalidFile { path: PathBuf, problem: String },
+    /// Settings contradict each other, or one that is needed is missing.
+    #[error("{0}")]
+    Settings(String),
     #[error("invalid URL: {0}")]
-    InvalidUrl(#[from] hyper::http::uri::InvalidUri),
+    InvalidUrl(String),
     #[error("the URL must use https; http is allowed only for loopback addresses or without credentials")]
     InsecureUrl,
+    #[error("a header's name is not valid in HTTP")]
+    InvalidHeaderName,
+    #[error("the value of the header {0} contains a line break or another control character")]
+    InvalidHeaderValue(String),
+    #[error(
+        "more than one setting gives an Authorization header; a user and password in the URL count as one"
+    )]
+    SeveralAuthorizations,
     #[error("no system CA certificates were found: set ca_file")]
     NoCaCertificates,
     #[error("{0}")]
-    Tls(#[from] predis_client::TlsError),
-    #[error("{0}")]
-    Connection(Box<dyn std::error::Error + Send + Sync>),
+    Connection(String),
     #[error("request timed out")]
     Timeout,
-    #[error("status {0}")]
-    Status(u16),
+    #[error("status {status}{}", after_colon(reason))]
+    Status { status: u16, reason: Option<String> },
+    #[error("some items were rejected{}", after_colon(reason))]
+    PartlyRejected { reason: Option<String> },
+    #[error("the reply is not in the expected format")]
+    UnexpectedReply,
+    #[error("cannot get AWS credentials from {service}: {cause}")]
+    AwsService { service: &'static str, cause: Box<ExportError> },
+}
+
+impl ExportError {
+    pub(super) fn invalid_file(path: &Path, problem: impl Into<String>) -> ExportError {
+        ExportError::InvalidFile { path: path.to_owned(), problem: problem.into() }
+    }
+}
+
+impl From<reqwest::Error> for ExportError {
+    fn from(error: reqwest::Error) -> ExportError {
+        let error = error.without_url();
+        // The outer errors only say which layer failed, and the last two what happened.
+        let chain = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+        let messages: Vec<String> = chain.map(ToString::to_string).collect();
+        ExportError::Connection(messages[messages.len().saturating_sub(2)..].join(": "))
+    }
+}
+
+fn after_colon(reason: &Option<String>) -> String {
+    reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default()
 }
 
 /// A destination that cannot be used as it is configured.

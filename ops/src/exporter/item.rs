@@ -1,8 +1,9 @@
 //! The items that are exported. Queues store them as JSON, so a field must not be renamed, and a new one needs a default.
 
 use crate::{
-    config::Tags,
-    incident::{EventState, IncidentEvent},
+    config::{EventKind, Tags},
+    incident::{EventState, IncidentEvent, IncidentId},
+    learning::{LearningEvent, LearningStep},
     series::{Scope, SeriesId, UnixSeconds},
 };
 use predis_proto::admin;
@@ -66,30 +67,89 @@ impl Record for DataPoint {
     }
 }
 
-/// An entry in the timeline of an incident.
+/// An entry in the timeline of an incident, or a step of learning.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Event {
     pub(crate) at: UnixSeconds,
-    /// The name of the incident's cause, such as `node-down`.
+    /// The name of the incident's cause, such as `node-down`, or of the step, such as `drift`.
     pub(crate) cause: String,
     /// The affected node or tenant. Empty if the incident concerns the whole cluster.
     pub(crate) subject: String,
     pub(crate) state: EventState,
     pub(crate) message: String,
+    /// `None` for learning, and for an event that an earlier release has queued.
+    #[serde(default)]
+    pub(crate) incident_id: Option<IncidentId>,
+    /// `None` for an incident.
+    #[serde(default)]
+    pub(crate) learning: Option<LearningDetails>,
+}
+
+/// What only an event of learning has. Its tenant is the event's subject.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LearningDetails {
+    pub(super) step: LearningStep,
+    pub(super) model: Option<String>,
+    pub(super) reason: String,
 }
 
 impl From<IncidentEvent> for Item {
     fn from(event: IncidentEvent) -> Item {
-        let IncidentEvent { at, cause, subject, state, text } = event;
-        Item::Event(Event { at, cause: cause.to_string(), subject, state, message: text })
+        let IncidentEvent { id, at, cause, subject, state, text } = event;
+        let cause = cause.to_string();
+        Item::Event(Event { at, cause, subject, state, message: text, incident_id: Some(id), learning: None })
+    }
+}
+
+impl From<LearningEvent> for Event {
+    fn from(event: LearningEvent) -> Event {
+        let LearningEvent { at, step, tenant, model, reason, text } = event;
+        Event {
+            at,
+            cause: step.name().to_owned(),
+            subject: tenant,
+            // Receivers know only three states, and with any other they would open an alert that nothing closes.
+            state: EventState::Resolved,
+            message: text,
+            incident_id: None,
+            learning: Some(LearningDetails { step, model, reason }),
+        }
     }
 }
 
 impl Event {
-    /// Returns `common`, together with tags for the cause, the subject and the state.
+    pub(super) fn kind(&self) -> EventKind {
+        if self.learning.is_some() { EventKind::Learning } else { EventKind::Incident }
+    }
+
+    pub(super) fn learning_step(&self) -> Option<LearningStep> {
+        self.learning.as_ref().map(|details| details.step)
+    }
+
+    /// Returns `common`, together with tags for the cause, the subject, the state, and the incident or the tenant and model.
     pub(super) fn tags(&self, common: &Tags) -> Tags {
-        let state = self.state.as_str();
-        with_tags(common, [("cause", &*self.cause), ("subject", &*self.subject), ("state", state)])
+        let incident_id = self.incident_id.map(|id| id.to_string()).unwrap_or_default();
+        let mut own = vec![
+            ("cause", self.cause.as_str()),
+            ("subject", self.subject.as_str()),
+            ("state", self.state.as_str()),
+            ("incident_id", incident_id.as_str()),
+        ];
+        if let Some(details) = &self.learning {
+            own.extend([
+                ("tenant", self.subject.as_str()),
+                ("model", details.model.as_deref().unwrap_or_default()),
+            ]);
+        }
+        with_tags(common, own)
+    }
+
+    /// Returns the tags and the reason, for APIs whose attributes may be free text.
+    pub(super) fn attributes(&self, common: &Tags) -> Tags {
+        with_tags(
+            &self.tags(common),
+            self.learning.as_ref().map(|details| ("reason", details.reason.as_str())),
+        )
     }
 }
 
@@ -153,4 +213,16 @@ fn with_tags<'a>(common: &Tags, own: impl IntoIterator<Item = (&'a str, &'a str)
         }
     }
     tags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exporter::fixtures::event;
+
+    #[test]
+    fn an_event_that_was_queued_without_an_incident_id_is_read() {
+        let stored = r#"{"at":1700000000.5,"cause":"node-down","subject":"node-3","state":"open","message":"node-3 is down"}"#;
+        assert_eq!(serde_json::from_str::<Event>(stored).unwrap(), event(EventState::Open));
+    }
 }

@@ -1,4 +1,4 @@
-//! Sends metrics, incident events and spans to other monitoring systems.
+//! Sends metrics, the events of incidents and of learning, and spans to other monitoring systems.
 //!
 //! ```text
 //! Exporters::offer --> Delivery: durable queue, batches, retries --> Transport: HTTP
@@ -8,6 +8,7 @@
 //! slow or failing API delays no other.
 
 mod api;
+mod aws;
 mod breaker;
 mod cloudwatch;
 mod credentials;
@@ -19,7 +20,7 @@ mod fixtures;
 mod item;
 mod newrelic;
 mod otlp;
-mod sigv4;
+mod reason;
 mod transport;
 mod webhook;
 
@@ -31,7 +32,7 @@ use crate::{
     series::{Signals, UnixSeconds},
     store::Store,
 };
-use api::Exporter;
+use api::{Exporter, Header};
 use delivery::{Delivery, Pipeline};
 use error::{ExportError, SetupError};
 use item::{DataPoint, Record};
@@ -149,7 +150,7 @@ impl Registry<'_> {
         let transport =
             Http::new(&api.url, api.has_credentials, self.config.ca_file.as_deref()).map_err(failed)?;
         // Unreadable credentials are reported now instead of with the first request.
-        exporter.headers("", crate::now()).map_err(failed)?;
+        check_headers(&exporter, &transport).map_err(failed)?;
         let queue_name = self.queue_name(api.name);
         let queue = self.store.queue(&queue_name, QUEUE_CAPACITY);
         self.queue_names.push(queue_name);
@@ -165,6 +166,16 @@ impl Registry<'_> {
         let earlier = self.exporters.statuses().iter().filter(|status| status.name == api_name).count();
         format!("export {api_name} {}", earlier + 1)
     }
+}
+
+fn check_headers(exporter: &impl Exporter, transport: &Http) -> Result<(), ExportError> {
+    let headers = exporter.sample_headers()?;
+    headers.iter().try_for_each(Header::validate)?;
+    let authorizations = headers.iter().filter(|header| header.is_authorization()).count();
+    if authorizations + usize::from(transport.has_authorization()) > 1 {
+        return Err(ExportError::SeveralAuthorizations);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

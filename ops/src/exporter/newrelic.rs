@@ -8,7 +8,7 @@ use super::{
     item::{DataPoint, Event, Span},
 };
 use crate::{
-    config::{NewRelicConfig, Tags},
+    config::{EventKind, NewRelicConfig, Tags},
     series::UnixSeconds,
 };
 use serde::Serialize;
@@ -136,9 +136,13 @@ struct Events(Account);
 impl Events {
     /// An event is a flat object, in which New Relic's own fields override tags of the same name.
     fn attributes(&self, event: &Event) -> Map<String, Value> {
-        let tags = event.tags(&self.0.tags).into_iter();
+        let tags = event.attributes(&self.0.tags).into_iter();
         let mut attributes: Map<String, Value> = tags.map(|(name, value)| (name, value.into())).collect();
-        attributes.insert("eventType".to_owned(), "PredisIncident".into());
+        let event_type = match event.kind() {
+            EventKind::Incident => "PredisIncident",
+            EventKind::Learning => "PredisLearning",
+        };
+        attributes.insert("eventType".to_owned(), event_type.into());
         attributes.insert("timestamp".to_owned(), (event.at as u64).into());
         attributes.insert("message".to_owned(), event.message.as_str().into());
         attributes
@@ -228,7 +232,7 @@ impl Exporter for Traces {
 mod tests {
     use super::*;
     use crate::{
-        exporter::fixtures::{ENV, event, file_with, header_lines, json_body, points, span, tags},
+        exporter::fixtures::{ENV, event, file_with, header_lines, json_body, points, rollback, span, tags},
         incident::EventState,
     };
     use serde_json::json;
@@ -267,6 +271,16 @@ mod tests {
             "cause": "node-down", "subject": "node-3", "state": "escalated", "env": ENV,
         }]);
         assert_eq!(json_body(&Events(account), &[event(EventState::Escalated)]), expected);
+    }
+
+    #[test]
+    fn learning_events_have_their_own_type() {
+        let expected = json!([{
+            "eventType": "PredisLearning", "timestamp": 1_700_000_000, "message": rollback().message,
+            "cause": "model-rolled-back", "subject": "shop", "state": "resolved", "env": ENV,
+            "tenant": "shop", "model": "abc123", "reason": "fewer hits",
+        }]);
+        assert_eq!(json_body(&Events(account()), &[rollback()]), expected);
     }
 
     #[test]

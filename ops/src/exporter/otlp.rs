@@ -5,9 +5,10 @@
 use super::{
     Registry,
     api::{Api, DEFAULT_MAX_AGE, Exporter, Header, join_url, to_json},
-    credentials::read_secret,
+    credentials::{read_headers, read_secret},
     error::{ExportError, SetupError},
     item::{DataPoint, Event, Span},
+    transport::Response,
 };
 use crate::{
     config::{OtlpConfig, Tags},
@@ -16,8 +17,15 @@ use crate::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::path::PathBuf;
 
+/// The OTLP specification forbids retrying a request that failed with any other status.
+const RETRYABLE_STATUSES: [u16; 4] = [429, 502, 503, 504];
+
+/// These describe the request itself, so they cannot be configured.
+const RESERVED_HEADERS: [&str; 4] =
+    ["content-encoding", "content-length", "content-type", "transfer-encoding"];
+
+const SEVERITY_INFO: u8 = 9;
 const SEVERITY_WARN: u8 = 13;
 const SEVERITY_ERROR: u8 = 17;
 const SPAN_KIND_SERVER: u8 = 2;
@@ -25,11 +33,7 @@ const STATUS_UNSET: u8 = 0;
 const STATUS_ERROR: u8 = 2;
 
 pub(super) fn register(config: &OtlpConfig, registry: &mut Registry<'_>) -> Result<(), SetupError> {
-    let collector = Collector {
-        base_url: config.url.clone(),
-        token_file: config.token_file.clone(),
-        tags: registry.config.tags.clone(),
-    };
+    let collector = Collector { config: config.clone(), tags: registry.config.tags.clone() };
     registry.add(Metrics(collector.clone()))?;
     registry.add(Logs(collector.clone()))?;
     registry.add(Traces(collector))
@@ -38,23 +42,55 @@ pub(super) fn register(config: &OtlpConfig, registry: &mut Registry<'_>) -> Resu
 /// What the three APIs have in common.
 #[derive(Clone)]
 struct Collector {
-    base_url: String,
-    token_file: Option<PathBuf>,
+    config: OtlpConfig,
     tags: Tags,
 }
 
 impl Collector {
     fn api(&self, name: &'static str, path: &str, max_batch: usize) -> Api {
-        let url = join_url(&self.base_url, path);
-        Api { name, url, has_credentials: self.token_file.is_some(), max_batch, max_age: DEFAULT_MAX_AGE }
+        let url = join_url(&self.config.url, path);
+        Api { name, url, has_credentials: self.has_credentials(), max_batch, max_age: DEFAULT_MAX_AGE }
+    }
+
+    fn has_credentials(&self) -> bool {
+        let OtlpConfig { token_file, password_file, headers_file, .. } = &self.config;
+        token_file.is_some()
+            || password_file.is_some()
+            || headers_file.is_some()
+            || self.inline_headers().any(|header| header.is_authorization())
+    }
+
+    fn inline_headers(&self) -> impl Iterator<Item = Header> {
+        self.config.headers.iter().map(|(name, value)| Header::new(name, value))
     }
 
     fn headers(&self) -> Result<Vec<Header>, ExportError> {
-        let mut headers = vec![Header::json_content()];
-        if let Some(path) = &self.token_file {
+        let mut headers: Vec<Header> = self.inline_headers().collect();
+        if let Some(path) = &self.config.headers_file {
+            headers.extend(read_headers(path)?);
+        }
+        if let Some(header) = headers.iter().find(|header| RESERVED_HEADERS.contains(&header.name.as_str())) {
+            return Err(ExportError::Settings(format!("the header {} cannot be set", header.name)));
+        }
+        headers.insert(0, Header::json_content());
+        if let Some(path) = &self.config.token_file {
             headers.push(Header::new("authorization", format!("Bearer {}", read_secret(path)?)));
         }
+        headers.extend(self.basic_authorization()?);
         Ok(headers)
+    }
+
+    fn basic_authorization(&self) -> Result<Option<Header>, ExportError> {
+        match (&self.config.username, &self.config.password_file) {
+            (None, None) => Ok(None),
+            (Some(user), Some(_)) if user.contains(':') => {
+                Err(ExportError::Settings("username must not contain a colon".to_owned()))
+            }
+            (Some(user), Some(path)) => {
+                Ok(Some(Header::basic_authorization(user.as_bytes(), read_secret(path)?.as_bytes())))
+            }
+            _ => Err(ExportError::Settings("username and password_file must be set together".to_owned())),
+        }
     }
 
     /// The configured tags are attributes of the resource, and may override its service name.
@@ -84,6 +120,10 @@ impl Exporter for Metrics {
         self.0.headers()
     }
 
+    fn is_retryable(&self, response: &Response) -> bool {
+        RETRYABLE_STATUSES.contains(&response.status)
+    }
+
     fn rejected_records(&self, response_body: &str) -> usize {
         partial_success(response_body, "rejectedDataPoints")
     }
@@ -108,6 +148,10 @@ impl Exporter for Logs {
         self.0.headers()
     }
 
+    fn is_retryable(&self, response: &Response) -> bool {
+        RETRYABLE_STATUSES.contains(&response.status)
+    }
+
     fn rejected_records(&self, response_body: &str) -> usize {
         partial_success(response_body, "rejectedLogRecords")
     }
@@ -130,6 +174,10 @@ impl Exporter for Traces {
 
     fn headers(&self, _body: &str, _now: UnixSeconds) -> Result<Vec<Header>, ExportError> {
         self.0.headers()
+    }
+
+    fn is_retryable(&self, response: &Response) -> bool {
+        RETRYABLE_STATUSES.contains(&response.status)
     }
 
     fn rejected_records(&self, response_body: &str) -> usize {
@@ -213,12 +261,13 @@ impl From<&Event> for LogRecord {
     fn from(event: &Event) -> LogRecord {
         LogRecord {
             time_unix_nano: unix_nanos(event.at),
-            severity_number: match event.state {
-                EventState::Escalated => SEVERITY_ERROR,
-                EventState::Open | EventState::Resolved => SEVERITY_WARN,
+            severity_number: match (event.learning_step(), event.state) {
+                (Some(step), _) if !step.is_warning() => SEVERITY_INFO,
+                (None, EventState::Escalated) => SEVERITY_ERROR,
+                _ => SEVERITY_WARN,
             },
             body: AnyValue { string_value: event.message.clone() },
-            attributes: attributes(event.tags(&Tags::new())),
+            attributes: attributes(event.attributes(&Tags::new())),
         }
     }
 }
@@ -263,10 +312,17 @@ impl<'a> From<&'a Span> for ServerSpan<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exporter::fixtures::{ENV, event, file_with, header_lines, json_body, points, span, tags};
+    use crate::exporter::fixtures::{
+        ENV, event, file_with, header_lines, json_body, points, response, rollback, span, tags,
+    };
 
     fn collector() -> Collector {
-        Collector { base_url: "http://localhost:4318/".to_owned(), token_file: None, tags: tags() }
+        collector_with("")
+    }
+
+    fn collector_with(settings: &str) -> Collector {
+        let config = toml::from_str(&format!("url = 'http://localhost:4318/'\n{settings}")).unwrap();
+        Collector { config, tags: tags() }
     }
 
     fn attribute(key: &str, value: &str) -> Value {
@@ -337,11 +393,50 @@ mod tests {
     fn the_token_is_optional_and_can_be_rotated() {
         assert_eq!(header_lines(&Metrics(collector())), ["content-type: application/json"]);
         let file = file_with("first\n");
-        let metrics = Metrics(Collector { token_file: Some(file.to_path_buf()), ..collector() });
+        let metrics = Metrics(collector_with(&format!("token_file = {file:?}")));
         assert_eq!(metrics.api().url, "http://localhost:4318/v1/metrics");
         assert_eq!(header_lines(&metrics)[1], "authorization: Bearer first");
         std::fs::write(&file, "second").unwrap();
         assert_eq!(header_lines(&metrics)[1], "authorization: Bearer second");
+    }
+
+    #[test]
+    fn headers_and_basic_authorization_are_added() {
+        let password = file_with("open sesame\n");
+        let headers = file_with("X-Api-Key: secret");
+        let settings = format!(
+            "username = 'Aladdin'\npassword_file = {password:?}\nheaders_file = {headers:?}\nheaders.X-Scope-OrgID = 'shop'"
+        );
+        let expected = [
+            "content-type: application/json",
+            "x-scope-orgid: shop",
+            "x-api-key: secret",
+            "authorization: Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==",
+        ];
+        assert_eq!(header_lines(&Logs(collector_with(&settings))), expected);
+    }
+
+    #[test]
+    fn only_the_statuses_that_the_specification_lists_are_retried() {
+        fn retried(exporter: impl Exporter) -> Vec<u16> {
+            (300..600).filter(|&status| exporter.is_retryable(&response(status, ""))).collect()
+        }
+        for statuses in
+            [retried(Metrics(collector())), retried(Logs(collector())), retried(Traces(collector()))]
+        {
+            assert_eq!(statuses, [429, 502, 503, 504]);
+        }
+    }
+
+    #[test]
+    fn a_rollback_is_a_warning_with_its_tenant_model_and_reason() {
+        let record = json!(LogRecord::from(&rollback()));
+        assert_eq!(record["severityNumber"], 13);
+        for expected in
+            [attribute("tenant", "shop"), attribute("model", "abc123"), attribute("reason", "fewer hits")]
+        {
+            assert!(record["attributes"].as_array().unwrap().contains(&expected), "{record}");
+        }
     }
 
     #[test]

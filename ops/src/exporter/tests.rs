@@ -1,7 +1,7 @@
 //! Tests of the exporters as a whole: which API gets which item, setup errors, and restarts.
 
 use super::{
-    fixtures::{AT, event, file_with, span},
+    fixtures::{AT, event, file_with, rollback, span},
     item::Event,
     *,
 };
@@ -53,7 +53,8 @@ async fn each_api_queues_only_the_items_that_it_accepts() {
     signals.set(Metric::CommandCalls.of("get"), 100.0);
     assert!(!Metric::CommandCalls.is_exported());
     exporters.offer_signals(AT, &signals);
-    (0..3).for_each(|_| exporters.offer(Item::Event(event(EventState::Open))));
+    (0..2).for_each(|_| exporters.offer(Item::Event(event(EventState::Open))));
+    exporters.offer(Item::Event(rollback()));
     (0..4).for_each(|_| exporters.offer(Item::Span(span())));
 
     let expected = [
@@ -68,6 +69,7 @@ async fn each_api_queues_only_the_items_that_it_accepts() {
         ("newrelic traces", 4),
         ("cloudwatch metrics", 2),
         ("cloudwatch alarm", 1),
+        ("cloudwatch events", 1),
         ("webhook", 3),
     ];
     assert_eq!(waiting(&exporters), expected);
@@ -90,6 +92,47 @@ async fn setup_errors_name_the_api_and_no_secret() {
 }
 
 #[tokio::test]
+async fn headers_and_authorization_are_checked_at_startup() {
+    let file = file_with("secret");
+    let remote = "http://collector.example";
+    for (url, settings, cause) in [
+        (
+            UNUSED_URL,
+            format!("token_file = {file:?}\nusername = 'ann'\npassword_file = {file:?}"),
+            "more than one",
+        ),
+        (UNUSED_URL, format!("token_file = {file:?}\nheaders.Authorization = 'secret'"), "more than one"),
+        ("http://ann:secret@localhost", format!("token_file = {file:?}"), "more than one"),
+        (UNUSED_URL, "username = 'ann'".to_owned(), "username and password_file must be set together"),
+        (
+            UNUSED_URL,
+            format!("username = 'ann:secret'\npassword_file = {file:?}"),
+            "must not contain a colon",
+        ),
+        (
+            UNUSED_URL,
+            "headers.Content-Type = 'text/plain'".to_owned(),
+            "the header content-type cannot be set",
+        ),
+        (UNUSED_URL, "headers.'key: secret' = ''".to_owned(), "name is not valid"),
+        (
+            UNUSED_URL,
+            r#"headers.key = "secret\nhost: other""#.to_owned(),
+            "the header key contains a line break",
+        ),
+        (UNUSED_URL, format!("headers_file = {file:?}"), "each line must have the form"),
+        (remote, format!("headers_file = {file:?}"), "must use https"),
+        (remote, "headers.Authorization = 'secret'".to_owned(), "must use https"),
+    ] {
+        let config = format!("[[export]]\nto = 'otlp'\nurl = '{url}'\n{settings}");
+        let error = open(&config, &Store::in_memory()).err().expect(&config).to_string();
+        assert!(error.contains(cause) && !error.contains("secret"), "{error}");
+    }
+    let tenant_header = format!("[[export]]\nto = 'otlp'\nurl = '{remote}'\nheaders.X-Scope-OrgID = 'shop'");
+    assert!(open(&tenant_header, &Store::in_memory()).is_ok());
+}
+
+#[tokio::test]
 async fn each_destination_keeps_its_own_queue_across_restarts() {
     let folder = tempfile::tempdir().unwrap();
     let url_file = file_with(UNUSED_URL);
@@ -97,7 +140,7 @@ async fn each_destination_keeps_its_own_queue_across_restarts() {
     let first_config = cloudwatch(&aws_file) + &webhook(&url_file);
     let later_config = first_config.clone() + &webhook(&url_file);
 
-    for (config, expected) in [(first_config, vec![0, 1, 1]), (later_config, vec![0, 1, 2, 1])] {
+    for (config, expected) in [(first_config, vec![0, 1, 0, 1]), (later_config, vec![0, 1, 0, 2, 1])] {
         let store = Store::open(&folder.path().join("ops.json")).unwrap();
         let exporters = open(&config, &store).unwrap();
         exporters.offer(Item::Event(event(EventState::Open)));

@@ -31,7 +31,7 @@ mod window;
 pub(crate) use cause::Cause;
 pub use detector::anomalies;
 pub(crate) use legacy::IncidentJson;
-pub(crate) use record::{EventState, IncidentEvent};
+pub(crate) use record::{EventState, IncidentEvent, IncidentId};
 pub(crate) use remediation::{Lease, remediate};
 pub(crate) use routes::routes;
 pub(crate) use rules::Rule;

@@ -233,6 +233,7 @@ impl fmt::Display for Event {
 /// A new entry in an incident's timeline, to be logged and exported.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct IncidentEvent {
+    pub(crate) id: IncidentId,
     pub(crate) at: UnixSeconds,
     pub(crate) cause: Cause,
     pub(crate) subject: String,

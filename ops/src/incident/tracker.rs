@@ -251,6 +251,7 @@ impl Incidents {
     pub(super) fn record(&mut self, id: IncidentId, at: UnixSeconds, event: Event) {
         let Some(incident) = self.journal.get(id) else { return };
         self.new_events.push(IncidentEvent {
+            id,
             at,
             cause: incident.cause,
             subject: incident.subject.clone(),

@@ -1,6 +1,9 @@
 //! The drifts and fallbacks that the nodes have reported. The cluster has only counters, so `ops` notes the times.
 
-use super::readings::{DriftScores, DriftTest, Readings, TenantReading, keep_highest};
+use super::{
+    feed::{LearningEvent, LearningStep},
+    readings::{DriftScores, DriftTest, Readings, TenantReading, keep_highest},
+};
 use crate::{
     markers::{Marker, Source, Tone},
     series::UnixSeconds,
@@ -48,12 +51,23 @@ pub(super) struct Events {
     events: BTreeMap<String, Event>,
     /// The last value of each node's drift counter, by tenant and node.
     drifts: BTreeMap<String, BTreeMap<u64, f64>>,
+    /// Stores `drifts`, so that a drift during a restart of `ops` is noticed afterwards.
+    drift_table: Table<BTreeMap<u64, f64>>,
+    /// The keys of the drifts that have not been exported yet.
+    new_drifts: Vec<String>,
 }
 
 impl Events {
     pub(super) fn open(store: &Store) -> Events {
         let table = store.table("learning_events");
-        Events { events: table.load().into_iter().collect(), table, drifts: BTreeMap::new() }
+        let drift_table = store.table("learning_drift_counts");
+        Events {
+            events: table.load().into_iter().collect(),
+            table,
+            drifts: drift_table.load().into_iter().collect(),
+            drift_table,
+            new_drifts: Vec::new(),
+        }
     }
 
     pub(super) fn observe(&mut self, at: UnixSeconds, readings: &Readings, thresholds: Option<Thresholds>) {
@@ -61,10 +75,19 @@ impl Events {
         if readings.is_empty() {
             return;
         }
-        self.drifts.retain(|tenant, _| readings.contains_key(tenant));
+        self.drifts.retain(|tenant, _| {
+            let exists = readings.contains_key(tenant);
+            if !exists {
+                self.drift_table.remove(tenant);
+            }
+            exists
+        });
         for (tenant, nodes) in readings {
             self.note_drift(tenant, nodes, at, thresholds);
             self.note_fallback(tenant, nodes, at);
+        }
+        for (tenant, counts) in &self.drifts {
+            self.drift_table.put(tenant, counts);
         }
         self.end_fallbacks(readings, at);
         while self.events.len() > MAX_EVENTS
@@ -90,7 +113,11 @@ impl Events {
             }
             let recent = self.last_drift(tenant).filter(|drift| at - drift.at <= SAME_DRIFT_S).cloned();
             let kind = Kind::Drift { scores: DriftScores::new(), exceeded: Vec::new() };
-            let mut event = recent.unwrap_or_else(|| Event::new(tenant, at, kind));
+            let mut event = recent.unwrap_or_else(|| {
+                let event = Event::new(tenant, at, kind);
+                self.new_drifts.push(event.key());
+                event
+            });
             event.nodes.insert(node.name.clone());
             if let Kind::Drift { scores, exceeded } = &mut event.kind {
                 keep_highest(scores, &node.detected_scores);
@@ -145,6 +172,20 @@ impl Events {
             .find(|event| event.tenant == tenant && matches!(event.kind, Kind::Drift { .. }))
     }
 
+    /// Returns the drifts that have begun since the last call, without their models.
+    pub(super) fn take_new_drifts(&mut self) -> Vec<LearningEvent> {
+        let drifts = self.new_drifts.drain(..).filter_map(|key| self.events.get(&key));
+        let exported = |drift: &Event| LearningEvent {
+            at: drift.at,
+            step: LearningStep::Drift,
+            tenant: drift.tenant.clone(),
+            model: None,
+            reason: drift.findings().unwrap_or_else(|| "the traffic has changed".to_owned()),
+            text: drift.marker(drift.at).text,
+        };
+        drifts.map(exported).collect()
+    }
+
     /// Returns each event's tenant and marker.
     pub(super) fn markers(&self, now: UnixSeconds) -> impl Iterator<Item = (&str, Marker)> {
         self.events.values().map(move |event| (event.tenant.as_str(), event.marker(now)))
@@ -176,6 +217,13 @@ impl Event {
         }
     }
 
+    /// Says what the tests that detected this drift have found, if that is known.
+    fn findings(&self) -> Option<String> {
+        let Kind::Drift { exceeded, .. } = &self.kind else { return None };
+        let findings: Vec<&str> = exceeded.iter().map(|test| test.finding()).collect();
+        (!findings.is_empty()).then(|| findings.join(", "))
+    }
+
     fn marker(&self, now: UnixSeconds) -> Marker {
         let join = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
         let nodes = if self.nodes.len() <= MAX_NAMED_NODES {
@@ -184,13 +232,10 @@ impl Event {
             format!("{} nodes", self.nodes.len())
         };
         let (text, until) = match &self.kind {
-            Kind::Drift { exceeded, .. } if exceeded.is_empty() => {
-                (format!("Drift detected on {nodes}"), None)
-            }
-            Kind::Drift { exceeded, .. } => {
-                let findings: Vec<&str> = exceeded.iter().map(|test| test.finding()).collect();
-                (format!("Drift detected on {nodes}: {}", findings.join(", ")), None)
-            }
+            Kind::Drift { .. } => match self.findings() {
+                Some(findings) => (format!("Drift detected on {nodes}: {findings}"), None),
+                None => (format!("Drift detected on {nodes}"), None),
+            },
             Kind::Fallback { policies, ended_at } => {
                 let policies =
                     if policies.is_empty() { "a conventional policy".to_owned() } else { join(policies) };

@@ -102,7 +102,7 @@ impl Model {
         }
     }
 
-    fn marker(&self, change: &Change) -> Option<Marker> {
+    pub(super) fn marker(&self, change: &Change) -> Option<Marker> {
         let id = short(&self.id);
         let (what, tone) = match change.stage {
             Stage::Added => (format!("Model {id} became a candidate"), Tone::Info),
@@ -302,6 +302,11 @@ impl Lineage {
         let mut models: Vec<&Model> = self.listed.iter().filter_map(|id| self.models.get(id)).collect();
         models.sort_by_key(|model| std::cmp::Reverse(model.added_at_ms));
         models
+    }
+
+    /// Returns all models, including those that the cluster has forgotten.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Model> {
+        self.models.values()
     }
 
     pub(super) fn is_listed(&self, id: &str) -> bool {

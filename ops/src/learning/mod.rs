@@ -4,11 +4,13 @@
 //!   metrics of each node --> readings --> measure: series
 //!                               '-------> events: drift and fallbacks --.
 //!   models, the trainer's reports ------> lineage ----------------------+--> markers, views --> routes
+//!                                                                       '--> feed: events for the exporters
 //! ```
 //! The cluster keeps only a model's present status, and forgets its origin when it is rejected. Events and lineage are
 //! therefore kept in the store.
 
 mod events;
+mod feed;
 mod lineage;
 mod measure;
 mod readings;
@@ -17,6 +19,7 @@ mod routes;
 mod tests;
 mod views;
 
+pub(crate) use feed::{LearningEvent, LearningStep};
 pub(crate) use measure::measure;
 pub(crate) use routes::routes;
 
@@ -27,12 +30,13 @@ use crate::{
     store::Store,
 };
 use events::Events;
+use feed::Feed;
 use lineage::Lineage;
 use predis_client::AdminChannel;
 use predis_model::drift::Thresholds;
 use predis_proto::admin::{
-    GetConfigReply, GetConfigRequest, ListExperimentsRequest, config_client::ConfigClient,
-    models_client::ModelsClient,
+    GetConfigReply, GetConfigRequest, ListExperimentsRequest, ListModelsRequest, ModelStatus,
+    config_client::ConfigClient, models_client::ModelsClient,
 };
 use predis_types::lock;
 use serde::Serialize;
@@ -55,6 +59,7 @@ enum Trainer {
 struct State {
     events: Events,
     lineage: Lineage,
+    feed: Feed,
     trainer: Trainer,
     /// `None` until the setting has been read.
     thresholds: Option<Thresholds>,
@@ -68,6 +73,7 @@ impl Learning {
         Learning(Mutex::new(State {
             events: Events::open(store),
             lineage: Lineage::open(store),
+            feed: Feed::open(store),
             trainer: Trainer::Unknown,
             thresholds: None,
         }))
@@ -75,6 +81,7 @@ impl Learning {
 
     /// Records what has happened since the previous snapshot. What cannot be fetched now stays as it was.
     pub(crate) async fn observe(&self, channel: &AdminChannel, snapshot: &Snapshot) {
+        self.start_feed(channel).await;
         let known = lock(&self.0).lineage.report_versions();
         let mut models = ModelsClient::new(channel.clone());
         let mut config = ConfigClient::new(channel.clone());
@@ -96,6 +103,29 @@ impl Learning {
         }
     }
 
+    /// Records what a snapshot shows by itself. Nodes detect drift and change their policies without a Raft majority too.
+    pub(crate) fn observe_without_majority(&self, snapshot: &Snapshot) {
+        lock(&self.0).observe(snapshot);
+    }
+
+    /// Returns the events that no call has returned before, in this process or an earlier one, oldest first.
+    pub(crate) fn take_events(&self) -> Vec<LearningEvent> {
+        lock(&self.0).take_events()
+    }
+
+    /// On the first start with a store, tells the feed which models' steps are history. A snapshot's list would not do,
+    /// because it is also empty if the call for it failed.
+    async fn start_feed(&self, channel: &AdminChannel) {
+        if lock(&self.0).feed.has_started() {
+            return;
+        }
+        let mut models = ModelsClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+        match with_timeout(models.list(ListModelsRequest {})).await {
+            Ok(reply) => lock(&self.0).feed.start(&reply.models),
+            Err(error) => tracing::debug!("cannot list the models: {}", error.message()),
+        }
+    }
+
     /// Returns the events of all tenants in a range, oldest first.
     pub(crate) fn markers(&self, range: TimeRange, now: UnixSeconds) -> Vec<Marker> {
         lock(&self.0).markers(None, range, now)
@@ -106,6 +136,20 @@ impl State {
     fn observe(&mut self, snapshot: &Snapshot) {
         self.events.observe(snapshot.at, &readings::read(snapshot), self.thresholds);
         self.lineage.update(&snapshot.models, snapshot.at);
+    }
+
+    fn take_events(&mut self) -> Vec<LearningEvent> {
+        let mut events = self.events.take_new_drifts();
+        for drift in &mut events {
+            let is_in_production = |model: &&lineage::Model| {
+                model.tenant == drift.tenant && model.status == ModelStatus::Production
+            };
+            drift.model =
+                self.lineage.listed().into_iter().find(is_in_production).map(|model| model.id.clone());
+        }
+        events.extend(self.feed.take_new_steps(&self.lineage));
+        events.sort_by(|first, second| first.at.total_cmp(&second.at));
+        events
     }
 
     /// Returns the events of one tenant, or of all with their tenants' names, oldest first.

@@ -367,3 +367,100 @@ async fn a_tenant_shows_what_is_in_force_and_its_gain_over_the_same_lookups() {
     );
     assert_eq!(view["models"].as_array().unwrap().len(), 2);
 }
+
+/// Returns the new events, each as its time in milliseconds, its cause, the first digit of its model, and its reason.
+fn exported(state: &mut State) -> Vec<String> {
+    let line = |event: LearningEvent| {
+        assert_eq!(event.tenant, "shop");
+        let model = event.model.as_ref().map_or("-", |id| &id[..1]);
+        format!("{} {} {model} {}", event.at * 1000.0, event.step.name(), event.reason).trim_end().to_owned()
+    };
+    state.take_events().into_iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn each_step_of_a_model_is_exported_once_across_restarts() {
+    let store = Store::in_memory();
+    open(&store).feed.start(&[]);
+    for (model, expected) in [
+        (model('a', "candidate", 1_000, ""), &["1000 model-candidate a"][..]),
+        (model('a', "trial", 2_000, ""), &["2000 experiment-started a"]),
+        (model('a', "production", 3_000, "+2 points"), &["3000 model-promoted a +2 points"]),
+        (model('a', "retired", 4_000, "replaced"), &[]),
+        (model('a', "production", 5_000, "restored"), &[]),
+        (model('a', "rolled_back", 6_000, "fewer hits"), &["6000 model-rolled-back a fewer hits"]),
+        (model('b', "refused", 7_000, "worse"), &["1000 model-candidate b", "7000 model-rejected b worse"]),
+    ] {
+        let mut state = open(&store);
+        assert_eq!(exported(&mut state), [""; 0]);
+        for expected in [expected, &[]] {
+            state.lineage.update(std::slice::from_ref(&model), 10.0);
+            assert_eq!(exported(&mut state), expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_history_before_the_first_start_is_not_exported() {
+    let mut state = open(&Store::in_memory());
+    let history = [
+        model('a', "rolled_back", 2_000, ""),
+        model('b', "refused", 3_000, ""),
+        model('c', "trial", 4_000, ""),
+    ];
+    state.lineage.update(&history[..2], 10.0);
+    assert_eq!(exported(&mut state), [""; 0], "the feed has not started");
+
+    // The feed's list is newer than the snapshot's.
+    state.feed.start(&history);
+    assert_eq!(exported(&mut state), [""; 0]);
+    state.lineage.update(&history, 20.0);
+    state.lineage.add_reports(&[ExperimentReport { trial_began_at_ms: Some(2_500), ..report('b', 1) }], 20.0);
+    assert_eq!(exported(&mut state), [""; 0]);
+
+    state.lineage.update(&[model('c', "production", 5_000, "better")], 30.0);
+    assert_eq!(exported(&mut state), ["5000 model-promoted c better"]);
+}
+
+#[tokio::test]
+async fn steps_between_two_polls_are_exported_in_order() {
+    let mut state = open(&Store::in_memory());
+    state.feed.start(&[]);
+    state.lineage.update(&[model('a', "rolled_back", 9_000, "fewer hits")], 10.0);
+    state.lineage.add_reports(&[ExperimentReport { trial_began_at_ms: Some(2_000), ..report('a', 1) }], 10.0);
+    let expected = [
+        "1000 model-candidate a trained on tenant shop, after a drift",
+        "2000 experiment-started a trained on tenant shop, after a drift",
+        "9000 model-promoted a",
+        "9000 model-rolled-back a fewer hits",
+    ];
+    assert_eq!(exported(&mut state), expected);
+}
+
+#[tokio::test]
+async fn a_drift_is_exported_once_even_if_it_happens_during_a_restart() {
+    let store = Store::in_memory();
+    let after = |drifts| Node { drifts, detected_ages: 0.4, ..Node::default() };
+    let mut state = open(&store);
+    state.observe(&snapshot(100.0, &[after(3), after(3)]));
+    assert_eq!(exported(&mut state), [""; 0]);
+
+    let mut state = open(&store);
+    let models = vec![model('a', "production", 2_000, "")];
+    state.observe(&Snapshot { models, ..snapshot(105.0, &[after(4), after(3)]) });
+    assert_eq!(exported(&mut state), ["105000 drift a keys are reused after other intervals"]);
+
+    let mut state = open(&store);
+    state.observe(&snapshot(110.0, &[after(4), after(4)]));
+    assert_eq!(exported(&mut state), [""; 0], "the second node has detected the same drift");
+}
+
+#[tokio::test]
+async fn a_drift_is_exported_without_a_raft_majority() {
+    let learning = Learning::open(&Store::in_memory());
+    for drifts in [0, 1] {
+        learning.observe_without_majority(&snapshot(100.0, &[Node { drifts, ..Node::default() }]));
+    }
+    let texts: Vec<String> = learning.take_events().into_iter().map(|event| event.text).collect();
+    assert_eq!(texts, ["Drift detected on node-1"]);
+}

@@ -8,6 +8,7 @@ use super::{
     breaker::CircuitBreaker,
     error::ExportError,
     item::{Item, Record},
+    reason::Secrets,
     transport::{Request, Response, Transport},
 };
 use crate::{series::UnixSeconds, store::Queue};
@@ -29,11 +30,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 const PAYLOAD_TOO_LARGE: u16 = 413;
-
-/// AWS replies with status 400 to throttled requests and bad credentials too. These parts of its error codes show
-/// that the records are not at fault.
-const RETRYABLE_ERROR_CODES: [&str; 5] =
-    ["Throttling", "Expired", "Signature", "AccessDenied", "NotAuthorized"];
 
 /// The state of the export to one API. `sent` and `dropped` count from the start of the process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -87,14 +83,21 @@ struct Batch<R> {
 
 /// What became of one request.
 enum Outcome {
+    Accepted,
     /// The API has the batch, except for a number of records that it rejected.
-    Accepted { rejected: usize },
+    PartlyAccepted {
+        rejected: usize,
+        error: ExportError,
+    },
     /// The request exceeds a size limit.
-    TooLarge,
-    /// The API will never accept these records.
+    TooLarge(ExportError),
+    /// The records must not be sent again.
     Rejected(ExportError),
-    /// The records are not at fault. This includes a wrong key or URL, which the operator can correct.
-    Failed { error: ExportError, retry_after: Option<Duration> },
+    /// The request is retried after a pause.
+    Failed {
+        error: ExportError,
+        retry_after: Option<Duration>,
+    },
 }
 
 impl<R: Record> Delivery<R> {
@@ -130,17 +133,18 @@ impl<R: Record> Delivery<R> {
                 continue;
             }
             match self.send(&batch.records).await {
-                Outcome::Accepted { rejected } => {
+                Outcome::Accepted => {
                     breaker.record_success();
-                    self.settle(&batch, rejected.min(count));
+                    self.settle(&batch, 0);
                     self.report(None);
                 }
-                Outcome::TooLarge if count > 1 => batch_limit = count / 2,
-                Outcome::TooLarge => {
-                    self.settle(&batch, count);
-                    self.report(Some(ExportError::Status(PAYLOAD_TOO_LARGE)));
+                Outcome::PartlyAccepted { rejected, error } => {
+                    breaker.record_success();
+                    self.settle(&batch, rejected.min(count));
+                    self.report(Some(error));
                 }
-                Outcome::Rejected(error) => {
+                Outcome::TooLarge(_) if count > 1 => batch_limit = count / 2,
+                Outcome::TooLarge(error) | Outcome::Rejected(error) => {
                     self.settle(&batch, count);
                     self.report(Some(error));
                 }
@@ -167,28 +171,39 @@ impl<R: Record> Delivery<R> {
     async fn send(&self, records: &[R]) -> Outcome {
         let body = self.exporter.encode(records);
         if body.len() > MAX_BODY_BYTES {
-            return Outcome::TooLarge;
+            return Outcome::TooLarge(ExportError::Status { status: PAYLOAD_TOO_LARGE, reason: None });
         }
-        match self.post(body).await {
-            Ok(response) => self.classify(&response),
-            Err(error) => Outcome::Failed { error, retry_after: None },
-        }
+        self.post(body).await.unwrap_or_else(|error| Outcome::Failed { error, retry_after: None })
     }
 
-    async fn post(&self, body: String) -> Result<Response, ExportError> {
+    async fn post(&self, body: String) -> Result<Outcome, ExportError> {
+        self.exporter.renew_credentials((self.clock)()).await?;
         let headers = self.exporter.headers(&body, (self.clock)())?;
+        let mut secrets = Secrets::of_url(&self.api.url, self.exporter.has_secret_path());
+        secrets.add_headers(&headers);
         let response = self.transport.post(Request { headers, body });
-        timeout(REQUEST_TIMEOUT, response).await.map_err(|_| ExportError::Timeout)?
+        let response = timeout(REQUEST_TIMEOUT, response).await.map_err(|_| ExportError::Timeout)??;
+        Ok(self.classify(&response, &secrets))
     }
 
-    fn classify(&self, response: &Response) -> Outcome {
-        let error = ExportError::Status(response.status);
-        let is_retryable = || RETRYABLE_ERROR_CODES.iter().any(|code| response.body.contains(code));
-        match response.status {
-            200..300 => Outcome::Accepted { rejected: self.exporter.rejected_records(&response.body) },
-            PAYLOAD_TOO_LARGE => Outcome::TooLarge,
-            400 | 422 if !is_retryable() => Outcome::Rejected(error),
-            _ => Outcome::Failed { error, retry_after: response.retry_after },
+    fn classify(&self, response: &Response, secrets: &Secrets) -> Outcome {
+        let reason = || secrets.reason_in(&response.body);
+        if response.is_success() {
+            return match self.exporter.rejected_records(&response.body) {
+                0 => Outcome::Accepted,
+                rejected => Outcome::PartlyAccepted {
+                    rejected,
+                    error: ExportError::PartlyRejected { reason: reason() },
+                },
+            };
+        }
+        let error = ExportError::Status { status: response.status, reason: reason() };
+        if response.status == PAYLOAD_TOO_LARGE {
+            Outcome::TooLarge(error)
+        } else if self.exporter.is_retryable(response) {
+            Outcome::Failed { error, retry_after: response.retry_after }
+        } else {
+            Outcome::Rejected(error)
         }
     }
 

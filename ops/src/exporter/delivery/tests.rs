@@ -31,7 +31,7 @@ impl Exporter for Values {
     }
 
     fn headers(&self, _body: &str, _now: UnixSeconds) -> Result<Vec<Header>, ExportError> {
-        Ok(Vec::new())
+        Ok(vec![Header::new("api-key", "s3cret-key")])
     }
 
     fn rejected_records(&self, response_body: &str) -> usize {
@@ -164,8 +164,8 @@ async fn a_failure_that_is_not_the_fault_of_the_records_is_reported_and_retried(
         (Reply::Status(403), "status 403"),
         (Reply::Status(404), "status 404"),
         (Reply::Status(302), "status 302"),
-        (Reply::WithBody(400, "<Code>Throttling</Code>"), "status 400"),
-        (Reply::WithBody(400, "<Code>RequestExpired</Code>"), "status 400"),
+        (Reply::WithBody(500, "disk full"), "status 500: disk full"),
+        (Reply::WithBody(401, "unknown key s3cret-key"), "status 401: unknown key [redacted]"),
         (Reply::Disconnect, "connection reset"),
     ] {
         let rig = Rig::with_first_reply(reply);
@@ -206,6 +206,20 @@ async fn a_rejected_batch_is_dropped_and_does_not_block_the_next() {
         wait_s(0.5).await;
         assert_eq!(rig.accepted(), [10, 11]);
         assert_eq!(rig.counts(), [2, 0, 10]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejection_is_reported_with_the_servers_reason() {
+    for (reply, error) in [
+        (Reply::WithBody(400, r#"{"message": "label too long"}"#), "status 400: label too long"),
+        (Reply::WithBody(413, "at most 1 kB"), "status 413: at most 1 kB"),
+        (Reply::WithBody(200, "1"), "some items were rejected: 1"),
+    ] {
+        let rig = Rig::with_first_reply(reply);
+        rig.offer(0..1);
+        wait_s(0.5).await;
+        assert_eq!((rig.error().as_deref(), rig.counts()), (Some(error), [0, 0, 1]));
     }
 }
 

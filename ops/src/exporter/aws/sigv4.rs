@@ -1,22 +1,22 @@
-//! AWS Signature Version 4, for the one kind of request that CloudWatch needs: a form that is posted to `/`.
+//! AWS Signature Version 4, for the one kind of request that CloudWatch and STS need: a form that is posted to `/`.
 
-use super::{api::Header, credentials::AwsCredentials};
-use crate::series::UnixSeconds;
+use super::AwsCredentials;
+use crate::{exporter::api::Header, series::UnixSeconds};
 use data_encoding::HEXLOWER;
 use ring::{digest, hmac};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 /// The service that a request is signed for.
-pub(super) struct Target<'a> {
+pub(in crate::exporter) struct Target<'a> {
     /// The `Host` header, as the transport sends it.
-    pub(super) host: &'a str,
-    pub(super) region: &'a str,
-    pub(super) service: &'a str,
+    pub(in crate::exporter) host: &'a str,
+    pub(in crate::exporter) region: &'a str,
+    pub(in crate::exporter) service: &'a str,
 }
 
 /// Returns the headers of a signed request, except for `Host`.
-pub(super) fn signed_headers(
+pub(in crate::exporter) fn signed_headers(
     target: &Target<'_>,
     credentials: &AwsCredentials,
     body: &str,
@@ -27,15 +27,15 @@ pub(super) fn signed_headers(
 
     // The canonical request lists the headers in alphabetical order.
     let mut headers = vec![
-        Header::new("content-type", "application/x-www-form-urlencoded"),
-        Header::new("host", target.host),
-        Header::new("x-amz-date", &timestamp),
+        Header::form_content(),
+        Header::public("host", target.host),
+        Header::public("x-amz-date", &timestamp),
     ];
     if let Some(token) = &credentials.session_token {
         headers.push(Header::new("x-amz-security-token", token));
     }
     let lines: String = headers.iter().map(|header| format!("{}:{}\n", header.name, header.value)).collect();
-    let names = headers.iter().map(|header| header.name).collect::<Vec<_>>().join(";");
+    let names = headers.iter().map(|header| header.name.as_str()).collect::<Vec<_>>().join(";");
     let canonical_request = format!("POST\n/\n\n{lines}\n{names}\n{}", sha256_hex(body));
 
     let scope_parts = [date.as_str(), target.region, target.service, "aws4_request"];
@@ -91,8 +91,8 @@ mod tests {
     /// The expected signatures are those that botocore's `SigV4Auth` computes for the same requests.
     #[test]
     fn signatures_match_those_of_the_aws_sdk() {
-        let content_type = Header::new("content-type", "application/x-www-form-urlencoded");
-        let date = Header::new("x-amz-date", "20231114T221320Z");
+        let content_type = Header::form_content();
+        let date = Header::public("x-amz-date", "20231114T221320Z");
         let signed = authorization(
             "content-type;host;x-amz-date",
             "d0d4f0642ac67f57a4202888d6518aee7fac5ba19805e89031602a5696348dd8",
