@@ -45,6 +45,20 @@ def trainer(place: Place) -> None:
     that(second.terminate()[0] == 0, "SIGTERM does not end a trainer well")
 
 
+def train_by_hand(place: Place, production: str) -> None:
+    """`ctl models train` runs the trainer's search, in which the production model takes part."""
+    that, reply = place.checks.that, place.ctl("models", "train")
+    if not that(reply["replay"], f"nothing was replayed: {reply}"):
+        return
+    rows = reply["replay"]["rows"]
+    kinds = {"control", "fresh_counts", "current_counts", "built_in", "earlier", "lru", "lfu", "s3fifo"}
+    that({row["kind"] for row in rows} == kinds, f"the ranking has other kinds of rows: {rows}")
+    that(f"earlier model {production[:12]}" in [row["name"] for row in rows], f"the production model is missing: {rows}")
+    (winner,) = [row for row in rows if row["is_winner"]]
+    listed = place.listed()[reply["model"]]
+    that(winner["name"] in listed["source"] and listed["parent"] == production, f"{winner} was submitted as {listed}")
+
+
 def drift(place: Place) -> None:
     """A trainer with its defaults, from a shift to a verdict."""
     that, nodes = place.checks.that, place.cluster("768kb")
@@ -66,6 +80,12 @@ def drift(place: Place) -> None:
         reached("drift")
         model = lab.until("a candidate", PROMISED_S, lambda: set(place.listed()) - known, 0.5).pop()
         reached("candidate")
+        source = place.listed()[model]["source"]
+        print(f"  {source}")
+        that("after a drift" in source and "in a replay of" in source, f"the source does not name a replay: {source}")
+        process.await_log("trained a candidate")
+        log = process.log.read_text()
+        that(all(row in log for row in (") control", ") s3fifo", ", submitted")), f"the log has no ranking: {process.tail()}")
         for status in ("candidate", "trial"):
             if place.listed()[model]["status"] != status:
                 continue
@@ -75,6 +95,7 @@ def drift(place: Place) -> None:
         print(f"  {seen['reason']}; {(load.reads - STEADY_READS) / (time.monotonic() - began):.0f} reads a second")
         if that(seen["status"] == "production", f"relearning does not pay: {process.tail()}"):
             place.everywhere(production=model)
+            train_by_hand(place, model)
     that(not load.errors, f"clients meanwhile: {load.errors[:3]}")
 
 

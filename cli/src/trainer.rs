@@ -19,7 +19,8 @@ pub(crate) const EVERY: Duration = Duration::from_secs(2);
 
 /// Train eviction models on a cluster's live traffic and promote those that improve the hit ratio.
 ///
-/// Each candidate model is evaluated in shadow caches first, and then in an experiment on a share of the keys. Runs
+/// After the workload drifts, and on a schedule, the trainer replays a sample of the recent traffic against several
+/// candidate models. The best one is evaluated in shadow caches, and then in an experiment on a share of the keys. Runs
 /// until it is stopped. If several trainers run, only one is active at a time. Requires the admin role.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

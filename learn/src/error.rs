@@ -1,43 +1,46 @@
-//! Why work on a cluster cannot be done now.
+//! The errors of training, and a log that does not repeat them.
 
 use predis_model::Unusable;
 use tonic::Status;
 
-/// Why work on a cluster cannot be done now. It may be tried again.
+/// Why an operation on a cluster has failed. It may be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum LearnError {
     /// No node could be reached.
     #[error("{0}")]
     Unreachable(String),
-    /// A node refused.
+    /// A node rejected a call.
     #[error("{}", .0.message())]
     Refused(#[from] Status),
-    /// Nodes have learned too little to make a model of it.
+    /// The nodes have too few training statistics for this tenant.
     #[error(
         "not enough training data for tenant {0}: the tenant needs the learned policy, a memory budget \
          and traffic"
     )]
     TooLittle(String),
+    /// The traffic samples could not be replayed.
+    #[error("cannot replay the sampled traffic: {0}")]
+    SearchFailed(String),
     /// The model cannot be signed.
     #[error(transparent)]
     Unsigned(#[from] Unusable),
-    /// The wall clock jumped by so many seconds.
+    /// The wall clock jumped by this many seconds.
     #[error(
         "the system clock jumped by {0:+} s: timestamps follow the new time, but intervals are not affected"
     )]
     ClockJumped(i64),
 }
 
-/// Logs what goes wrong, but not the same again and again.
+/// Logs errors, except for one that repeats the previous one.
 #[derive(Default)]
 pub(crate) struct Warnings(String);
 
 impl Warnings {
     pub(crate) fn note<T>(&mut self, result: Result<T, impl std::fmt::Display>) {
-        let words = result.err().map(|error| error.to_string()).unwrap_or_default();
-        if !words.is_empty() && words != self.0 {
-            tracing::warn!("{words}");
+        let message = result.err().map(|error| error.to_string()).unwrap_or_default();
+        if !message.is_empty() && message != self.0 {
+            tracing::warn!("{message}");
         }
-        self.0 = words;
+        self.0 = message;
     }
 }

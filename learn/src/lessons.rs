@@ -1,6 +1,7 @@
-//! A model out of what all nodes have counted: four fifths of that, one fifth of the model that it is to replace.
+//! Merges the training statistics of all nodes into a model, without replaying any traffic.
 //!
-//! The same counts give the same bytes. Does not know whether it is any good.
+//! Four fifths of the model are those statistics, and one fifth is the model that it is to replace. The same statistics
+//! always give the same bytes.
 
 use predis_model::{Document, Draft};
 use predis_policy::Model;
@@ -9,11 +10,11 @@ use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest, ModelSt
 use crate::LearnError;
 use crate::members::{Nodes, answer};
 
-/// The part that recent traffic has in a model.
+/// The part that the nodes' statistics have in a model.
 const RECENT: f32 = 0.8;
 
-/// What nodes have learned from a tenant's traffic; where some have noticed a change of it, only those. The draft
-/// has no date yet.
+/// Merges the nodes' statistics for a tenant. If some nodes have detected drift, only their statistics since the drift
+/// are used. The draft has no date yet.
 ///
 /// # Errors
 /// See [`LearnError`].
@@ -33,7 +34,10 @@ pub async fn lessons(nodes: &Nodes, tenant: &str) -> Result<(Model, Draft), Lear
     let parent =
         known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
     let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
-    let older = parent.as_ref().map_or_else(Model::start, |parent| parent.model.clone());
+    // A frozen table stands for a conventional policy, and says nothing about the traffic.
+    let older =
+        parent.as_ref().map(|parent| parent.model.clone()).filter(|model| !model.settings().is_frozen);
+    let older = older.unwrap_or_else(Model::start);
     let model =
         blend(&lessons, &older).ok_or_else(|| failed.unwrap_or(LearnError::TooLittle(tenant.to_owned())))?;
     let intervals = lessons.iter().map(|lesson| lesson.intervals).sum::<f64>() as u64;

@@ -1,4 +1,4 @@
-//! Asks all nodes what their shadows say, and carries out what follows. Does not know how that is decided.
+//! The trainer's loop: polls the nodes' shadow caches, and executes the steps that the plan derives from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,41 +11,57 @@ use predis_proto::admin::{
 use predis_types::Clock;
 
 use crate::error::{LearnError, Warnings};
-use crate::lessons::lessons;
 use crate::members::{Members, Nodes, answer};
 use crate::plan::{Look, Plan, Step, Terms};
 use crate::publisher::Publisher;
+use crate::retraining::Searches;
 use crate::time::Time;
 
-/// How often the right to train is renewed: well within the 30 seconds that it lasts.
+/// How often the trainer lease is renewed. It expires after 30 seconds.
 const RENEW_MS: u64 = 10_000;
 
-/// A trainer at work on one cluster.
+/// How far a step has been executed.
+enum Execution {
+    Completed,
+    /// The plan asks for the step again until it is completed.
+    Pending,
+}
+
+/// The trainer of one cluster.
 pub struct Trainer {
     members: Members,
     key: Vec<u8>,
     time: Time,
     plan: Plan,
+    searches: Searches,
     publisher: Publisher,
     token: u64,
     renewed_ms: Option<u64>,
 }
 
 impl Trainer {
-    /// One that signs its models with a private key, as PKCS#8.
+    /// Creates a trainer that signs its models with a PKCS#8 private key.
     pub fn new(members: Members, key: Vec<u8>, clock: Arc<dyn Clock>, terms: Terms) -> Trainer {
         Trainer {
             members,
             key,
             time: Time::new(clock),
             plan: Plan::new(terms),
+            searches: Searches::default(),
             publisher: Publisher::default(),
             token: 0,
             renewed_ms: None,
         }
     }
 
-    /// Looks again and again, for ever. What goes wrong is logged and tried again.
+    /// Makes the step that starts a search also wait for its result, so that a run does not depend on the machine's speed.
+    #[must_use]
+    pub fn with_synchronous_searches(mut self) -> Trainer {
+        self.searches.is_synchronous = true;
+        self
+    }
+
+    /// Calls [`Trainer::step`] at the given interval, without end. Errors are logged, and the work is retried.
     pub async fn run(mut self, every: Duration) {
         let mut warnings = Warnings::default();
         loop {
@@ -54,7 +70,7 @@ impl Trainer {
         }
     }
 
-    /// Looks once, and does what is to be done; tells what that was.
+    /// Polls the cluster once and executes the steps that are due. Returns those that were completed.
     ///
     /// # Errors
     /// See [`LearnError`].
@@ -72,19 +88,24 @@ impl Trainer {
             self.renewed_ms = Some(at_ms);
         }
         let models = answer(nodes.first.list(ListModelsRequest {})).await?.models;
-        let judged = nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
+        let replies = nodes.ask(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
         let look =
-            Look { at_ms, models, nodes: judged.into_iter().map(|(id, said)| (id, said.ok())).collect() };
-        let (mut done, mut failed) = (Vec::new(), None);
-        for step in self.plan.next(&look) {
-            match self.carry_out(&nodes, step.clone()).await {
-                Ok(()) => {
+            Look { at_ms, models, nodes: replies.into_iter().map(|(id, reply)| (id, reply.ok())).collect() };
+        let mut steps = self.plan.next(&look);
+        self.searches.update(&look, &steps);
+        // A rollback must not wait for another tenant's retraining.
+        steps.sort_by_key(|step| matches!(step, Step::Learn { .. }));
+        let mut done = Vec::new();
+        let mut failed = None;
+        for step in steps {
+            match self.execute(&nodes, &look, step.clone()).await {
+                Ok(Execution::Completed) => {
                     tracing::info!("{}", step.words());
                     self.plan.done(&step, at_ms);
                     done.push(step);
                 }
-                Err(LearnError::TooLittle(_)) => {}
-                // One tenant's trouble does not hold up the others.
+                Ok(Execution::Pending) | Err(LearnError::TooLittle(_)) => {}
+                // An error for one tenant does not hold up the others.
                 Err(error) => failed = Some(error),
             }
         }
@@ -92,26 +113,33 @@ impl Trainer {
         failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
     }
 
-    async fn carry_out(&self, nodes: &Nodes, step: Step) -> Result<(), LearnError> {
-        let (mut client, token) = (nodes.first.clone(), self.token);
+    async fn execute(&mut self, nodes: &Nodes, look: &Look, step: Step) -> Result<Execution, LearnError> {
+        let mut client = nodes.first.clone();
+        let token = self.token;
         match step {
-            Step::Learn { tenant, .. } => {
-                let (model, draft) = lessons(nodes, &tenant).await?;
-                let document = sign(&Draft { made_at_ms: self.time.wall_ms(), ..draft }, &model, &self.key)?;
-                answer(client.add(AddModelRequest { tenant, document, token })).await.map(drop)
+            Step::Learn { tenant, has_changed } => {
+                let Some(trained) = self.searches.poll(nodes, look, &tenant, has_changed).await? else {
+                    return Ok(Execution::Pending);
+                };
+                let draft = Draft { made_at_ms: self.time.wall_ms(), ..trained.draft.clone() };
+                let document = sign(&draft, &trained.model, &self.key)?;
+                answer(client.add(AddModelRequest { tenant: tenant.clone(), document, token })).await?;
+                self.searches.finish(&tenant);
+                trained.log(&tenant);
             }
             Step::Try { id, share, longest_ms, .. } => {
-                answer(client.r#try(TryModelRequest { id, share, longest_ms, token })).await.map(drop)
+                answer(client.r#try(TryModelRequest { id, share, longest_ms, token })).await?;
             }
             Step::Promote { id, reason } => {
-                answer(client.promote(PromoteModelRequest { id, reason, token })).await.map(drop)
+                answer(client.promote(PromoteModelRequest { id, reason, token })).await?;
             }
             Step::Refuse { id, reason } => {
-                answer(client.refuse(RefuseModelRequest { id, reason, token })).await.map(drop)
+                answer(client.refuse(RefuseModelRequest { id, reason, token })).await?;
             }
             Step::RollBack { id, reason } => {
-                answer(client.roll_back(RollBackModelRequest { id, reason, token })).await.map(drop)
+                answer(client.roll_back(RollBackModelRequest { id, reason, token })).await?;
             }
         }
+        Ok(Execution::Completed)
     }
 }

@@ -1,5 +1,7 @@
 //! `predis ctl models`: manages the models of the `learned` eviction policy.
 
+mod train;
+
 use super::{
     answer::Answer,
     members,
@@ -14,9 +16,11 @@ use predis_cli_common::key_file::KeyArgs;
 use predis_cli_common::model_file;
 use predis_client::AdminChannel;
 use predis_model::document::{Document, Draft, short, sign};
+use predis_policy::Settings;
 use predis_proto::admin::{
     AddModelRequest, ListModelsRequest, Model, ModelStatus, RollBackModelRequest, models_client::ModelsClient,
 };
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -54,7 +58,10 @@ pub(crate) enum ModelsCommand {
         #[arg(long, value_name = "NAME", default_value = "default")]
         tenant: String,
     },
-    /// Build a model from a tenant's live traffic on all nodes, and upload it as a candidate.
+    /// Replay a tenant's recent traffic against several models, and upload the best one as a candidate.
+    ///
+    /// This is the search that `predis trainer` runs. If the nodes have sampled too little traffic, the candidate is
+    /// built from their training statistics, as by `models learn`.
     Train(LearnArgs),
     /// Roll back the production model to the previous one.
     #[command(alias = "rollback")]
@@ -100,8 +107,11 @@ pub(crate) async fn run(session: &Session, command: &ModelsCommand) -> Result<An
                 json!({ "out": out, "intervals": intervals, "model": id, "signer": signer }),
             ))
         }
-        ModelsCommand::Add { file, tenant } => add(session, tenant, model_file::read(file)?.0).await,
-        ModelsCommand::Train(from) => add(session, &from.tenant, learn(session, from).await?).await,
+        ModelsCommand::Add { file, tenant } => {
+            let id = add(session, tenant, model_file::read(file)?.0).await?;
+            Ok(Answer::new(format!("model {} is a candidate", short(&id)), json!({ "model": id })))
+        }
+        ModelsCommand::Train(from) => train::run(session, from).await,
         ModelsCommand::RollBack(WhyArgs { id, reason }) => {
             let (id, reason) = (find(session, &mut client, id).await?, reason.clone());
             client
@@ -145,11 +155,11 @@ pub(crate) fn find_by_prefix<'a, T>(
     }
 }
 
-async fn add(session: &Session, tenant: &str, document: String) -> Result<Answer, Failure> {
+/// Uploads a candidate and returns its ID.
+async fn add(session: &Session, tenant: &str, document: String) -> Result<String, Failure> {
     let request = AddModelRequest { tenant: tenant.to_owned(), document, token: 0 };
     let added = ModelsClient::new(session.channel.clone()).add(request).await;
-    let id = added.map_err(|status| session.failure(&status))?.into_inner().id;
-    Ok(Answer::new(format!("model {} is a candidate", short(&id)), json!({ "model": id })))
+    Ok(added.map_err(|status| session.failure(&status))?.into_inner().id)
 }
 
 /// Merges the training statistics of all nodes into a signed model document.
@@ -162,7 +172,7 @@ async fn learn(session: &Session, args: &LearnArgs) -> Result<String, Failure> {
 
 /// Formats models as a table and as JSON.
 fn listed(models: &[Model]) -> Answer {
-    let head = ["ID", "TENANT", "STATUS", "KEYS", "SINCE", "REASON"];
+    let head = ["ID", "TENANT", "STATUS", "KEYS", "SINCE", "REASON", "SOURCE"];
     let row = |model: &Model| {
         let reason = if model.reason.is_empty() { "-" } else { &model.reason };
         vec![
@@ -172,10 +182,18 @@ fn listed(models: &[Model]) -> Answer {
             managed_keys(model),
             utc(model.changed_at_ms),
             reason.to_owned(),
+            source(model),
         ]
     };
     let text = table::render(&head, &models.iter().map(row).collect::<Vec<_>>());
     Answer::new(text, json!({ "models": models.iter().map(model_json).collect::<Vec<_>>() }))
+}
+
+/// Returns what a model was trained on, while its document is stored. Its signer chose the text, so control characters
+/// are replaced.
+fn source(model: &Model) -> String {
+    let source = Document::read(&model.document).map(|document| document.draft.source).unwrap_or_default();
+    if source.is_empty() { "-".to_owned() } else { source.replace(char::is_control, " ") }
 }
 
 /// Formats the share of the keys that a model manages.
@@ -187,6 +205,20 @@ pub(crate) fn managed_keys(model: &Model) -> String {
     }
 }
 
+/// A model's settings in JSON.
+#[derive(Serialize)]
+struct SettingsView {
+    weight: u32,
+    fade_percent: u8,
+    is_frozen: bool,
+}
+
+impl From<Settings> for SettingsView {
+    fn from(Settings { weight, fade_percent, is_frozen }: Settings) -> SettingsView {
+        SettingsView { weight, fade_percent, is_frozen }
+    }
+}
+
 /// Returns the JSON object that describes a model in a list.
 pub(crate) fn model_json(model: &Model) -> Value {
     let trial = model.trial.as_ref().map(|trial| {
@@ -194,8 +226,10 @@ pub(crate) fn model_json(model: &Model) -> Value {
     });
     let read = Document::read(&model.document).ok();
     let (signer, draft) = (read.as_ref().map(|read| &read.signer), read.as_ref().map(|read| &read.draft));
+    let settings = read.as_ref().map(|read| SettingsView::from(read.model.settings()));
     json!({
         "signer": signer, "source": draft.map(|draft| &draft.source), "parent": draft.map(|draft| &draft.parent),
+        "settings": settings,
         "id": model.id, "tenant": model.tenant, "status": model.status, "reason": model.reason,
         "trial": trial, "added_at_ms": model.added_at_ms, "changed_at_ms": model.changed_at_ms,
     })

@@ -129,7 +129,7 @@ impl Driven {
         seed: u64,
     ) -> Result<Driven, Failure> {
         let clock = Arc::new(ManualClock::new(0));
-        let trainer = trainer(observer.as_ref(), seed, clock.clone())?;
+        let trainer = trainer(observer.as_ref(), seed, clock.clone())?.with_synchronous_searches();
         observer.drive_learning();
         observer.learn();
         Ok(Driven { trainer, clock, observer, journal, learned: Vec::new() })

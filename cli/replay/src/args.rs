@@ -68,6 +68,11 @@ pub struct ReplayArgs {
     #[arg(long, requires = "cache_size", conflicts_with = "model")]
     pub(crate) shadows: bool,
 
+    /// Measure what `predis trainer` would add: replay the trace on three simulated nodes under `learned`, once with and
+    /// once without retraining, and list each model that the trainer would have tested.
+    #[arg(long, requires = "cache_size", conflicts_with_all = ["policy", "model", "shadows", "timeline", "plot"])]
+    pub(crate) trainer: bool,
+
     /// Plot each policy's hit ratio over the course of the trace to this SVG file.
     #[arg(long, value_name = "FILE", requires = "cache_size")]
     pub(crate) timeline: Option<PathBuf>,

@@ -122,6 +122,16 @@ impl Cache {
         self.shadows.as_ref()
     }
 
+    /// Returns its shadow caches, if it has any, to give them a candidate.
+    pub(crate) fn shadows_mut(&mut self) -> Option<&mut Shadows> {
+        self.shadows.as_mut().map(|shadowed| &mut shadowed.shadows)
+    }
+
+    /// Returns the pool of the policy that evicts now.
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
     fn learn(&mut self, now_ms: u64) {
         let Some(Shadowed { shadows, drifts, takeovers }) = &mut self.shadows else {
             return self.pool.learn();

@@ -21,6 +21,7 @@ mod error;
 pub mod footprint;
 mod plot;
 mod report;
+mod retraining;
 mod survey;
 mod timeline;
 mod train;
@@ -55,6 +56,9 @@ pub use train::{TrainArgs, train};
 /// Fails if the arguments conflict, the trace or model cannot be read, or an output cannot be written.
 pub fn run(args: &ReplayArgs) -> Result<(), Failure> {
     let survey = Survey { model: model(args)?, ..survey(args)? };
+    if let Some(size) = args.cache_size.filter(|_| args.trainer) {
+        return retraining::run(args, absolute(args, size, &survey)?);
+    }
     if let Some(size) = args.cache_size {
         let report = replay(args, size, &survey)?;
         let text = if args.json {

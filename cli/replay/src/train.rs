@@ -71,6 +71,7 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
         json: args.json,
         plot: None,
         shadows: false,
+        trainer: false,
         timeline: None,
     };
     let size = absolute(&replay, args.cache_size, &survey(&replay)?)?;

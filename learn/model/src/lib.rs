@@ -6,6 +6,7 @@
 //! shadows      several of them side by side: what each policy would have scored
 //! baselines    what LRU at other sizes, and Redis's LFU, would have scored
 //! sample       the recent accesses that the shadow caches have seen
+//! search       which of several candidate models does best in a replay of those accesses
 //! guard        which of them should run
 //! comparison   which of two is better, however often one looks
 //! drift        whether the traffic is still what it was
@@ -19,6 +20,7 @@ pub mod drift;
 mod guard;
 pub mod miniature;
 pub mod sample;
+pub mod search;
 pub mod shadows;
 
 pub use document::{Document, Draft, Unusable};

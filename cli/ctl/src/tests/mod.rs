@@ -55,7 +55,10 @@ const ROWS: &[Row] = &[
     Row("models shadows", &["Models/Judge"]),
     Row("models learn --out DIR/model --key DIR/key", &["Cluster/Status", "Models/Lesson", "Models/List"]),
     Row("models add DIR/known", &["Models/Add"]),
-    Row("models train --key DIR/key", &["Cluster/Status", "Models/Lesson", "Models/List", "Models/Add"]),
+    Row(
+        "models train --key DIR/key",
+        &["Cluster/Status", "Models/Sample", "Models/Lesson", "Models/List", "Models/Add"],
+    ),
     Row("models status", &["Cluster/Status", "Models/Judge"]),
     Row("models roll-back ab", &["Models/List", "Models/RollBack"]),
     Row("hotkeys --big", &["Cluster/Insights"]),

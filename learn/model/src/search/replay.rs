@@ -1,0 +1,123 @@
+//! Replays one node's sample: warms a cache up, trains on the first half of the window, and scores on the second.
+
+use std::sync::Arc;
+
+use predis_policy::{Deed, Model, PolicyKind, Seen};
+
+use super::Recording;
+use crate::miniature::Miniature;
+use crate::sample::Access;
+
+/// A table and the number of reuse intervals behind it.
+pub(super) struct Statistics {
+    pub(super) model: Model,
+    pub(super) intervals: u64,
+}
+
+/// A table as it is before the scored part, and after it. Either is `None` if too little was counted.
+pub(super) struct Stages {
+    pub(super) at_split: Option<Statistics>,
+    pub(super) at_end: Option<Statistics>,
+}
+
+/// A sample that has been replayed up to the split between training and scoring.
+pub(super) struct Replay<'a> {
+    /// The control's cache at the split. Every candidate starts from a copy.
+    cache: Miniature,
+    /// The accesses before the split.
+    earlier: &'a [Access],
+    /// The first accesses after the split. They are not scored, because the cache still holds what the control chose.
+    settling: &'a [Access],
+    scored: &'a [Access],
+    /// The number of reads in `scored`.
+    pub(super) reads: u64,
+    pub(super) control_hits: u64,
+    /// The counts of all keys in the window. A node itself counts only one key in ten.
+    pub(super) fresh: Stages,
+    /// What the control has learned.
+    pub(super) current: Stages,
+}
+
+fn is_read(access: &Access) -> bool {
+    matches!(access.deed, Deed::Hit | Deed::Missed)
+}
+
+/// Sends accesses to a cache, and returns the number of reads that hit.
+fn play(cache: &mut Miniature, accesses: &[Access]) -> u64 {
+    let mut hits = 0;
+    for access in accesses {
+        let now_ms = u64::from(access.at_s) * 1_000;
+        let expire_at_ms = (access.ttl_s > 0).then(|| now_ms + u64::from(access.ttl_s) * 1_000);
+        let seen = Seen::new(access.hash, access.deed, access.cost.into(), expire_at_ms);
+        let is_found = cache.see(access.hash, &seen, now_ms).is_some();
+        hits += u64::from(is_found && is_read(access));
+    }
+    hits
+}
+
+/// Returns what `cache` has counted, without the model that it started from.
+fn counted(cache: &Miniature) -> Option<Statistics> {
+    let lesson = cache.pool().lesson();
+    Some(Statistics { model: lesson.model?, intervals: lesson.intervals as u64 })
+}
+
+/// Returns all that `cache` has learned, unless its model is frozen.
+fn learned(cache: &Miniature) -> Option<Statistics> {
+    let model = cache.pool().snapshot().filter(|model| !model.settings().is_frozen)?;
+    Some(Statistics { intervals: model.settings().weight.into(), model })
+}
+
+impl Replay<'_> {
+    pub(super) fn prepare(recording: &Recording) -> Replay<'_> {
+        let sample = &recording.sample;
+        let window = recording.window.min(sample.accesses.len() as u64) as usize;
+        let (earlier, later) = sample.accesses.split_at(sample.accesses.len() - window / 2);
+        let (warm_up, training) = earlier.split_at(sample.accesses.len() - window);
+
+        let mut cache = Miniature::new(PolicyKind::Learned, sample.budget);
+        if let Some(snapshot) = &sample.snapshot {
+            cache.pool().begin_with(Arc::new(snapshot.clone()), false);
+        }
+        play(&mut cache, warm_up);
+
+        let mut counter = cache.fork();
+        counter.pool().study();
+        play(&mut counter, training);
+        let fresh_at_split = counted(&counter);
+        play(&mut counter, later);
+
+        play(&mut cache, training);
+        let (settling, scored) = later.split_at(cache.len().min(later.len() / 4));
+        // A copy forgets the keys that were evicted, so the control must be a copy too.
+        let mut control = cache.fork();
+        play(&mut control, settling);
+        let control_hits = play(&mut control, scored);
+
+        Replay {
+            earlier,
+            settling,
+            scored,
+            reads: scored.iter().filter(|access| is_read(access)).count() as u64,
+            control_hits,
+            fresh: Stages { at_split: fresh_at_split, at_end: counted(&counter) },
+            current: Stages { at_split: learned(&cache), at_end: learned(&control) },
+            cache,
+        }
+    }
+
+    /// Returns the hits in the scored part if `model` takes over at the split.
+    pub(super) fn hits_with(&self, model: &Arc<Model>) -> u64 {
+        let mut cache = self.cache.fork();
+        cache.pool().begin_with(model.clone(), false);
+        play(&mut cache, self.settling);
+        play(&mut cache, self.scored)
+    }
+
+    /// Returns the hits in the scored part of a conventional policy that has seen the whole sample.
+    pub(super) fn hits_of_policy(&self, policy: PolicyKind) -> u64 {
+        let mut cache = Miniature::new(policy, self.cache.pool().budget());
+        play(&mut cache, self.earlier);
+        play(&mut cache, self.settling);
+        play(&mut cache, self.scored)
+    }
+}

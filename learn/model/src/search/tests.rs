@@ -1,0 +1,158 @@
+//! Searches on generated workloads whose best candidate is known.
+
+use predis_policy::Deed;
+use predis_types::{Rng, SplitMix64, mix64};
+
+use super::*;
+use crate::sample::Access;
+
+const ENTRIES: u64 = 1_000;
+
+/// A recording of reads in which the real cache had every key, so that a replayed cache stores each key that it misses.
+fn recording(keys: impl Iterator<Item = u64>, snapshot: Option<Model>) -> Recording {
+    let access = |key| Access { hash: mix64(key), deed: Deed::Hit, cost: 1, at_s: 0, ttl_s: 0 };
+    let accesses: Vec<Access> = keys.map(access).collect();
+    Recording { window: accesses.len() as u64, sample: Sample { budget: ENTRIES, snapshot, accesses } }
+}
+
+fn search(recording: Recording) -> Search {
+    Search { recordings: vec![recording], earlier: Vec::new(), accepts_settings: true }
+}
+
+/// Keys that are each read twice, 1500 reads apart. The cache can hold them only if it drops each after its second read.
+fn tickets(reads: u64) -> impl Iterator<Item = u64> {
+    (0..reads).map(|read| read / 2 + read % 2 * 750)
+}
+
+/// Keys of which the lower ones are read more often.
+fn skewed(reads: u64) -> impl Iterator<Item = u64> {
+    let mut rng = SplitMix64::new(3);
+    (0..reads).map(move |_| (1 << 40) + (0..3).fold(20_000, |bound, _| 1 + rng.below(bound)))
+}
+
+fn row(outcome: &Outcome, kind: Kind) -> &Row {
+    outcome.ranking.rows.iter().find(|row| row.kind == kind).unwrap()
+}
+
+#[test]
+fn fresh_counts_beat_a_control_that_does_not_suit_the_workload() {
+    let outcome = search(recording(tickets(40_000), Some(Model::lru()))).run().unwrap();
+    let winner = outcome.ranking.winner();
+    assert_eq!(winner.kind, Kind::FreshCounts, "{:#?}", outcome.ranking);
+    assert!(winner.hit_ratio > 0.4 && winner.gain > 0.4, "{:#?}", outcome.ranking);
+    assert!(
+        outcome.intervals > 15_000,
+        "the winner is trained on the scored part too: {}",
+        outcome.intervals
+    );
+    assert!(outcome.ranking.summary().starts_with("fresh counts"));
+}
+
+#[test]
+fn an_earlier_model_wins_when_its_workload_returns() {
+    let day = search(recording(tickets(40_000), None)).run().unwrap();
+    // The workload returns only at the split, so nothing else has been trained on it.
+    let mut search = search(recording(skewed(20_000).chain(tickets(20_000)), None));
+    search.earlier.push(EarlierModel {
+        id: "da".repeat(32),
+        model: Arc::new(day.model.clone()),
+        intervals: 7,
+    });
+    let outcome = search.run().unwrap();
+    assert!(
+        outcome.ranking.winner().name.starts_with("earlier model dadadadadada"),
+        "{:#?}",
+        outcome.ranking
+    );
+    assert_eq!((outcome.model.to_bytes(), outcome.intervals), (day.model.to_bytes(), 7));
+    assert!(row(&outcome, Kind::FreshCounts).hit_ratio < outcome.ranking.winner().hit_ratio - 0.02);
+}
+
+#[test]
+fn the_frozen_tables_score_like_the_policies_that_they_are_named_after() {
+    let recording = recording(skewed(60_000), None);
+    let replay = Replay::prepare(&recording);
+    let ratio = |hits: u64| hits as f64 / replay.reads as f64;
+    let lru = ratio(replay.hits_of_policy(PolicyKind::Lru));
+    let lfu = ratio(replay.hits_of_policy(PolicyKind::Lfu));
+    assert!(lfu > lru + 0.04, "the workload tells the two apart: {lfu} {lru}");
+    let [lru_table, lfu_table] =
+        [Model::lru(), Model::lfu()].map(|table| ratio(replay.hits_with(&Arc::new(table))));
+    assert!((lru_table - lru).abs() < 0.01, "the table scores {lru_table}, LRU {lru}");
+    // Unlike the policy, the table knows how often a key was used before it was evicted.
+    assert!((lfu - 0.01..lfu + 0.05).contains(&lfu_table), "the table scores {lfu_table}, LFU {lfu}");
+}
+
+#[test]
+fn a_cache_overrules_a_light_table_but_not_a_heavy_or_frozen_one() {
+    // LRU has no hits on a loop that is larger than the cache.
+    let recording = recording((0..60_000).map(|read| read % 1_500), None);
+    let replay = Replay::prepare(&recording);
+    let hit_ratio = |weight, is_frozen| {
+        let model = Model::lru().with_settings(Settings { weight, is_frozen, ..Settings::DEFAULT });
+        replay.hits_with(&Arc::new(model)) as f64 / replay.reads as f64
+    };
+    let [light, heavy, frozen] = [hit_ratio(5, false), hit_ratio(100_000_000, false), hit_ratio(5_000, true)];
+    assert!(light > 0.3 && heavy < 0.05 && frozen < 0.05, "{light} {heavy} {frozen}");
+}
+
+#[test]
+fn other_settings_and_frozen_tables_must_lead_by_their_margins() {
+    let candidate = |model: Model, hits| Candidate {
+        kind: Kind::BuiltIn,
+        earlier_id: None,
+        table: Statistics { model, intervals: 0 },
+        hits,
+    };
+    let best_of = |other_hits, frozen_hits| {
+        let default = Model::start().as_ref().clone();
+        let other = default.with_settings(OTHER_SETTINGS[0]);
+        best(
+            &[candidate(default, 5_000), candidate(other, other_hits), candidate(Model::lru(), frozen_hits)],
+            10_000,
+        )
+    };
+    assert_eq!(best_of(5_010, 5_030), Some(0));
+    assert_eq!(best_of(5_011, 5_030), Some(1));
+    assert_eq!(best_of(5_011, 5_032), Some(2));
+}
+
+#[test]
+fn a_cluster_with_older_members_gets_only_the_default_settings() {
+    let all = search(recording(skewed(20_000), Some(Model::lru())));
+    let outcome = Search { accepts_settings: false, ..all.clone() }.run().unwrap();
+    assert_eq!(outcome.model.settings(), Settings::DEFAULT);
+    assert!(outcome.ranking.rows.iter().all(|row| !row.name.contains('(')), "{:#?}", outcome.ranking);
+    assert_eq!(all.run().unwrap().ranking.rows.len(), outcome.ranking.rows.len() + OTHER_SETTINGS.len() + 2);
+}
+
+#[test]
+fn the_same_samples_give_the_same_result_and_a_candidate_is_always_chosen() {
+    let search = search(recording(skewed(20_000), None));
+    let [first, second] = [(); 2].map(|()| search.run().unwrap());
+    assert_eq!((&first.ranking, first.model.to_bytes()), (&second.ranking, second.model.to_bytes()));
+    assert!(first.ranking.rows.is_sorted_by(|a, b| a.hit_ratio >= b.hit_ratio));
+    assert!(![Kind::Control, Kind::S3fifo].contains(&first.ranking.winner().kind));
+    assert_eq!(row(&first, Kind::Control).gain, 0.0);
+}
+
+#[test]
+fn an_expired_key_is_no_hit() {
+    let access = |deed, at_s| Access { hash: 1, deed, cost: 1, at_s, ttl_s: 5 };
+    let hits = |read_at_s| {
+        let accesses = vec![access(Deed::Entered, 0), access(Deed::Missed, read_at_s)];
+        Replay::prepare(&Recording { sample: Sample { budget: 10, snapshot: None, accesses }, window: 2 })
+            .control_hits
+    };
+    assert_eq!((hits(4), hits(5)), (1, 0));
+}
+
+#[test]
+fn samples_without_enough_reads_give_no_result() {
+    let mut writes = recording(skewed(20_000), None);
+    writes.sample.accesses.iter_mut().for_each(|access| access.deed = Deed::Entered);
+    let too_long = Recording { window: u64::MAX, ..recording(0..10, None) };
+    for recording in [writes, too_long, recording(0..0, None)] {
+        assert!(search(recording).run().is_none());
+    }
+}

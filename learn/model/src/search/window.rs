@@ -1,0 +1,137 @@
+//! Decides when the nodes have sampled enough of the present workload for a search, and which samples to use.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::sample::Summary;
+
+/// The maximum number of samples in a search. Keys are spread by hash, so further nodes would only repeat them.
+const MAX_NODES: usize = 4;
+
+/// The minimum number of accesses in all windows together.
+const MIN_ACCESSES: u64 = 40_000;
+
+/// The minimum number of accesses for each entry of the replayed caches. With fewer, their contents hardly turn over.
+const MIN_ACCESSES_PER_ENTRY: u64 = 8;
+
+/// Drift is detected no earlier than this many accesses after the workload has changed.
+const DETECTION_LAG: u64 = 3_000;
+
+/// The end of a node's sample that shows the present workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    /// The id of the node.
+    pub node: u64,
+    /// The number of accesses.
+    pub accesses: u64,
+}
+
+/// Whether a search can start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// No node has a sample, because no cache has been full.
+    NoSample,
+    /// The nodes have sampled too little since the workload changed.
+    Collecting,
+    /// These windows are long enough.
+    Ready(Vec<Window>),
+}
+
+/// The wait for enough traffic, from the moment at which a tenant is due for retraining.
+#[derive(Debug, Default)]
+pub struct Wait {
+    /// Each node's [`Summary::total_accesses`] when it was first polled.
+    first_totals: BTreeMap<u64, u64>,
+}
+
+impl Wait {
+    /// Evaluates the latest summaries, by node.
+    pub fn poll(&mut self, summaries: &BTreeMap<u64, Summary>) -> Readiness {
+        if summaries.values().all(|summary| summary.total_accesses == 0) {
+            return Readiness::NoSample;
+        }
+        // A drift that one node has detected has happened on the others too.
+        let since_drift = summaries.values().filter_map(|summary| summary.accesses_since_drift).min();
+        let mut windows = Vec::new();
+        for (&node, summary) in summaries {
+            let first_total = self.first_totals.entry(node).or_insert(summary.total_accesses);
+            // A node that has restarted counts from zero again.
+            *first_total = summary.total_accesses.min(*first_total);
+            // Further drifts do not prolong the wait, or a bursty workload would never be retrained.
+            let waited = summary.total_accesses - *first_total;
+            let recent =
+                since_drift.map_or(u64::MAX, |since| since.max(waited).saturating_add(DETECTION_LAG));
+            let accesses = recent.min(summary.accesses);
+            // A node that gets little traffic is left out, so that it does not hold up the others.
+            if accesses > 0 && accesses >= summary.entries.saturating_mul(MIN_ACCESSES_PER_ENTRY / 2) {
+                windows.push(Window { node, accesses });
+            }
+        }
+        windows.sort_by_key(|window| Reverse(window.accesses));
+        windows.truncate(MAX_NODES);
+        let accesses: u64 = windows.iter().map(|window| window.accesses).sum();
+        let entries: u64 = windows.iter().map(|window| summaries[&window.node].entries).sum();
+        if accesses >= MIN_ACCESSES.max(entries.saturating_mul(MIN_ACCESSES_PER_ENTRY)) {
+            Readiness::Ready(windows)
+        } else {
+            Readiness::Collecting
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(total_accesses: u64, accesses_since_drift: Option<u64>) -> Summary {
+        Summary { accesses: total_accesses.min(60_000), total_accesses, accesses_since_drift, entries: 1_000 }
+    }
+
+    fn poll(wait: &mut Wait, summaries: &[Summary]) -> Readiness {
+        wait.poll(&(1..).zip(summaries.iter().copied()).collect())
+    }
+
+    fn ready(accesses: &[u64]) -> Readiness {
+        Readiness::Ready((1..).zip(accesses).map(|(node, &accesses)| Window { node, accesses }).collect())
+    }
+
+    #[test]
+    fn without_drift_the_whole_samples_of_at_most_four_nodes_are_used() {
+        assert_eq!(poll(&mut Wait::default(), &[Summary::default(); 3]), Readiness::NoSample);
+        assert_eq!(poll(&mut Wait::default(), &[summary(9_000, None); 3]), Readiness::Collecting);
+        assert_eq!(poll(&mut Wait::default(), &[summary(90_000, None); 6]), ready(&[60_000; 4]));
+    }
+
+    #[test]
+    fn after_a_drift_on_one_node_only_the_new_traffic_counts() {
+        let after = |accesses| [summary(90_000 + accesses, Some(accesses)), summary(90_000 + accesses, None)];
+        let mut wait = Wait::default();
+        assert_eq!(poll(&mut wait, &after(0)), Readiness::Collecting);
+        assert_eq!(poll(&mut wait, &after(16_000)), Readiness::Collecting);
+        assert_eq!(poll(&mut wait, &after(17_000)), ready(&[20_000, 20_000]));
+        assert_eq!(
+            poll(&mut Wait::default(), &after(17_000)),
+            ready(&[20_000, 20_000]),
+            "a late trainer need not wait"
+        );
+    }
+
+    #[test]
+    fn a_workload_that_keeps_drifting_is_retrained_all_the_same() {
+        let mut wait = Wait::default();
+        assert_eq!(poll(&mut wait, &[summary(90_000, Some(0))]), Readiness::Collecting);
+        assert_eq!(poll(&mut wait, &[summary(127_000, Some(10))]), ready(&[40_000]));
+    }
+
+    #[test]
+    fn a_large_cache_needs_more_traffic_and_an_idle_node_does_not_hold_it_up() {
+        let large = |accesses| Summary {
+            accesses,
+            total_accesses: accesses,
+            accesses_since_drift: None,
+            entries: 8_000,
+        };
+        assert_eq!(poll(&mut Wait::default(), &[large(63_000), large(100)]), Readiness::Collecting);
+        assert_eq!(poll(&mut Wait::default(), &[large(64_000), large(100)]), ready(&[64_000]));
+    }
+}

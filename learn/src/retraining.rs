@@ -1,0 +1,129 @@
+//! Builds a tenant's next candidate: fetches the nodes' traffic samples, and searches them for the best model.
+//!
+//! ```text
+//!   summaries of all nodes --enough traffic?--> samples of up to four nodes --> search, on a thread --> a model
+//!        '--no samples, or a node of an older release--> the nodes' merged statistics
+//! ```
+
+mod archive;
+mod samples;
+mod searches;
+
+use std::fmt;
+
+use predis_model::Draft;
+use predis_model::search::{Outcome, Ranking, Readiness, Wait};
+use predis_policy::Model;
+use predis_proto::admin::{self, ListModelsRequest, ModelStatus};
+use serde::Serialize;
+
+use crate::LearnError;
+use crate::lessons::lessons;
+use crate::members::{Nodes, answer};
+use archive::Archive;
+use samples::Survey;
+pub(crate) use searches::Searches;
+
+/// Why a candidate was built from the nodes' statistics, without a replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NoReplay {
+    /// A node does not have the `Models.Sample` method.
+    OlderRelease,
+    /// No node has a sample.
+    NoSample,
+    /// The samples are too short.
+    TooLittleTraffic,
+}
+
+impl fmt::Display for NoReplay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            NoReplay::OlderRelease => "a node runs an older release, which keeps no traffic sample",
+            NoReplay::NoSample => "no node has a traffic sample, because the cache has not been full",
+            NoReplay::TooLittleTraffic => "the nodes have sampled too few reads of the present workload",
+        })
+    }
+}
+
+/// A candidate that is ready to be signed.
+#[derive(Clone, Debug)]
+pub struct Trained {
+    /// The model.
+    pub model: Model,
+    /// Its origin, without a date.
+    pub draft: Draft,
+    /// What it was compared with, or why nothing was compared.
+    pub replay: Result<Ranking, NoReplay>,
+}
+
+impl Trained {
+    fn from_search(tenant: &str, is_after_drift: bool, models: &[admin::Model], outcome: Outcome) -> Trained {
+        let Outcome { model, intervals, ranking } = outcome;
+        let parent =
+            models.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
+        let occasion = if is_after_drift { ", after a drift" } else { "" };
+        let draft = Draft {
+            source: format!("tenant {tenant}{occasion}: {}", ranking.summary()),
+            made_at_ms: 0,
+            intervals,
+            parent: parent.map(|parent| parent.id.clone()),
+        };
+        Trained { model, draft, replay: Ok(ranking) }
+    }
+
+    async fn from_statistics(nodes: &Nodes, tenant: &str, reason: NoReplay) -> Result<Trained, LearnError> {
+        let (model, draft) = lessons(nodes, tenant).await?;
+        Ok(Trained { model, draft, replay: Err(reason) })
+    }
+
+    /// Logs what was compared.
+    pub(crate) fn log(&self, tenant: &str) {
+        let ranking = match &self.replay {
+            Ok(ranking) => ranking,
+            Err(reason) => {
+                return tracing::info!(
+                    "tenant {tenant}: merged the nodes' statistics without a replay: {reason}"
+                );
+            }
+        };
+        let Ranking { nodes, reads, rows } = ranking;
+        let plural = if *nodes == 1 { "" } else { "s" };
+        tracing::info!("tenant {tenant}: replayed {reads} reads from {nodes} node{plural}");
+        for (rank, row) in (1..).zip(rows) {
+            tracing::info!(
+                "tenant {tenant}: {rank:>2}. hit ratio {:.2}% ({:+.2} points) {}{}",
+                100.0 * row.hit_ratio,
+                100.0 * row.gain,
+                row.name,
+                if row.is_winner { ", submitted" } else { "" }
+            );
+        }
+    }
+}
+
+/// Builds a candidate from the traffic that the nodes have sampled so far. Unlike the trainer, it does not wait for more,
+/// and knows only the earlier models whose documents are in the cluster metadata.
+///
+/// # Errors
+/// See [`LearnError`].
+pub async fn train_now(nodes: &Nodes, tenant: &str) -> Result<Trained, LearnError> {
+    let Some(survey) = Survey::take(nodes.clients(), tenant).await? else {
+        return Trained::from_statistics(nodes, tenant, NoReplay::OlderRelease).await;
+    };
+    let windows = match Wait::default().poll(&survey.summaries) {
+        Readiness::Ready(windows) => windows,
+        Readiness::NoSample => return Trained::from_statistics(nodes, tenant, NoReplay::NoSample).await,
+        Readiness::Collecting => {
+            return Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await;
+        }
+    };
+    let models = answer(nodes.first.clone().list(ListModelsRequest {})).await?.models;
+    let mut archive = Archive::default();
+    archive.update(&models);
+    let earlier = archive.models_of(tenant, &survey.trusted_signers);
+    match survey.search(windows, earlier).await? {
+        Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
+        None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
+    }
+}

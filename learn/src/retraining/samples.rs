@@ -1,0 +1,192 @@
+//! Fetches a tenant's traffic samples from the nodes, and runs the search on a thread of its own.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use predis_client::AdminChannel;
+use predis_model::sample::{Access, DEEDS, Sample, Summary};
+use predis_model::search::{EarlierModel, Outcome, Recording, Search, Window};
+use predis_policy::{Model, Settings};
+use predis_proto::admin::{
+    ModelSettings, SampledTraffic, TrafficSampleReply, TrafficSampleRequest, models_client::ModelsClient,
+};
+use tokio::sync::oneshot;
+use tonic::Code;
+
+use crate::LearnError;
+use crate::members::answer;
+
+/// The maximum size of a reply. The largest sample can exceed gRPC's default of 4 MiB.
+const MAX_REPLY_BYTES: usize = 16 << 20;
+
+type Client = ModelsClient<AdminChannel>;
+
+/// What the nodes report about their samples of one tenant.
+pub(super) struct Survey {
+    tenant: String,
+    clients: BTreeMap<u64, Client>,
+    pub(super) summaries: BTreeMap<u64, Summary>,
+    /// The keys whose models the cluster accepts. Empty if it accepts any.
+    pub(super) trusted_signers: Vec<String>,
+    accepts_settings: bool,
+}
+
+async fn request(client: Client, tenant: &str, summary_only: bool) -> Result<TrafficSampleReply, LearnError> {
+    let request = TrafficSampleRequest { tenant: tenant.to_owned(), summary_only };
+    answer(client.max_decoding_message_size(MAX_REPLY_BYTES).sample(request)).await
+}
+
+/// Returns the successful results, or the last error if there are only errors.
+fn any_succeeded<T>(results: Vec<Result<T, LearnError>>) -> Result<Vec<T>, LearnError> {
+    let mut values = Vec::new();
+    let mut failure = LearnError::Unreachable("no node can be reached".to_owned());
+    for result in results {
+        match result {
+            Ok(value) => values.push(value),
+            Err(error) => failure = error,
+        }
+    }
+    if values.is_empty() { Err(failure) } else { Ok(values) }
+}
+
+impl Survey {
+    /// Asks the nodes for their summaries. Returns `None` if one of them runs a release without traffic samples.
+    pub(super) async fn take(
+        clients: impl Iterator<Item = (u64, Client)>,
+        tenant: &str,
+    ) -> Result<Option<Survey>, LearnError> {
+        let clients: BTreeMap<u64, Client> = clients.collect();
+        let mut calls = Vec::new();
+        for (&node, client) in &clients {
+            let call = request(client.clone(), tenant, true);
+            calls.push(async move { call.await.map(|reply| (node, reply)) });
+        }
+        let results = join_all(calls).await;
+        let is_older_release = |error: &LearnError| matches!(error, LearnError::Refused(status) if status.code() == Code::Unimplemented);
+        if results.iter().any(|result| result.as_ref().is_err_and(is_older_release)) {
+            return Ok(None);
+        }
+        let mut survey = Survey {
+            tenant: tenant.to_owned(),
+            clients,
+            summaries: BTreeMap::new(),
+            trusted_signers: Vec::new(),
+            accepts_settings: true,
+        };
+        for (node, reply) in any_succeeded(results)? {
+            let TrafficSampleReply { accesses, total_accesses, accesses_since_drift, entries, .. } = reply;
+            survey
+                .summaries
+                .insert(node, Summary { accesses, total_accesses, accesses_since_drift, entries });
+            survey.accepts_settings &= reply.accepts_settings;
+            survey.trusted_signers = reply.trusted_signers;
+        }
+        Ok(Some(survey))
+    }
+
+    /// Fetches the samples of the nodes in `windows`, and searches them. Returns `None` if they contain too few reads.
+    pub(super) async fn search(
+        self,
+        windows: Vec<Window>,
+        earlier: Vec<EarlierModel>,
+    ) -> Result<Option<Outcome>, LearnError> {
+        let mut fetches = Vec::new();
+        for window in windows {
+            fetches.push(self.fetch(window));
+        }
+        let recordings = any_succeeded(join_all(fetches).await)?;
+        let search = Search { recordings, earlier, accepts_settings: self.accepts_settings };
+        // A runtime waits for its blocking tasks when it shuts down, so a search gets a detached thread instead.
+        let (sender, receiver) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("model-search".to_owned());
+        thread
+            .spawn(move || drop(sender.send(search.run())))
+            .map_err(|error| LearnError::SearchFailed(error.to_string()))?;
+        receiver.await.map_err(|_| LearnError::SearchFailed("its thread has panicked".to_owned()))
+    }
+
+    async fn fetch(&self, Window { node, accesses }: Window) -> Result<Recording, LearnError> {
+        let reply = request(self.clients[&node].clone(), &self.tenant, false).await?;
+        let sample = decode(&reply.traffic.unwrap_or_default()).ok_or_else(|| {
+            LearnError::SearchFailed(format!("the traffic sample of node {node} is malformed"))
+        })?;
+        Ok(Recording { sample, window: accesses })
+    }
+}
+
+fn decode(traffic: &SampledTraffic) -> Option<Sample> {
+    let SampledTraffic { budget_bytes, table, settings, key_hashes, kinds, sizes_bytes, times_s, ttls_s } =
+        traffic;
+    if [kinds, sizes_bytes, times_s, ttls_s].iter().any(|list| list.len() != key_hashes.len()) {
+        return None;
+    }
+    let access = |at: usize| {
+        Some(Access {
+            hash: key_hashes[at],
+            deed: *DEEDS.get(kinds[at] as usize)?,
+            cost: sizes_bytes[at],
+            at_s: times_s[at],
+            ttl_s: ttls_s[at].try_into().ok()?,
+        })
+    };
+    let snapshot = match *settings {
+        None => None,
+        Some(ModelSettings { weight, fade_percent, is_frozen }) => {
+            let settings = Settings { weight, fade_percent: fade_percent.try_into().ok()?, is_frozen };
+            Some(Model::from_bytes(table).filter(|_| settings.is_valid())?.with_settings(settings))
+        }
+    };
+    Some(Sample {
+        budget: *budget_bytes,
+        snapshot,
+        accesses: (0..key_hashes.len()).map(access).collect::<Option<_>>()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use predis_policy::Deed;
+
+    use super::*;
+
+    fn traffic() -> SampledTraffic {
+        SampledTraffic {
+            budget_bytes: 900,
+            table: Model::start().to_bytes().into(),
+            settings: Some(ModelSettings { weight: 70, fade_percent: 8, is_frozen: false }),
+            key_hashes: vec![5, 5],
+            kinds: vec![1, 3],
+            sizes_bytes: vec![0, 40],
+            times_s: vec![0, 2],
+            ttls_s: vec![0, 60],
+        }
+    }
+
+    #[test]
+    fn a_sample_is_decoded_as_the_admin_api_describes_it() {
+        let sample = decode(&traffic()).unwrap();
+        let expected = [
+            Access { hash: 5, deed: Deed::Missed, cost: 0, at_s: 0, ttl_s: 0 },
+            Access { hash: 5, deed: Deed::Entered, cost: 40, at_s: 2, ttl_s: 60 },
+        ];
+        assert_eq!((sample.budget, sample.accesses), (900, expected.to_vec()));
+        assert_eq!(
+            sample.snapshot.unwrap().settings(),
+            Settings { weight: 70, fade_percent: 8, is_frozen: false }
+        );
+        assert!(decode(&SampledTraffic::default()).unwrap().accesses.is_empty());
+    }
+
+    #[test]
+    fn a_malformed_sample_is_rejected() {
+        for malformed in [
+            SampledTraffic { times_s: vec![0], ..traffic() },
+            SampledTraffic { kinds: vec![1, 5], ..traffic() },
+            SampledTraffic { ttls_s: vec![0, 1 << 16], ..traffic() },
+            SampledTraffic { table: vec![1, 2].into(), ..traffic() },
+            SampledTraffic { settings: Some(ModelSettings::default()), ..traffic() },
+        ] {
+            assert!(decode(&malformed).is_none());
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Tracks the trainer's searches across its steps.
+//!
+//! A search takes seconds, and the wait for enough traffic can take hours. Each step only polls them, so the trainer goes
+//! on renewing its lease and watching its experiments. One search runs at a time.
+
+use std::collections::BTreeMap;
+
+use predis_model::search::{Outcome, Readiness, Wait};
+use tokio::task::JoinHandle;
+
+use super::archive::Archive;
+use super::samples::Survey;
+use super::{NoReplay, Trained};
+use crate::LearnError;
+use crate::members::Nodes;
+use crate::plan::{Look, Step};
+
+/// The pause after a search that has failed or found too few reads. Each attempt transfers megabytes.
+const RETRY_MS: u64 = 60_000;
+
+/// How long the trainer tries to submit a candidate before it searches again.
+const CANDIDATE_LIFETIME_MS: u64 = 600_000;
+
+/// A running search. Dropping it discards the result.
+struct Task(JoinHandle<Result<Option<Outcome>, LearnError>>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// How far the retraining of a tenant has come.
+enum Progress {
+    Collecting(Wait),
+    Searching(Task),
+    /// The candidate is kept until the cluster has accepted it.
+    Found {
+        trained: Box<Trained>,
+        expires_at_ms: u64,
+    },
+    Paused {
+        until_ms: u64,
+    },
+}
+
+/// The retraining of all tenants that are due for it.
+#[derive(Default)]
+pub(crate) struct Searches {
+    tenants: BTreeMap<String, Progress>,
+    archive: Archive,
+    /// Whether [`Searches::poll`] waits for the result of a search that it starts.
+    pub(crate) is_synchronous: bool,
+}
+
+impl Searches {
+    /// Remembers the cluster's models, and forgets the progress that is outdated or that `steps` no longer ask for.
+    pub(crate) fn update(&mut self, look: &Look, steps: &[Step]) {
+        self.archive.update(&look.models);
+        self.tenants.retain(|name, progress| {
+            let is_due =
+                steps.iter().any(|step| matches!(step, Step::Learn { tenant, .. } if tenant == name));
+            match progress {
+                Progress::Found { expires_at_ms: end_ms, .. } | Progress::Paused { until_ms: end_ms } => {
+                    is_due && look.at_ms < *end_ms
+                }
+                Progress::Collecting(_) | Progress::Searching(_) => is_due,
+            }
+        });
+    }
+
+    /// Forgets a tenant's candidate, which the cluster has accepted.
+    pub(crate) fn finish(&mut self, tenant: &str) {
+        self.tenants.remove(tenant);
+    }
+
+    /// Advances the retraining of a tenant, and returns its candidate once there is one.
+    pub(crate) async fn poll(
+        &mut self,
+        nodes: &Nodes,
+        look: &Look,
+        tenant: &str,
+        is_after_drift: bool,
+    ) -> Result<Option<Trained>, LearnError> {
+        let is_busy = self.tenants.values().any(|progress| matches!(progress, Progress::Searching(_)));
+        let progress =
+            self.tenants.entry(tenant.to_owned()).or_insert_with(|| Progress::Collecting(Wait::default()));
+
+        if !is_busy && let Progress::Collecting(wait) = progress {
+            // A node that has just failed to reply would cost each tenant another timeout.
+            let has_replied = |node: &u64| look.nodes.get(node).is_some_and(Option::is_some);
+            let clients: Vec<_> = nodes.clients().filter(|(node, _)| has_replied(node)).collect();
+            let Some(survey) = Survey::take(clients.into_iter(), tenant).await? else {
+                return Trained::from_statistics(nodes, tenant, NoReplay::OlderRelease).await.map(Some);
+            };
+            match wait.poll(&survey.summaries) {
+                Readiness::NoSample => {
+                    return Trained::from_statistics(nodes, tenant, NoReplay::NoSample).await.map(Some);
+                }
+                Readiness::Collecting => return Ok(None),
+                Readiness::Ready(windows) => {
+                    let earlier = self.archive.models_of(tenant, &survey.trusted_signers);
+                    *progress = Progress::Searching(Task(tokio::spawn(survey.search(windows, earlier))));
+                }
+            }
+        }
+
+        if let Progress::Searching(Task(task)) = progress
+            && (self.is_synchronous || task.is_finished())
+        {
+            let result = task.await.unwrap_or_else(|error| Err(LearnError::SearchFailed(error.to_string())));
+            *progress = Progress::Paused { until_ms: look.at_ms + RETRY_MS };
+            let trained = match result? {
+                Some(outcome) => Trained::from_search(tenant, is_after_drift, &look.models, outcome),
+                None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await?,
+            };
+            *progress = Progress::Found {
+                trained: Box::new(trained),
+                expires_at_ms: look.at_ms + CANDIDATE_LIFETIME_MS,
+            };
+        }
+
+        match progress {
+            Progress::Found { trained, .. } => Ok(Some(trained.as_ref().clone())),
+            _ => Ok(None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn learn(tenant: &str) -> Step {
+        Step::Learn { tenant: tenant.to_owned(), has_changed: true }
+    }
+
+    #[tokio::test]
+    async fn a_search_is_cancelled_when_its_tenant_is_no_longer_due() {
+        let (sender, cancelled) = tokio::sync::oneshot::channel::<()>();
+        let task = tokio::spawn(async move {
+            let _sender = sender;
+            std::future::pending().await
+        });
+        let mut searches = Searches::default();
+        searches.tenants.insert("shop".to_owned(), Progress::Searching(Task(task)));
+        searches.update(&Look::default(), &[learn("shop")]);
+        assert_eq!(searches.tenants.len(), 1);
+        searches.update(&Look::default(), &[learn("other")]);
+        assert!(searches.tenants.is_empty() && cancelled.await.is_err());
+    }
+
+    #[test]
+    fn a_pause_ends_in_time() {
+        let mut searches = Searches::default();
+        searches.tenants.insert("shop".to_owned(), Progress::Paused { until_ms: 100 });
+        for (at_ms, is_paused) in [(99, true), (100, false)] {
+            searches.update(&Look { at_ms, ..Look::default() }, &[learn("shop")]);
+            assert_eq!(searches.tenants.contains_key("shop"), is_paused);
+        }
+    }
+}
