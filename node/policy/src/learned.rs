@@ -1,13 +1,14 @@
-//! Learned eviction: whoever is worth the fewest hits for its room goes first, by what was counted of keys with a past like
-//! its own.
+//! Learned eviction: the entry with the fewest expected hits per byte is evicted first. The expectation comes from the reuse
+//! intervals of keys with a similar access history.
 //!
 //! ```text
-//!   every use --> the entry's past (its rank) --> of one key in ten, now and then: Learner --> Worth, a table
-//!                                                                                               |
-//!   room is needed: Sweep --the entries that it comes by--> worth now, for each byte <----------+
+//!   every access --> the entry's history (its rank) --> for one key in ten: Learner --> Worth, a table
+//!                                                                                         |
+//!   memory is needed: Sweep --the entries that it samples--> expected hits per byte <-----+
 //! ```
-//! It is LHD (Beckmann, Chen, Cidon: "LHD: improving cache hit rate by maximizing hit density", NSDI 2018) with classes by
-//! the mean gap and the number of uses, a starting table, and ghosts that give a key that comes back its past again.
+//! This is LHD (Beckmann, Chen, Cidon: "LHD: improving cache hit rate by maximizing hit density", NSDI 2018) with classes by
+//! the mean interval and the number of accesses, a built-in initial table, ghost entries that restore a returning key's
+//! history, and a reaction to workload shifts (`shift.rs`).
 
 mod counts;
 mod hints;
@@ -15,6 +16,7 @@ mod learner;
 mod model;
 mod past;
 mod plain;
+mod shift;
 mod split;
 mod start;
 mod sweep;
@@ -35,6 +37,7 @@ use learner::Learner;
 pub use model::{Lesson, Model, Settings};
 use past::Past;
 pub(crate) use past::uses;
+use shift::Change;
 use split::{ARMS, CONTROL, Split, TRIAL};
 pub(crate) use sweep::{Look, Places, Sweep};
 use worth::Worth;
@@ -54,6 +57,10 @@ const GHOSTS: u64 = 2;
 /// so many at the latest.
 const CLOCK_PARTS: u64 = 32;
 const CLOCK_STEP: u64 = 64;
+
+/// The factor for the expected hits of an entry that has not been used since a workload shift. Such entries are evicted first,
+/// but in their own order, so that a retracted shift has cost only the least valuable ones.
+const STALE_DISCOUNT: f32 = 0.001;
 
 /// What one model says, and what is learned on top of it.
 #[derive(Debug)]
@@ -78,7 +85,7 @@ impl Arm {
     fn change(&self, now: u64, entries: u64, change: impl FnOnce(&mut Learner)) {
         let mut learner = self.learner();
         change(&mut learner);
-        learner.conclude(&self.worth, now, entries);
+        learner.update_table(&self.worth, now, entries);
     }
 }
 
@@ -89,6 +96,10 @@ pub(crate) struct Learning {
     clock: AtomicU64,
     /// When to learn next.
     due: AtomicU64,
+    /// The time of the last workload shift, or 0 if there is none.
+    shifted_at: AtomicU64,
+    /// The number of workload shifts that have been detected.
+    shifts: AtomicU64,
     /// Of all keys; and of those that another model is tried on. Each is made at its first use: its tables are large, and many
     /// tenants never evict or have a trial.
     arms: [OnceLock<Arm>; ARMS],
@@ -102,7 +113,9 @@ impl Default for Learning {
     fn default() -> Learning {
         Learning {
             clock: AtomicU64::new(0),
-            due: AtomicU64::new(learner::FIRST),
+            due: AtomicU64::new(learner::FIRST_UPDATE),
+            shifted_at: AtomicU64::new(0),
+            shifts: AtomicU64::new(0),
             arms: Default::default(),
             split: Split::default(),
             is_suspended: AtomicBool::new(false),
@@ -136,9 +149,11 @@ impl Learning {
     pub(crate) fn places(&self) -> Now<'_> {
         // Entries keep the class of a trial that has ended until their next use.
         let tried = if self.split.is_on() { TRIAL } else { CONTROL };
+        let now = self.now();
         Now {
             tables: [CONTROL, tried].map(|arm| &self.arm(arm).worth),
-            now: self.now(),
+            now,
+            max_fresh_age: now.saturating_sub(self.shifted_at.load(Relaxed)),
             is_suspended: self.is_suspended(),
         }
     }
@@ -172,7 +187,7 @@ impl Learning {
 
     /// Keys with a hash up to this are to be seen.
     pub(crate) fn most_hash(&self) -> u64 {
-        self.arms[CONTROL].get().map_or(learner::FIRST_MOST_HASH, |arm| arm.learner().most_hash())
+        self.arms[CONTROL].get().map_or(learner::INITIAL_MAX_HASH, |arm| arm.learner().max_hash())
     }
 
     /// Whether it is time to draw conclusions.
@@ -180,19 +195,29 @@ impl Learning {
         self.now() >= self.due.load(Relaxed)
     }
 
-    /// Counts what was seen, and draws conclusions if it is time, in a cache of so many entries.
+    /// Counts the sampled accesses of a cache of `entries`, and updates the tables if that is due.
     pub(crate) fn learn(&self, seen: &[Seen], entries: u64, is_full: bool) {
-        let (now, is_due) = (self.now(), self.is_due());
-        for arm in self.arms_in_use() {
+        let now = self.now();
+        let is_due = self.is_due();
+        for (number, arm) in self.arms_in_use().enumerate() {
             let mut learner = arm.learner();
-            for sight in seen.iter().filter(|sight| !matches!(sight.deed, Deed::Left | Deed::Missed)) {
-                learner.note(sight.hash, sight.rank);
-            }
-            if is_due {
-                let pause = learner.learn(&arm.worth, now, (entries, is_full));
+            let accesses = seen.iter().filter(|seen| !matches!(seen.deed, Deed::Left | Deed::Missed));
+            let change = accesses.filter_map(|seen| learner.note(seen, now, entries, is_full)).last();
+            if is_due || change.is_some() {
+                let pause = learner.learn(&arm.worth, now, entries, is_full);
                 self.due.store(now + pause, Relaxed);
             }
+            // Both arms see the same accesses, so they detect the same shifts.
+            if number == CONTROL {
+                self.shifted_at.store(learner.shifted_at().unwrap_or(0), Relaxed);
+                self.shifts.fetch_add(u64::from(matches!(change, Some(Change::Shifted { .. }))), Relaxed);
+            }
         }
+    }
+
+    /// Returns the number of workload shifts that have been detected.
+    pub(crate) fn shifts(&self) -> u64 {
+        self.shifts.load(Relaxed)
     }
 
     /// One that goes on from here by itself, by what the control arm knows.
@@ -200,6 +225,7 @@ impl Learning {
         let fork = Learning::default();
         fork.clock.store(self.now(), Relaxed);
         fork.due.store(0, Relaxed);
+        fork.shifted_at.store(self.shifted_at.load(Relaxed), Relaxed);
         *fork.learner() = self.learner().clone();
         fork
     }
@@ -262,6 +288,8 @@ impl Learning {
 pub(crate) struct Now<'a> {
     tables: [&'a Worth; ARMS],
     now: u64,
+    /// An entry that has been idle for longer is from before the last workload shift.
+    max_fresh_age: u64,
     is_suspended: bool,
 }
 
@@ -277,7 +305,9 @@ impl Places for Now<'_> {
     #[inline(always)]
     fn place(&self, rank: Rank, cost: u64) -> u64 {
         let worth = if self.is_suspended { 0.0 } else { self.worth(rank) / cost.max(1) as f32 };
-        let idle = Past::of(rank).age(self.now).min(u64::from(u32::MAX)) as u32;
+        let age = Past::of(rank).age(self.now);
+        let worth = if age > self.max_fresh_age { worth * STALE_DISCOUNT } else { worth };
+        let idle = age.min(u64::from(u32::MAX)) as u32;
         u64::from(worth.to_bits()) << 32 | u64::from(!idle)
     }
 }

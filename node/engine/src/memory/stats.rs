@@ -22,6 +22,12 @@ impl Memory {
         Stats { counters: lock(&self.counters).of(tenant).total, ..stats }
     }
 
+    /// Returns how often the tenant's policy has reacted to a workload shift. The count starts again when the tenant's pool is
+    /// replaced.
+    pub fn policy_resets(&self, tenant: TenantId) -> u64 {
+        self.tenants.load().pool(tenant).map_or(0, |pool| pool.resets())
+    }
+
     /// Collects a tenant's counts from all local replicas, and returns the other statistics of its primaries.
     fn collect_stats(&self, tenant: TenantId) -> Stats {
         let mut sum = Stats::default();

@@ -1,6 +1,7 @@
-//! Watches some keys, whether they are in the cache or not, and counts how long they stay away.
+//! Watches a sample of the keys, whether or not they are in the cache, and counts their reuse intervals.
 //!
-//! Does not know who tells it, or what the cache does.
+//! After a workload shift, the statistics restart from the built-in model. The earlier ones are set aside, and are restored if
+//! the shift is retracted.
 
 use std::sync::Arc;
 
@@ -9,91 +10,138 @@ use hashbrown::HashTable;
 use super::counts::{Counts, age_number};
 use super::model::{Lesson, Model, Settings};
 use super::past::Past;
+use super::shift::{Access, Change, ShiftDetector};
 use super::worth::Worth;
 use crate::rank::Rank;
+use crate::seen::{Deed, Seen};
 
-/// The most keys that are watched. Beyond, half of them are let go, and fewer are taken up.
-const MOST: usize = 1 << 16;
+/// The maximum number of watched keys. When it is reached, the sample is halved.
+const MAX_WATCHED: usize = 1 << 16;
 
-/// At first keys with a hash up to this are watched: one in ten.
-pub(super) const FIRST_MOST_HASH: u64 = u64::MAX / 10;
+/// At first, keys with a hash up to this are watched: one in ten.
+pub(super) const INITIAL_MAX_HASH: u64 = u64::MAX / 10;
 
-/// A key that was not used for so many times the number of entries is watched no more.
-const FORGOTTEN: u64 = 64;
+/// A key is no longer watched after it has been idle for this many requests for each entry. Long loops need the reach.
+const MAX_IDLE: u64 = 128;
 
-/// The first conclusions are drawn after so many requests.
-pub(super) const FIRST: u64 = 5_000;
+/// The number of requests before the table is first updated.
+pub(super) const FIRST_UPDATE: u64 = 5_000;
 
-/// An epoch has so many requests for each entry, within these bounds.
-const EPOCH: u64 = 4;
-const SHORTEST: u64 = 20_000;
-const LONGEST: u64 = 500_000;
+/// The length of an epoch in requests: this many for each entry, within the two bounds.
+const EPOCH_PER_ENTRY: u64 = 4;
+const MIN_EPOCH: u64 = 20_000;
+const MAX_EPOCH: u64 = 500_000;
 
-/// Fewer intervals teach nothing that others should know.
-const FEWEST: f32 = 500.0;
+/// The number of intervals that a model needs.
+const MIN_INTERVALS: f32 = 500.0;
 
-/// What was before a change is forgotten when it is less than this part of what is counted.
-const FORGIVEN: f32 = 0.05;
+/// The counts from before a drift are no longer subtracted once they are less than this share of all.
+const NEGLIGIBLE_SHARE: f32 = 0.05;
 
-/// A key that is watched: as it stood after its last use, and up to which age that was counted.
+/// The weight, in intervals, that the counts keep at a workload shift. Workloads have something in common, but with more
+/// weight the old one misleads the policy for too long.
+const WEIGHT_AFTER_SHIFT: f32 = 1_000.0;
+
+/// A watched key.
 #[derive(Clone, Debug)]
 struct Watched {
     hash: u64,
+    /// Its rank after its last access.
     rank: Rank,
+    /// The age bucket up to which its open interval has been counted.
     counted: u8,
 }
 
-/// The counts of one pool.
+/// What the table is computed from.
+#[derive(Clone, Debug)]
+struct Statistics {
+    counts: Counts,
+    /// The prior, and the number of intervals that it still counts as.
+    model: Arc<Model>,
+    model_weight: f32,
+    /// The time at which counting began. Young statistics change quickly, so the table is updated more often.
+    began_at: u64,
+}
+
+impl Statistics {
+    fn new(model: Arc<Model>, began_at: u64) -> Statistics {
+        Statistics {
+            counts: Counts::default(),
+            model_weight: model.settings().weight as f32,
+            model,
+            began_at,
+        }
+    }
+}
+
+/// The statistics of one experiment arm of a pool.
 #[derive(Clone, Debug)]
 pub(super) struct Learner {
-    counts: Counts,
-    /// What is left of the counts as they were when the traffic changed.
-    before: Option<Counts>,
+    current: Statistics,
+    /// The statistics from before the last workload shift. The intervals that began before it are counted here.
+    before_shift: Option<Statistics>,
+    /// The part of the current counts that is older than the last drift.
+    before_drift: Option<Counts>,
+    /// `None` in a learner that makes a model, which must count all of its traffic.
+    detector: Option<ShiftDetector>,
     watched: HashTable<Watched>,
-    /// Keys with a hash up to this are watched; and the most that this may be.
-    most_hash: u64,
-    ceiling: u64,
-    /// So many are watched at most.
-    most: usize,
-    /// What it begins with, and how much that still weighs.
-    model: Arc<Model>,
-    beginning: f32,
-    /// Whether the model alone counts, whatever is seen.
+    /// Keys with a hash up to this are watched. It never exceeds `hash_ceiling`.
+    max_hash: u64,
+    hash_ceiling: u64,
+    max_watched: usize,
+    /// Whether the model alone decides, whatever is counted.
     is_fixed: bool,
-    /// What is left of the counts after an epoch.
-    kept: f32,
+    /// The share of the counts that is left after an epoch.
+    retention: f32,
 }
 
 impl Default for Learner {
     fn default() -> Learner {
         Learner {
-            counts: Counts::default(),
-            before: None,
+            current: Statistics::new(Model::start(), 0),
+            before_shift: None,
+            before_drift: None,
+            detector: Some(ShiftDetector::default()),
             watched: HashTable::new(),
-            most_hash: FIRST_MOST_HASH,
-            ceiling: FIRST_MOST_HASH,
-            most: MOST,
-            model: Model::start(),
-            beginning: Settings::DEFAULT.weight as f32,
+            max_hash: INITIAL_MAX_HASH,
+            hash_ceiling: INITIAL_MAX_HASH,
+            max_watched: MAX_WATCHED,
             is_fixed: false,
-            kept: Settings::DEFAULT.retention(),
+            retention: Settings::DEFAULT.retention(),
         }
     }
 }
 
 impl Learner {
-    /// Forgets its counts and begins with this model, which alone counts if it is fixed. The same keys are watched on.
+    /// Returns a learner for making a model. It has no prior, watches every key and forgets nothing.
+    pub(super) fn thorough() -> Learner {
+        Learner {
+            current: Statistics { model_weight: 0.0, ..Statistics::new(Model::start(), 0) },
+            detector: None,
+            max_hash: u64::MAX,
+            hash_ceiling: u64::MAX,
+            max_watched: usize::MAX,
+            retention: 1.0,
+            ..Learner::default()
+        }
+    }
+
+    /// Replaces the statistics with a model. It alone decides if it is frozen or `is_fixed` is true.
     pub(super) fn begin_with(&mut self, model: Arc<Model>, is_fixed: bool, now: u64) {
         self.catch_up(now);
-        let (watched, most_hash) = (std::mem::take(&mut self.watched), self.most_hash);
+        let mut watched = std::mem::take(&mut self.watched);
+        if self.before_shift.is_some() {
+            // The keys of the old workload would teach the new statistics that no key returns.
+            watched.retain(|watched| watched.accessed_at(now) >= self.current.began_at);
+        }
         let settings = model.settings();
         *self = Learner {
-            model,
-            beginning: settings.weight as f32,
-            is_fixed: is_fixed || settings.is_frozen,
-            kept: settings.retention(),
+            current: Statistics::new(model, self.current.began_at),
+            detector: Some(self.detector.take().unwrap_or_default()),
             watched,
-            most_hash,
+            max_hash: self.max_hash,
+            is_fixed: is_fixed || settings.is_frozen,
+            retention: settings.retention(),
             ..Learner::default()
         };
     }
@@ -101,128 +149,195 @@ impl Learner {
     /// Replaces the table behind the counts, unless that table is fixed. The settings stay as they are.
     pub(super) fn lean_on(&mut self, model: Arc<Model>) {
         if !self.is_fixed {
-            self.model = model;
+            self.before_shift.iter_mut().for_each(|before| before.model = model.clone());
+            self.current.model = model;
         }
     }
 
-    /// One that knows nothing at first, watches every key and forgets nothing: for whoever makes a model.
-    pub(super) fn thorough() -> Learner {
-        Learner {
-            most_hash: u64::MAX,
-            ceiling: u64::MAX,
-            most: usize::MAX,
-            beginning: 0.0,
-            kept: 1.0,
-            ..Learner::default()
-        }
+    /// Returns the highest hash that is watched.
+    pub(super) fn max_hash(&self) -> u64 {
+        self.max_hash
     }
 
-    /// Keys with a hash up to this are watched.
-    pub(super) fn most_hash(&self) -> u64 {
-        self.most_hash
+    /// Returns the time of the last workload shift. Entries that have not been used since are stale.
+    pub(super) fn shifted_at(&self) -> Option<u64> {
+        self.detector.as_ref()?.shifted_at()
     }
 
-    /// A key was used, and stands there now.
-    pub(super) fn note(&mut self, hash: u64, rank: Rank) {
-        if hash > self.most_hash {
-            return;
+    /// Counts an access in a cache of `entries`. If it reveals or retracts a workload shift, the table is due for an update.
+    pub(super) fn note(&mut self, seen: &Seen, now: u64, entries: u64, is_full: bool) -> Option<Change> {
+        if seen.hash > self.max_hash {
+            return None;
         }
-        let now = Past::of(rank).last();
-        // A table goes by the highest bits, which are the same in all of these hashes.
+        let watched = Watched { hash: seen.hash, rank: seen.rank, counted: 0 };
+        let at = watched.accessed_at(now);
+        let access =
+            Access { at, previous_at: self.watch(watched, now), is_miss: seen.deed == Deed::Entered };
+        let detector = self.detector.as_mut()?;
+        if !is_full {
+            detector.skip(&access);
+            return None;
+        }
+        let sampled_entries = entries as f32 * (self.max_hash as f32 / u64::MAX as f32);
+        let change = detector.add(&access, sampled_entries)?;
+        match change {
+            Change::Shifted { at: shifted_at } => self.restart_statistics(shifted_at, at),
+            Change::Retracted => self.restore_statistics(),
+        }
+        Some(change)
+    }
+
+    /// Ends the key's open interval and begins the next. Returns the time at which the ended one began.
+    fn watch(&mut self, next: Watched, now: u64) -> Option<u64> {
+        // The table uses the highest bits, which are the same in all watched hashes.
         let spread = |hash: u64| hash.rotate_left(32) ^ hash;
-        if let Some(watched) = self.watched.find_mut(spread(hash), |watched| watched.hash == hash) {
-            let age = watched.age(&mut self.counts, now);
-            self.counts.end(Past::of(watched.rank).class(), age);
-            *watched = Watched { hash, rank, counted: 0 };
-            return;
+        if let Some(watched) = self.watched.find_mut(spread(next.hash), |watched| watched.hash == next.hash) {
+            let previous_at = watched.accessed_at(now);
+            let counts = counts_for(previous_at, &mut self.current, &mut self.before_shift);
+            let age = watched.count_until(counts, Past::of(next.rank).last());
+            counts.end(Past::of(watched.rank).class(), age);
+            *watched = next;
+            return Some(previous_at);
         }
-        if self.watched.len() >= self.most {
-            self.most_hash /= 2;
-            self.watched.retain(|watched| watched.hash <= self.most_hash);
-            return;
+        if self.watched.len() >= self.max_watched {
+            self.max_hash /= 2;
+            self.watched.retain(|watched| watched.hash <= self.max_hash);
+        } else {
+            self.watched.insert_unique(spread(next.hash), next, |watched| spread(watched.hash));
         }
-        self.watched
-            .insert_unique(spread(hash), Watched { hash, rank, counted: 0 }, |watched| spread(watched.hash));
+        None
     }
 
-    /// Draws conclusions from what was counted in a cache of so many entries, which is full or still fills up; after how many
-    /// requests to do so again.
-    pub(super) fn learn(&mut self, worth: &Worth, now: u64, (entries, is_full): (u64, bool)) -> u64 {
-        self.conclude(worth, now, entries);
-        self.watched.retain(|watched| Past::of(watched.rank).age(now) <= FORGOTTEN * entries);
-        if self.watched.len() < self.most / 4 {
-            self.most_hash = self.most_hash.saturating_mul(2).min(self.ceiling);
+    /// Sets the statistics aside, and starts new ones for the workload that began at `shifted_at`.
+    fn restart_statistics(&mut self, shifted_at: u64, now: u64) {
+        if self.is_fixed {
+            return;
         }
-        let epoch = (entries * EPOCH).clamp(SHORTEST, LONGEST);
-        let pause = epoch.min(now * 3 / 10).max(FIRST / 4);
-        let kept = self.kept.powf(pause as f32 / epoch as f32);
-        self.counts.fade(kept);
-        self.before.iter_mut().for_each(|before| before.fade(kept));
-        let all = self.counts.intervals();
-        self.before.take_if(|before| before.intervals() < FORGIVEN * all);
+        self.catch_up(now);
+        let mut before = std::mem::replace(&mut self.current, Statistics::new(Model::start(), shifted_at));
+        let share = (WEIGHT_AFTER_SHIFT / before.counts.intervals().max(1.0)).min(1.0);
+        self.current.counts.add(&before.counts, 0, share);
+        before.counts.fade(1.0 - share);
+        self.before_shift = Some(before);
+        self.before_drift = Some(self.current.counts.clone());
+    }
+
+    /// Returns to the statistics from before the shift, and adds what has been counted since.
+    fn restore_statistics(&mut self) {
+        if let Some(mut before) = self.before_shift.take() {
+            before.counts.add(&self.current.counts, 0, 1.0);
+            self.current = before;
+            self.before_drift = None;
+        }
+    }
+
+    /// Updates the table for a cache of `entries`, and lets the statistics fade. Returns the number of requests until the next
+    /// update.
+    pub(super) fn learn(&mut self, worth: &Worth, now: u64, entries: u64, is_full: bool) -> u64 {
+        self.update_table(worth, now, entries);
+        self.forget_before(now.saturating_sub(MAX_IDLE * entries), now);
+
+        let epoch = (entries * EPOCH_PER_ENTRY).clamp(MIN_EPOCH, MAX_EPOCH);
+        let pause = epoch.min(now.saturating_sub(self.current.began_at) * 3 / 10).max(FIRST_UPDATE / 4);
+        let retention = self.retention.powf(pause as f32 / epoch as f32);
+        self.current.counts.fade(retention);
+        self.before_shift.iter_mut().for_each(|before| before.counts.fade(retention));
+        self.before_drift.iter_mut().for_each(|before| before.fade(retention));
+        let intervals = self.current.counts.intervals();
+        self.before_drift.take_if(|before| before.intervals() < NEGLIGIBLE_SHARE * intervals);
         if is_full && !self.is_fixed {
-            self.beginning *= kept;
+            self.current.model_weight *= retention;
         }
         pause
     }
 
-    /// Writes the table for a cache of so many entries.
-    pub(super) fn conclude(&mut self, worth: &Worth, now: u64, entries: u64) {
-        self.catch_up(now);
-        if self.beginning < 1.0 {
-            return worth.learn(&self.counts);
+    /// Stops watching the keys that have been idle since `time`. A shift before that time can no longer be retracted.
+    fn forget_before(&mut self, time: u64, now: u64) {
+        self.watched.retain(|watched| watched.accessed_at(now) >= time);
+        if self.watched.len() < self.max_watched / 4 {
+            self.max_hash = self.max_hash.saturating_mul(2).min(self.hash_ceiling);
         }
-        let mut all = if self.is_fixed { Counts::default() } else { self.counts.clone() };
-        self.model.add_to(&mut all, entries, self.beginning);
+        self.detector.iter_mut().for_each(|detector| detector.expire_before(time));
+        self.before_shift.take_if(|_| self.current.began_at < time);
+    }
+
+    /// Writes the table for a cache of `entries`.
+    pub(super) fn update_table(&mut self, worth: &Worth, now: u64, entries: u64) {
+        self.catch_up(now);
+        let Statistics { counts, model, model_weight, .. } = &self.current;
+        if *model_weight < 1.0 {
+            return worth.learn(counts);
+        }
+        let mut all = if self.is_fixed { Counts::default() } else { counts.clone() };
+        model.add_to(&mut all, entries, *model_weight);
         worth.learn(&all);
     }
 
-    /// Counts how long keys have stayed away until now. Those that came back are counted at once: alone they say that all do.
+    /// Counts the open intervals up to now. The ended ones alone would suggest that every key returns.
     fn catch_up(&mut self, now: u64) {
         for watched in &mut self.watched {
-            watched.age(&mut self.counts, now);
+            let counts = counts_for(watched.accessed_at(now), &mut self.current, &mut self.before_shift);
+            watched.count_until(counts, now);
         }
     }
 
     /// Returns the model and the counts as one model that has their total weight, for a cache of `entries`.
     pub(super) fn snapshot(&mut self, now: u64, entries: u64) -> Option<Model> {
         if self.is_fixed {
-            return Some(self.model.frozen());
+            return Some(self.current.model.frozen());
         }
         self.catch_up(now);
-        let mut all = self.counts.clone();
-        self.model.add_to(&mut all, entries, self.beginning);
+        let mut all = self.current.counts.clone();
+        self.current.model.add_to(&mut all, entries, self.current.model_weight);
+        let fade_percent = (100.0 * (1.0 - self.retention)).round() as u8;
         let settings = Settings {
             weight: (all.weight() as u32).clamp(*Settings::WEIGHTS.start(), *Settings::WEIGHTS.end()),
-            fade_percent: ((100.0 * (1.0 - self.kept)).round() as u8).max(*Settings::FADE_PERCENTS.start()),
+            fade_percent: fade_percent.max(*Settings::FADE_PERCENTS.start()),
             is_frozen: false,
         };
         Some(Model::of([(&all, entries, 1.0)].into_iter())?.with_settings(settings))
     }
 
-    /// The traffic has changed.
+    /// Records that drift was detected, so that [`Learner::lesson`] leaves out what has been counted until now.
     pub(super) fn note_change(&mut self, now: u64) {
         self.catch_up(now);
-        self.before = Some(self.counts.clone());
+        self.before_drift = Some(self.current.counts.clone());
     }
 
-    /// What the traffic has taught in a cache of so many entries; since it has changed, if that is not long ago.
+    /// Returns the training statistics of a cache of `entries`; after a recent drift, only those since.
     pub(super) fn lesson(&mut self, now: u64, entries: u64) -> Lesson {
         self.catch_up(now);
-        let mut recent = self.counts.clone();
-        if let Some(before) = &self.before {
+        let mut recent = self.current.counts.clone();
+        if let Some(before) = &self.before_drift {
             recent.less(before);
         }
         let intervals = recent.intervals();
 
-        let model = Model::of([(&recent, entries, 1.0)].into_iter()).filter(|_| intervals >= FEWEST);
-        Lesson { model, intervals, since_change: self.before.is_some() }
+        let model = Model::of([(&recent, entries, 1.0)].into_iter()).filter(|_| intervals >= MIN_INTERVALS);
+        Lesson { model, intervals, since_change: self.before_drift.is_some() }
+    }
+}
+
+/// Returns the counts to which an interval belongs that began at `began_at`.
+fn counts_for<'s>(
+    began_at: u64,
+    current: &'s mut Statistics,
+    before_shift: &'s mut Option<Statistics>,
+) -> &'s mut Counts {
+    match before_shift {
+        Some(before) if began_at < current.began_at => &mut before.counts,
+        _ => &mut current.counts,
     }
 }
 
 impl Watched {
-    /// Counts the ages that it has passed since it was last looked at; the number of its age now.
-    fn age(&mut self, counts: &mut Counts, now: u64) -> usize {
+    /// Returns the time of the last access. A rank holds only its low bits, so `now` supplies the rest.
+    fn accessed_at(&self, now: u64) -> u64 {
+        now.saturating_sub(Past::of(self.rank).age(now))
+    }
+
+    /// Counts the age buckets that the open interval has passed since the last call, and returns the one it is in at `now`.
+    fn count_until(&mut self, counts: &mut Counts, now: u64) -> usize {
         let past = Past::of(self.rank);
         let age = age_number(past.age(now));
         counts.pass(past.class(), usize::from(self.counted), age);

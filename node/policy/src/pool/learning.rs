@@ -101,6 +101,11 @@ impl Pool {
         self.learning.iter().for_each(|learning| learning.note_change());
     }
 
+    /// Returns how often the policy has reacted to a workload shift, including shifts that it retracted later.
+    pub fn resets(&self) -> u64 {
+        self.learning.as_deref().map_or(0, Learning::shifts)
+    }
+
     /// An empty pool of one partition, with the same budget, that goes on learning from what this one knows. Ranks say the same
     /// in both: see [`Evictor::resume`].
     pub fn fork(&self) -> Pool {

@@ -6,3 +6,4 @@ mod driver;
 mod models;
 mod partitions;
 mod redis;
+mod shift;
