@@ -72,6 +72,8 @@ enum Command {
     Replay(replay::ReplayArgs),
     Train(replay::TrainArgs),
     Trainer(crate::trainer::TrainerArgs),
+    #[command(subcommand)]
+    Drill(ctl::drill::DrillCommand),
     Collect(crate::collect::CollectArgs),
     Federate(federate::FederateArgs),
     Certs(certs::CertsArgs),
@@ -101,6 +103,7 @@ impl Cli {
             Command::Replay(args) => logging::init(logging::Format::Text).and_then(|()| replay::run(&args)),
             Command::Train(args) => logging::init(logging::Format::Text).and_then(|()| replay::train(&args)),
             Command::Trainer(args) => crate::trainer::run(&args),
+            Command::Drill(command) => ctl::drill::run(&command),
             Command::Collect(args) => crate::collect::run(&args),
             Command::Federate(args) => federate::run(&args),
             Command::Bench(args) => bench::run(&args),

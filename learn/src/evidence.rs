@@ -4,7 +4,9 @@
 //! disagree with the decision.
 
 use predis_model::{Document, comparison};
-use predis_proto::admin::{self, ExperimentPoint, ExperimentReport, ModelOrigin, ModelStatus};
+use predis_proto::admin::{
+    self, ExperimentPoint, ExperimentReport, ModelOrigin, ModelStatus, ProbationReport,
+};
 use serde::{Deserialize, Serialize};
 
 /// The result of the sequential test.
@@ -142,6 +144,33 @@ pub struct Criteria {
     pub max_duration_ms: u64,
 }
 
+/// How a promoted model (the treatment) has done against the model that it replaced (the control).
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Probation {
+    /// True until the probation has ended.
+    pub is_running: bool,
+    /// When it ends or ended, in milliseconds since the Unix epoch.
+    pub ends_at_ms: u64,
+    /// The totals since the promotion, or since the trainer took over. They have no intervals.
+    pub total: Figures,
+    /// The latest blocks, over which the model has been behind by at least [`Probation::min_loss`], if there are any.
+    pub losing_streak: Option<Figures>,
+    /// The smallest loss that leads to a rollback, as a difference of hit ratios.
+    pub min_loss: f64,
+}
+
+impl From<&ProbationReport> for Probation {
+    fn from(report: &ProbationReport) -> Probation {
+        Probation {
+            is_running: report.is_running,
+            ends_at_ms: report.ends_at_ms,
+            total: Figures::from(&report.total.unwrap_or_default()),
+            losing_streak: report.losing_streak.as_ref().map(Figures::from),
+            min_loss: report.min_loss,
+        }
+    }
+}
+
 /// What the trainer has found out about one model. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Evidence {
@@ -169,12 +198,19 @@ pub struct Evidence {
     pub trial_extra_hits: i64,
     /// The figures over time, oldest first. The last are [`Evidence::latest`].
     pub history: Vec<Figures>,
+    /// How the model has done since its promotion, if a trainer has watched that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probation: Option<Probation>,
 }
 
 impl Evidence {
-    /// Corrects [`Evidence::waiting_for`], which is stale if the trainer has stopped since its last report.
+    /// Corrects [`Evidence::waiting_for`] and [`Probation::is_running`], which are stale if the trainer has stopped since its
+    /// last report.
     #[must_use]
     pub fn given(mut self, status: ModelStatus, has_trainer: bool) -> Evidence {
+        if let Some(probation) = &mut self.probation {
+            probation.is_running &= has_trainer && status == ModelStatus::Production;
+        }
         if !is_under_test(status) {
             self.waiting_for = None;
         } else if !has_trainer {
@@ -213,6 +249,7 @@ impl From<&ExperimentReport> for Evidence {
             trial_blocks: report.trial_blocks,
             trial_extra_hits: report.trial_extra_hits,
             history: report.history.iter().map(Figures::from).collect(),
+            probation: report.probation.as_ref().map(Probation::from),
         }
     }
 }

@@ -1,14 +1,16 @@
-//! Has a cluster learn from its traffic, and proves what it has learned before it counts.
+//! Trains eviction models on a cluster's traffic, and tests each one before it manages all keys.
 //!
 //! ```text
-//!   trainer   what nodes say --> plan: pure --> steps --> the admin API
-//!   publisher the trainer's reports on experiments --> every node --> evidence, for `ctl` and the console
-//!   lessons   the counts of all nodes --> a model
-//!   export    sampled commands of all nodes --> encrypted files
+//!   trainer     the nodes' shadow caches --> plan (pure) --> steps --> the admin API
+//!   retraining  the nodes' traffic samples --> a search among candidates --> a model
+//!   lessons     the nodes' training statistics --> a model, where there is no sample
+//!   publisher   the trainer's reports on experiments --> every node --> evidence, for `ctl` and the console
+//!   drill       the workloads and the model with which `predis drill rollback` provokes a rollback
+//!   export      sampled commands of all nodes --> encrypted files
 //! ```
-//! Reaches a cluster as anyone does, by the admin API. A trainer that is gone costs the cache nothing: nodes go on learning
-//! by themselves.
+//! The crate uses only the admin API. The cache does not depend on a trainer, because each node also learns by itself.
 
+pub mod drill;
 mod error;
 pub mod evidence;
 pub mod export;
@@ -16,6 +18,7 @@ mod lessons;
 mod members;
 mod plan;
 mod publisher;
+mod retraining;
 mod time;
 mod trainer;
 
@@ -23,4 +26,5 @@ pub use error::LearnError;
 pub use lessons::lessons;
 pub use members::{Members, Nodes, Reach};
 pub use plan::{Step, Terms};
+pub use retraining::{NoReplay, Trained, train_now};
 pub use trainer::Trainer;

@@ -1,24 +1,27 @@
-//! What is to be done about a cluster's models next, by what its nodes say; pure.
+//! Decides the trainer's next step for each tenant, from what the nodes report. It has no side effects.
 //!
 //! ```text
-//!   the traffic has changed, or it is time      -> Learn: a candidate, which nodes try in their shadow caches
-//!   its shadow hits more often                  -> Try: it decides for some keys
-//!   it still does, and nodes serve as before    -> Promote: for all
-//!   it does not, or they do not                 -> Refuse
-//!   soon after, a plain policy stands in, or nodes serve worse -> RollBack
+//!   drift was detected, or retraining is due           -> Learn: a candidate, which nodes run in a shadow cache
+//!   its shadow cache has a higher hit ratio            -> Try: it manages a share of the keys
+//!   it still has, and latency and errors are as before -> Promote: it manages all keys, on probation
+//!   it has not, or they are not                        -> Refuse
+//!   on probation it loses hits, or harms either        -> RollBack
 //! ```
-//! Shadows of candidate and control see the same requests, so what differs is the model. Does not know how nodes are asked.
+//! The shadow caches of both arms see the same requests, so any difference is due to the model.
 
 mod experiment;
 mod health;
 mod look;
+mod probation;
 mod progress;
 mod reports;
+#[cfg(test)]
+mod simulated;
 mod step;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use predis_proto::admin::ModelStatus;
 
@@ -26,25 +29,26 @@ use crate::evidence::is_under_test;
 use experiment::Experiment;
 use health::Health;
 pub(crate) use look::Look;
+use probation::Probation;
 pub(crate) use reports::Reports;
 pub use step::Step;
 
-/// By what a candidate is made and judged.
+/// The settings for training and evaluating models.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Terms {
-    /// By how much its hit ratio must be higher, from 0 to 1.
+    /// The lift that a model must reach, as a difference of hit ratios from 0 to 1.
     pub least_gain: f64,
-    /// For how many of 10,000 keys it decides on trial.
+    /// The share of the keys that a model manages in its experiment, out of 10,000.
     pub share: u32,
-    /// How long one may take to show that it is better, in shadows and again on trial.
+    /// How long a model may take to prove itself, in shadow caches and again on real keys.
     pub longest_ms: u64,
-    /// How often one is made though nothing has changed.
+    /// The interval at which a candidate is trained even without drift.
     pub every_ms: u64,
-    /// How long after one was made no other is.
+    /// The minimum interval between two candidates.
     pub pause_ms: u64,
-    /// How long after a promotion trouble is taken to be its fault.
+    /// How long after its promotion a model is rolled back if it does harm.
     pub probation_ms: u64,
-    /// Whether latency and errors count. They differ from run to run.
+    /// Whether latency and errors count as harm. They differ from run to run, so reproducible runs ignore them.
     pub heeds_health: bool,
 }
 
@@ -63,31 +67,27 @@ impl Default for Terms {
     }
 }
 
-/// A model that was promoted a short while ago.
-struct Probation {
-    id: String,
-    until_ms: u64,
-    /// The nodes where a plain policy stood in before.
-    excused: BTreeSet<u64>,
-}
-
-/// What is known of one tenant.
+/// The trainer's state for one tenant.
 #[derive(Default)]
 struct Tenant {
     experiment: Option<Experiment>,
     probation: Option<Probation>,
     health: Health,
-    /// The models that were seen in production: one that comes back by a rollback is not on probation.
-    promoted: BTreeSet<String>,
-    /// How often the traffic has changed, by node, and whether it has since the last candidate.
+    /// The tenant's production model at the last poll.
+    production: Option<String>,
+    /// The time of the last poll, or 0 before the first.
+    polled_at_ms: u64,
+    /// The number of times that each node has detected drift.
     drifts: BTreeMap<u64, u64>,
+    /// Whether drift was detected since the last candidate was trained.
     has_changed: bool,
-    /// When the next candidate is made at the latest, and at the earliest.
+    /// The latest time for the next candidate.
     due_ms: u64,
+    /// The earliest time for the next candidate.
     not_before_ms: u64,
 }
 
-/// The trainer's mind.
+/// The trainer's state for all tenants.
 pub(crate) struct Plan {
     terms: Terms,
     tenants: BTreeMap<String, Tenant>,
@@ -96,15 +96,16 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// One that knows nothing yet.
+    /// Creates a plan that has seen no poll yet.
     pub(crate) fn new(terms: Terms) -> Plan {
         Plan { terms, tenants: BTreeMap::new(), reports: Reports::default() }
     }
 
-    /// What is to be done now. It may be asked as often as one likes, and says the same until that is done.
+    /// Returns the steps that are due after this poll. A step is returned again until it has been executed.
     pub(crate) fn next(&mut self, look: &Look) -> Vec<Step> {
-        let (terms, names) = (&self.terms, look.tenants());
-        self.tenants.retain(|name, _| names.contains(name.as_str()) || !look.is_whole());
+        let terms = &self.terms;
+        let names = look.tenants();
+        self.tenants.retain(|name, _| names.contains(name.as_str()) || !look.have_all_replied());
         let steps = names.into_iter().filter_map(|name| {
             let tenant =
                 self.tenants.entry(name.to_owned()).or_insert_with(|| Tenant::new(terms, name, look));
@@ -114,13 +115,16 @@ impl Plan {
         let running = self.tenants.values().filter_map(|tenant| {
             let experiment = tenant.experiment.as_ref()?;
             is_under_test(look.model(experiment.id())?.status())
-                .then(|| experiment.report(terms, look, tenant.is_health_in_doubt(terms)))
+                .then(|| experiment.report(terms, look, tenant.promotion_obstacle(terms)))
         });
         self.reports.update(look, running.collect());
+        let probations = self.tenants.values().filter_map(|tenant| tenant.probation.as_ref());
+        let probations = probations.map(|probation| (probation.id().to_owned(), probation.report()));
+        self.reports.update_probations(look, probations.collect());
         steps
     }
 
-    /// A step was carried out.
+    /// Records that a step has been executed.
     pub(crate) fn done(&mut self, step: &Step, at_ms: u64) {
         if let Step::Learn { tenant, .. } = step
             && let Some(tenant) = self.tenants.get_mut(tenant)
@@ -133,60 +137,58 @@ impl Plan {
 }
 
 impl Tenant {
-    /// Goes on from where the trainer before it was, by the dates of the tenant's models.
+    /// Continues the schedule of the previous trainer, by the dates of the tenant's models.
     fn new(terms: &Terms, name: &str, look: &Look) -> Tenant {
         let models = look.models.iter().filter(|model| model.tenant == name);
-        let made_ms = models.clone().map(|model| model.added_at_ms).max().unwrap_or(u64::MAX).min(look.at_ms);
-        let proven = models.filter(|model| {
-            let is_old = model.changed_at_ms.saturating_add(terms.probation_ms) <= look.at_ms;
-            model.status() == ModelStatus::Retired || model.status() == ModelStatus::Production && is_old
-        });
-        let promoted = proven.map(|model| model.id.clone()).collect();
-        Tenant { promoted, due_ms: made_ms.saturating_add(terms.every_ms), ..Tenant::default() }
+        let trained_at_ms = models.map(|model| model.added_at_ms).max().unwrap_or(u64::MAX).min(look.at_ms);
+        Tenant { due_ms: trained_at_ms.saturating_add(terms.every_ms), ..Tenant::default() }
     }
 
     fn next(&mut self, terms: &Terms, name: &str, look: &Look) -> Option<Step> {
         let has_drifted = self.note_drifts(name, look);
         self.note_promotion(terms, name, look);
-        let tried = look.ids(name, ModelStatus::Trial).next();
+        let on_real_keys = look.ids(name, ModelStatus::Trial).next();
         let harm = self
             .health
-            .harm(look, tried.is_some() || self.probation.is_some())
+            .harm(look, on_real_keys.is_some() || self.probation.is_some())
             .filter(|_| terms.heeds_health);
-        if let Some((id, reason)) = tried.zip(harm.clone()) {
+        if let Some((id, reason)) = on_real_keys.zip(harm.clone()) {
             return Some(Step::Refuse { id: id.to_owned(), reason });
         }
-        if let Some(Probation { id, excused, .. }) = &self.probation {
-            let beaten = look.stand_ins(name).find(|(node, _)| !excused.contains(node));
-            let beaten = beaten.map(|(node, policy)| {
-                format!(
-                    "node {node} fell back to {policy}, which has had a higher hit ratio since the promotion"
-                )
-            });
-            if let Some(reason) = harm.or(beaten) {
-                return Some(Step::RollBack { id: id.clone(), reason });
-            }
+        if let Some(probation) = &mut self.probation
+            && let Some(reason) = harm.or(probation.evaluate(name, look))
+        {
+            return Some(Step::RollBack { id: probation.id().to_owned(), reason });
         }
-        // Of several candidates nodes take the one with the lowest id first.
-        let judged = tried.or_else(|| look.ids(name, ModelStatus::Candidate).min());
-        self.experiment.take_if(|experiment| Some(experiment.id()) != judged);
-        if let Some(id) = judged {
-            let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, look));
-            let step = experiment.next(terms, (name, look), tried.is_some(), has_drifted);
-            let is_in_doubt = self.is_health_in_doubt(terms);
-            return step.filter(|step| !(is_in_doubt && matches!(step, Step::Promote { .. })));
+        // Of several candidates, the nodes take the one with the lowest id first.
+        let under_test = on_real_keys.or_else(|| look.ids(name, ModelStatus::Candidate).min());
+        self.experiment.take_if(|experiment| {
+            Some(experiment.id()) != under_test || experiment.has_lost_its_control(name, look)
+        });
+        if let Some(id) = under_test {
+            let experiment = self.experiment.get_or_insert_with(|| Experiment::new(id, name, look));
+            let step = experiment.next(terms, name, look, on_real_keys.is_some(), has_drifted);
+            let must_wait = self.promotion_obstacle(terms).is_some();
+            return step.filter(|step| !(must_wait && matches!(step, Step::Promote { .. })));
         }
         let is_due = look.at_ms >= self.due_ms;
         (is_due || self.has_changed && look.at_ms >= self.not_before_ms)
             .then(|| Step::Learn { tenant: name.to_owned(), has_changed: !is_due })
     }
 
-    /// Returns true if latency or errors have just been worse than usual, which delays a promotion.
-    fn is_health_in_doubt(&self, terms: &Terms) -> bool {
-        terms.heeds_health && self.health.is_worse()
+    /// Says what a promotion must wait for, apart from the result of its experiment.
+    fn promotion_obstacle(&self, terms: &Terms) -> Option<&'static str> {
+        if terms.heeds_health && self.health.is_worse() {
+            Some("latency and errors to return to normal")
+        } else if self.probation.as_ref().is_some_and(Probation::is_behind) {
+            // Beating a harmful model proves little, and a promotion would delete the model that a rollback restores.
+            Some("a decision on the production model, which is losing hits on probation")
+        } else {
+            None
+        }
     }
 
-    /// Whether a node has noticed a change since the last look.
+    /// Returns true if a node has detected drift since the last poll.
     fn note_drifts(&mut self, name: &str, look: &Look) -> bool {
         let mut has_drifted = false;
         for (node, judgement) in look.judgements(name) {
@@ -197,17 +199,20 @@ impl Tenant {
         has_drifted
     }
 
+    /// Starts the probation of a newly promoted model, or continues the one that a previous trainer began.
     fn note_promotion(&mut self, terms: &Terms, name: &str, look: &Look) {
         let production = look.ids(name, ModelStatus::Production).next();
-        self.promoted.retain(|id| look.models.iter().any(|model| model.id == *id));
-        if let Some(id) = production
-            && self.promoted.insert(id.to_owned())
-        {
-            let excused = look.stand_ins(name).map(|(node, _)| node).collect();
-            let until_ms = look.at_ms.saturating_add(terms.probation_ms);
-            self.probation = Some(Probation { id: id.to_owned(), until_ms, excused });
+        if self.production.as_deref() != production {
+            self.production = production.map(str::to_owned);
+            let promoted = production.and_then(|id| look.model(id)).filter(|model| !look.was_restored(model));
+            self.probation = promoted.map(|model| {
+                // It was promoted since the last poll, whatever the difference between the cluster's clock and this one.
+                let promoted_at_ms = model.changed_at_ms.max(self.polled_at_ms).min(look.at_ms);
+                let ends_at_ms = promoted_at_ms.saturating_add(terms.probation_ms);
+                Probation::new(&model.id, ends_at_ms, look.nodes_in_fallback(name))
+            });
         }
-        self.probation
-            .take_if(|probation| Some(&*probation.id) != production || look.at_ms >= probation.until_ms);
+        self.polled_at_ms = look.at_ms;
+        self.probation.take_if(|probation| probation.has_ended(look.at_ms));
     }
 }

@@ -4,7 +4,7 @@ mod report;
 
 use super::{
     answer::Answer,
-    models::{WhyArgs, find},
+    models::{WhyArgs, find, find_by_prefix},
     session::Session,
     time::{millis, parse_duration},
 };
@@ -91,12 +91,8 @@ pub(crate) async fn run(session: &Session, args: &ExperimentsArgs) -> Result<Ans
                 .ok_or_else(|| Failure::failed(anyhow!("there is no model yet")));
         }
         ExperimentsCommand::Show { id: Some(id) } => {
-            let id = find(session, &mut client, id).await?;
             let experiments = fetch(session, &mut client).await?;
-            let found = experiments.iter().find(|experiment| experiment.model.id == id);
-            return found
-                .map(report::show)
-                .ok_or_else(|| Failure::failed(anyhow!("there is no model {id:?}")));
+            return find_by_prefix(&experiments, |experiment| &experiment.model, id).map(report::show);
         }
         ExperimentsCommand::Start { id, share, max_duration } => {
             let id = find(session, &mut client, id).await?;

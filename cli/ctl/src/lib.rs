@@ -1,4 +1,4 @@
-//! The operator commands: `predis ctl`, `doctor`, `federate`, `compliance` and `evidence`.
+//! The operator commands: `predis ctl`, `doctor`, `drill`, `federate`, `compliance` and `evidence`.
 //!
 //! Each group of commands has its own file. A command calls the admin API through a [`Session`] and returns an
 //! [`answer::Answer`], which is printed here as text or JSON. Only streaming commands print their own output.
@@ -16,6 +16,7 @@ mod context;
 mod contexts;
 pub mod doctor;
 mod drain;
+pub mod drill;
 mod events;
 pub mod evidence;
 mod examples;

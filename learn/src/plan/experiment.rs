@@ -1,49 +1,55 @@
-//! One model beside its control, from candidate to verdict. Does not know other models.
+//! The A/B test of one model against its control, from candidate to verdict.
 
 use predis_model::comparison::{Contest, MIN_BLOCKS, Verdict};
 use predis_proto::admin::{ExperimentCriteria, ExperimentReport, ModelOrigin};
 
 use super::look::{Blocks, Look};
-use super::progress::{History, explain};
+use super::progress::{Block, History, explain};
 use super::{Step, Terms};
 use crate::evidence::{self, Origin};
 
-/// How often a verdict may be wrong.
-const ALPHA: f64 = 0.05;
+/// The probability that a verdict is wrong.
+pub(super) const ALPHA: f64 = 0.05;
 
-/// The fewest reads in a block.
-const BLOCK: u64 = 200;
+/// The minimum number of reads in a block.
+pub(super) const BLOCK_READS: u64 = 200;
 
-/// A trial lasts for so many blocks at least: harm takes some to show.
+/// The minimum number of blocks for which a model manages real keys, because harm to latency or errors takes time to show.
 const TRIAL_BLOCKS: u64 = 20;
 
 /// How long a node may take to verify a model.
-const READY_MS: u64 = 60_000;
+const VERIFY_TIMEOUT_MS: u64 = 60_000;
 
-/// A model that is being judged.
+/// A model under test.
 pub(super) struct Experiment {
     id: String,
+    /// The production model that the control started from, or `None` for the built-in model.
+    control: Option<String>,
     began_ms: u64,
-    /// When no node was last known to lack it.
+    /// The last time at which every node that replied had verified the model.
     ready_ms: u64,
     blocks: Blocks,
     contest: Contest,
-    /// How many blocks were compared during its trial, and by how many hits it was ahead in them.
-    trial: (u64, i64),
+    /// The number of blocks while it managed real keys.
+    trial_blocks: u64,
+    /// How many more hits than the control it had in those blocks.
+    trial_extra_hits: i64,
     history: History,
     trial_began_at_ms: Option<u64>,
     origin: Option<ModelOrigin>,
 }
 
 impl Experiment {
-    pub(super) fn new(id: &str, look: &Look) -> Experiment {
+    pub(super) fn new(id: &str, tenant: &str, look: &Look) -> Experiment {
         Experiment {
             id: id.to_owned(),
+            control: look.model_in_force(tenant).map(str::to_owned),
             began_ms: look.at_ms,
             ready_ms: look.at_ms,
             blocks: Blocks::default(),
             contest: Contest::new(ALPHA),
-            trial: (0, 0),
+            trial_blocks: 0,
+            trial_extra_hits: 0,
             history: History::new(),
             trial_began_at_ms: None,
             origin: look.model(id).and_then(|model| Origin::of_document(&model.document)).map(Into::into),
@@ -54,36 +60,49 @@ impl Experiment {
         &self.id
     }
 
-    /// What follows from one more look at a tenant.
+    /// Returns true if the production model has changed, in which case the nodes have restarted both arms.
+    pub(super) fn has_lost_its_control(&self, tenant: &str, look: &Look) -> bool {
+        self.control.as_deref() != look.model_in_force(tenant)
+    }
+
+    /// Adds the reads since the last poll, and returns the step that follows from them.
     pub(super) fn next(
         &mut self,
         terms: &Terms,
-        (tenant, look): (&str, &Look),
-        is_tried: bool,
+        tenant: &str,
+        look: &Look,
+        has_real_keys: bool,
         has_drifted: bool,
     ) -> Option<Step> {
         self.compare(tenant, look);
-        if !is_tried {
-            self.trial = (0, 0);
+        if !has_real_keys {
+            self.trial_blocks = 0;
+            self.trial_extra_hits = 0;
         }
         self.trial_began_at_ms = look.model(&self.id).and_then(|model| Some(model.trial?.began_at_ms));
-        let (id, reason, age_ms) = (self.id.clone(), self.contest.to_string(), look.at_ms - self.began_ms);
-        if let Some(node) = look.unready(&id) {
+        let id = self.id.clone();
+        let reason = self.contest.to_string();
+        let age_ms = look.at_ms - self.began_ms;
+        if let Some(node) = look.node_without(&id) {
             let reason = format!("node {node} could not verify the model");
-            return (look.at_ms >= self.ready_ms + READY_MS).then_some(Step::Refuse { id, reason });
+            return (look.at_ms >= self.ready_ms + VERIFY_TIMEOUT_MS).then_some(Step::Refuse { id, reason });
         }
         self.ready_ms = look.at_ms;
         let &Terms { share, longest_ms, .. } = terms;
         match self.contest.verdict(terms.least_gain) {
-            Verdict::Better if look.is_whole() && !is_tried => {
+            Verdict::Better if look.have_all_replied() && !has_real_keys => {
                 Some(Step::Try { id, share, longest_ms, reason })
             }
-            Verdict::Better if look.is_whole() && self.trial.0 >= TRIAL_BLOCKS && self.trial.1 >= 0 => {
+            Verdict::Better
+                if look.have_all_replied()
+                    && self.trial_blocks >= TRIAL_BLOCKS
+                    && self.trial_extra_hits >= 0 =>
+            {
                 Some(Step::Promote { id, reason })
             }
             Verdict::Worse | Verdict::Alike => Some(Step::Refuse { id, reason }),
-            // The cluster itself ends a trial in time.
-            _ if is_tried => None,
+            // The cluster's leader ends an experiment on real keys when its time is up.
+            _ if has_real_keys => None,
             _ if age_ms >= longest_ms => Some(Step::Refuse {
                 id,
                 reason: format!("no conclusive result before the timeout: {reason}"),
@@ -96,8 +115,13 @@ impl Experiment {
     }
 
     /// Returns the state of the test on which [`Experiment::next`] has decided. `updated_at_ms` is left at 0.
-    pub(super) fn report(&self, terms: &Terms, look: &Look, is_health_in_doubt: bool) -> ExperimentReport {
-        let (trial_blocks, trial_extra_hits) = self.trial;
+    pub(super) fn report(
+        &self,
+        terms: &Terms,
+        look: &Look,
+        promotion_obstacle: Option<&str>,
+    ) -> ExperimentReport {
+        let &Experiment { trial_blocks, trial_extra_hits, .. } = self;
         ExperimentReport {
             model_id: self.id.clone(),
             updated_at_ms: 0,
@@ -106,12 +130,12 @@ impl Experiment {
             ended_at_ms: None,
             verdict: evidence::Verdict::from(self.contest.verdict(terms.least_gain)).name().to_owned(),
             explanation: explain(&self.contest, terms.least_gain),
-            waiting_for: self.waiting_for(terms, look, is_health_in_doubt).unwrap_or_default(),
+            waiting_for: self.waiting_for(terms, look, promotion_obstacle).unwrap_or_default(),
             criteria: Some(ExperimentCriteria {
                 min_gain: terms.least_gain,
                 confidence: self.contest.confidence(),
                 min_blocks: MIN_BLOCKS,
-                min_block_reads: BLOCK,
+                min_block_reads: BLOCK_READS,
                 min_trial_blocks: TRIAL_BLOCKS,
                 max_duration_ms: terms.longest_ms,
             }),
@@ -124,12 +148,12 @@ impl Experiment {
     }
 
     /// Says what keeps the trainer from its next step, or `None` if it is taking that step.
-    fn waiting_for(&self, terms: &Terms, look: &Look, is_health_in_doubt: bool) -> Option<String> {
-        if let Some(node) = look.unready(&self.id) {
+    fn waiting_for(&self, terms: &Terms, look: &Look, promotion_obstacle: Option<&str>) -> Option<String> {
+        if let Some(node) = look.node_without(&self.id) {
             return Some(format!("node {node} to verify the model"));
         }
         let blocks = self.history.points().last().map_or(0, |point| point.blocks);
-        let (trial_blocks, trial_extra_hits) = self.trial;
+        let &Experiment { trial_blocks, trial_extra_hits, .. } = self;
         let more_blocks = |count: u64| format!("{count} more block{}", if count == 1 { "" } else { "s" });
         match self.contest.verdict(terms.least_gain) {
             Verdict::Worse | Verdict::Alike => None,
@@ -137,7 +161,7 @@ impl Experiment {
                 Some(format!("{} of reads", more_blocks(MIN_BLOCKS - blocks)))
             }
             Verdict::Open => Some("more reads, which narrow the interval".to_owned()),
-            Verdict::Better if !look.is_whole() => Some("all nodes to reply".to_owned()),
+            Verdict::Better if !look.have_all_replied() => Some("all nodes to reply".to_owned()),
             Verdict::Better if self.trial_began_at_ms.is_none() => None,
             Verdict::Better if trial_blocks < TRIAL_BLOCKS => Some(format!(
                 "{} while the model manages real keys",
@@ -147,9 +171,7 @@ impl Experiment {
                 "the model to make up the {} hits by which it has been behind since it began to manage real keys",
                 -trial_extra_hits
             )),
-            Verdict::Better => {
-                is_health_in_doubt.then(|| "latency and errors to return to normal".to_owned())
-            }
+            Verdict::Better => promotion_obstacle.map(str::to_owned),
         }
     }
 
@@ -160,10 +182,12 @@ impl Experiment {
                 let (control, candidate) = score("control").zip(score("candidate"))?;
                 Some((node, [candidate.requests, control.hits, candidate.hits]))
             });
-        if let Some([reads, control, candidate]) = self.blocks.add(counters, BLOCK) {
-            self.contest.add(reads, control, candidate);
-            self.history.add(look.at_ms, [reads, control, candidate], &self.contest);
-            self.trial = (self.trial.0 + 1, self.trial.1 + candidate as i64 - control as i64);
+        if let Some([reads, control_hits, treatment_hits]) = self.blocks.add(counters, BLOCK_READS) {
+            let block = Block { at_ms: look.at_ms, reads, control_hits, treatment_hits };
+            self.contest.add(reads, control_hits, treatment_hits);
+            self.history.add(block, &self.contest);
+            self.trial_blocks += 1;
+            self.trial_extra_hits += block.extra_hits();
         }
     }
 }

@@ -1,60 +1,65 @@
-//! The guards on latency and errors: whether nodes serve worse than before a model began to decide.
+//! Detects that latency or errors have become worse since a new model began to evict.
 //!
-//! An eviction is paid by whichever write needs the room, so arms cannot be told apart: the whole cluster is compared with its
-//! own past. Does not know models.
+//! The cost of an eviction falls on whichever write needs the memory, so the arms of an experiment cannot be told apart. The
+//! whole cluster is compared with its own past instead.
 
 use super::look::{Blocks, Look};
 
-/// The fewest commands in a block.
-const BLOCK: u64 = 200;
+/// The minimum number of commands in a block.
+const BLOCK_COMMANDS: u64 = 200;
 
-/// What is left of the past after a block.
-const KEPT: f64 = 0.95;
+/// The factor by which the baseline decays after each block.
+const BASELINE_DECAY: f64 = 0.95;
 
-/// So many blocks in a row must be worse: a failover passes before.
-const IN_A_ROW: u32 = 8;
+/// The number of consecutive blocks that must be worse. A failover is over sooner.
+const CONSECUTIVE_BLOCKS: u32 = 8;
 
 /// Commands may take twice as long as before, and this much more.
 const SLACK_NS: f64 = 50_000.0;
 
-/// The share of errors may be higher by so much.
-const MORE_ERRORS: f64 = 0.01;
+/// The tolerated increase of the error rate.
+const ERROR_RATE_SLACK: f64 = 0.01;
 
-/// How a cluster serves.
+/// The latency and the errors of a cluster over time.
 #[derive(Default)]
 pub(super) struct Health {
     blocks: Blocks,
-    /// Commands, their time and errors while no new model decided.
-    usual: [f64; 3],
+    /// The commands, their total time and the errors while no new model evicted.
+    baseline: [f64; 3],
     worse: u32,
 }
 
 impl Health {
-    /// Whether the last block was worse.
+    /// Returns true if the last block was worse than the baseline.
     pub(super) fn is_worse(&self) -> bool {
         self.worse > 0
     }
 
-    /// What has become worse, while a new model decides.
+    /// Adds the commands since the last poll, and describes the harm if there is any. `is_exposed` is true while a new model
+    /// evicts real keys.
     pub(super) fn harm(&mut self, look: &Look, is_exposed: bool) -> Option<String> {
         let counters =
             look.replies().map(|(node, of)| (node, [of.commands + of.errors, of.command_ns, of.errors]));
-        let block = self.blocks.add(counters, BLOCK)?.map(|count| count as f64);
-        if !is_exposed || self.usual[0] == 0.0 {
-            self.usual = std::array::from_fn(|at| self.usual[at] * KEPT + block[at]);
+        let block = self.blocks.add(counters, BLOCK_COMMANDS)?.map(|count| count as f64);
+        if !is_exposed || self.baseline[0] == 0.0 {
+            self.baseline = std::array::from_fn(|at| self.baseline[at] * BASELINE_DECAY + block[at]);
             self.worse = 0;
             return None;
         }
-        let [(usual_ns, usual_errors), (ns, errors)] =
-            [self.usual, block].map(|[all, ns, errors]| (ns / all, errors / all));
-        let harm = if errors > usual_errors + MORE_ERRORS {
-            Some(format!("the error rate rose to {:.1}% from {:.1}%", 100.0 * errors, 100.0 * usual_errors))
+        let [(baseline_ns, baseline_errors), (ns, errors)] =
+            [self.baseline, block].map(|[all, ns, errors]| (ns / all, errors / all));
+        let harm = if errors > baseline_errors + ERROR_RATE_SLACK {
+            Some(format!(
+                "the error rate rose to {:.1}% from {:.1}%",
+                100.0 * errors,
+                100.0 * baseline_errors
+            ))
         } else {
-            (ns > 2.0 * usual_ns + SLACK_NS).then(|| {
-                format!("mean command latency rose to {:.0} us from {:.0} us", ns / 1e3, usual_ns / 1e3)
+            (ns > 2.0 * baseline_ns + SLACK_NS).then(|| {
+                format!("mean command latency rose to {:.0} us from {:.0} us", ns / 1e3, baseline_ns / 1e3)
             })
         };
         self.worse = if harm.is_some() { self.worse + 1 } else { 0 };
-        harm.filter(|_| self.worse.is_multiple_of(IN_A_ROW))
+        harm.filter(|_| self.worse.is_multiple_of(CONSECUTIVE_BLOCKS))
     }
 }

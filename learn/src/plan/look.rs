@@ -1,16 +1,19 @@
-//! A cluster at one moment, as its nodes tell it, and what their counters have added since the last one.
+//! The result of one poll of the cluster, and the increase of the nodes' counters from poll to poll.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelStatus};
 
-/// A cluster at one moment.
+/// The tenant whose production model also serves the tenants that have none.
+const DEFAULT_TENANT: &str = "default";
+
+/// The cluster's models and the nodes' replies at one time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Look {
-    /// When, by a time that does not jump.
+    /// The time of the poll, by a clock that does not jump.
     pub(crate) at_ms: u64,
     pub(crate) models: Vec<Model>,
-    /// The nodes that are up; `None` for one that did not answer.
+    /// The nodes that are up; `None` for one that did not reply.
     pub(crate) nodes: BTreeMap<u64, Option<JudgeModelsReply>>,
 }
 
@@ -19,12 +22,12 @@ impl Look {
         self.nodes.iter().filter_map(|(node, reply)| Some((*node, reply.as_ref()?)))
     }
 
-    /// Whether all nodes have answered.
-    pub(super) fn is_whole(&self) -> bool {
+    /// Returns true if every node that is up has replied.
+    pub(super) fn have_all_replied(&self) -> bool {
         self.nodes.values().all(Option::is_some)
     }
 
-    /// The tenants whose policy is `learned` and that have shadows somewhere.
+    /// Returns the tenants whose policy is `learned`, and that have shadow caches on some node.
     pub(super) fn tenants(&self) -> BTreeSet<&str> {
         let judgements = self.replies().flat_map(|(_, reply)| &reply.judgements);
         let learning = judgements.filter(|of| of.scores.iter().any(|score| score.name == "learned"));
@@ -35,36 +38,52 @@ impl Look {
         self.models.iter().find(|model| model.id == id)
     }
 
-    /// A tenant's models of one status.
+    /// Returns the ids of a tenant's models that have this status.
     pub(super) fn ids(&self, tenant: &str, status: ModelStatus) -> impl Iterator<Item = &str> {
         let models =
             self.models.iter().filter(move |model| model.tenant == tenant && model.status() == status);
         models.map(|model| model.id.as_str())
     }
 
-    /// What a tenant's shadows say, by node.
+    /// Returns the id of the production model that a tenant's policy starts from: its own, or else the default tenant's.
+    pub(super) fn model_in_force(&self, tenant: &str) -> Option<&str> {
+        let production_of = |tenant| self.ids(tenant, ModelStatus::Production).next();
+        production_of(tenant).or_else(|| production_of(DEFAULT_TENANT))
+    }
+
+    /// Returns true if a model is in production because its successor was rolled back, which changes both at the same time.
+    pub(super) fn was_restored(&self, model: &Model) -> bool {
+        self.models.iter().any(|other| {
+            other.tenant == model.tenant
+                && other.status() == ModelStatus::RolledBack
+                && other.changed_at_ms == model.changed_at_ms
+        })
+    }
+
+    /// Returns the results of a tenant's shadow caches, by node.
     pub(super) fn judgements(&self, tenant: &str) -> impl Iterator<Item = (u64, &Judgement)> {
         self.replies().filter_map(move |(node, reply)| {
             Some((node, reply.judgements.iter().find(|of| of.tenant == tenant)?))
         })
     }
 
-    /// Where a plain policy stands in, and which.
-    pub(super) fn stand_ins(&self, tenant: &str) -> impl Iterator<Item = (u64, &str)> {
+    /// Returns the nodes on which a fallback policy evicts for a tenant.
+    pub(super) fn nodes_in_fallback(&self, tenant: &str) -> BTreeSet<u64> {
         self.judgements(tenant)
-            .map(|(node, of)| (node, of.stand_in.as_str()))
-            .filter(|(_, policy)| !policy.is_empty())
+            .filter(|(_, judgement)| !judgement.stand_in.is_empty())
+            .map(|(node, _)| node)
+            .collect()
     }
 
-    /// A node that says that it does not have this candidate, or model on trial.
-    pub(super) fn unready(&self, id: &str) -> Option<u64> {
+    /// Returns a node that has not verified this model, as a candidate or for an experiment.
+    pub(super) fn node_without(&self, id: &str) -> Option<u64> {
         let has =
             |reply: &JudgeModelsReply| reply.in_force.iter().any(|of| of.trial == id || of.candidate == id);
         self.replies().find(|(_, reply)| !has(reply)).map(|(node, _)| node)
     }
 }
 
-/// Three counters of each node, cut into blocks by the first.
+/// Sums the increases of three counters over all nodes, and cuts them into blocks by the first counter.
 #[derive(Default)]
 pub(super) struct Blocks {
     last: BTreeMap<u64, [u64; 3]>,
@@ -72,11 +91,12 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// What all have added since the last block, once that is enough. A node that is new, or began anew, counts from now on.
+    /// Returns the increases since the last block, once the first has reached `min_count`. A node that is new, or whose
+    /// counters were reset, counts from now on.
     pub(super) fn add(
         &mut self,
         counters: impl Iterator<Item = (u64, [u64; 3])>,
-        enough: u64,
+        min_count: u64,
     ) -> Option<[u64; 3]> {
         for (node, now) in counters {
             if let Some(before) =
@@ -85,6 +105,6 @@ impl Blocks {
                 (0..3).for_each(|at| self.open[at] += now[at] - before[at]);
             }
         }
-        (self.open[0] >= enough).then(|| std::mem::take(&mut self.open))
+        (self.open[0] >= min_count).then(|| std::mem::take(&mut self.open))
     }
 }

@@ -6,6 +6,47 @@ use predis_proto::admin::{ConfidenceInterval, ExperimentPoint};
 /// The maximum number of points in a history. A report must stay below the 15 KiB that a node accepts.
 pub(super) const MAX_POINTS: usize = 120;
 
+/// The reads between two polls of the nodes, and the hits of both arms on them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Block {
+    pub(super) at_ms: u64,
+    pub(super) reads: u64,
+    pub(super) control_hits: u64,
+    pub(super) treatment_hits: u64,
+}
+
+impl Block {
+    /// Returns how many more hits than the control the treatment had.
+    pub(super) fn extra_hits(self) -> i64 {
+        self.treatment_hits as i64 - self.control_hits as i64
+    }
+
+    /// Returns `totals` with this block added, and without confidence intervals.
+    pub(super) fn added_to(self, totals: ExperimentPoint) -> ExperimentPoint {
+        ExperimentPoint {
+            at_ms: self.at_ms,
+            reads: totals.reads + self.reads,
+            control_hits: totals.control_hits + self.control_hits,
+            treatment_hits: totals.treatment_hits + self.treatment_hits,
+            blocks: totals.blocks + 1,
+            blocks_won: totals.blocks_won + u64::from(self.extra_hits() > 0),
+            blocks_lost: totals.blocks_lost + u64::from(self.extra_hits() < 0),
+            lift: None,
+            win_margin: None,
+        }
+    }
+}
+
+/// Returns `totals` with the confidence intervals of `contest`, which has seen the same blocks.
+pub(super) fn with_intervals(totals: ExperimentPoint, contest: &Contest) -> ExperimentPoint {
+    let interval = |Difference { mean, low, high }| ConfidenceInterval { mean, low, high };
+    ExperimentPoint {
+        lift: contest.lift().map(interval),
+        win_margin: contest.win_margin().map(interval),
+        ..totals
+    }
+}
+
 /// The figures after evenly spaced blocks, and after the last one.
 pub(super) struct History {
     points: Vec<ExperimentPoint>,
@@ -23,25 +64,14 @@ impl History {
     }
 
     /// Records a block that has just been added to `contest`.
-    pub(super) fn add(&mut self, at_ms: u64, [reads, control, treatment]: [u64; 3], contest: &Contest) {
+    pub(super) fn add(&mut self, block: Block, contest: &Contest) {
         let last = self.points.last().copied().unwrap_or_default();
         self.points.pop_if(|last| !last.blocks.is_multiple_of(self.stride));
         if self.points.len() == MAX_POINTS {
             self.stride *= 2;
             self.points.retain(|point| point.blocks.is_multiple_of(self.stride));
         }
-        let interval = |Difference { mean, low, high }| ConfidenceInterval { mean, low, high };
-        self.points.push(ExperimentPoint {
-            at_ms,
-            reads: last.reads + reads,
-            control_hits: last.control_hits + control,
-            treatment_hits: last.treatment_hits + treatment,
-            blocks: last.blocks + 1,
-            blocks_won: last.blocks_won + u64::from(treatment > control),
-            blocks_lost: last.blocks_lost + u64::from(treatment < control),
-            lift: contest.lift().map(interval),
-            win_margin: contest.win_margin().map(interval),
-        });
+        self.points.push(with_intervals(block.added_to(last), contest));
     }
 }
 
@@ -85,7 +115,9 @@ mod tests {
         for block in 1..=5_000 {
             let treatment = 499 + block % 4;
             contest.add(1_000, 500, treatment);
-            history.add(2_000 * block, [1_000, 500, treatment], &contest);
+            let at_ms = 2_000 * block;
+            history
+                .add(Block { at_ms, reads: 1_000, control_hits: 500, treatment_hits: treatment }, &contest);
 
             let (last, earlier) = history.points().split_last().unwrap();
             assert!(history.points().len() <= MAX_POINTS);

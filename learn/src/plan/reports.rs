@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use predis_proto::admin::{ExperimentReport, ReportVersion};
+use predis_proto::admin::{ExperimentReport, ModelStatus, ProbationReport, ReportVersion};
 
 use super::Look;
 use crate::evidence::is_under_test;
@@ -49,6 +49,25 @@ impl Reports {
         let idle: Vec<ExperimentReport> = idle.collect();
         running.extend(idle);
         for report in running {
+            self.set(report, look.at_ms);
+        }
+    }
+
+    /// Adds the figures of the `running` probations, by model id, and marks all other probations as ended.
+    pub(super) fn update_probations(&mut self, look: &Look, mut running: BTreeMap<String, ProbationReport>) {
+        let changed = self.iter().filter_map(|report| {
+            let probation = running.remove(&report.model_id).or_else(|| {
+                let mut ended = report.probation.filter(|probation| probation.is_running)?;
+                ended.is_running = false;
+                let model = look.model(&report.model_id)?;
+                if model.status() != ModelStatus::Production {
+                    ended.ends_at_ms = ended.ends_at_ms.min(model.changed_at_ms);
+                }
+                Some(ended)
+            })?;
+            Some(ExperimentReport { probation: Some(probation), ..report.clone() })
+        });
+        for report in changed.collect::<Vec<_>>() {
             self.set(report, look.at_ms);
         }
     }

@@ -1,53 +1,53 @@
-//! What a trainer may do, and the words for it.
+//! The actions of the trainer, and their log messages.
 
 use predis_model::document::short;
 
-/// Something to be done.
+/// An action that the trainer takes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Make a candidate of what nodes have learned from this tenant's traffic.
+    /// Train a candidate model on a tenant's traffic.
     Learn {
-        /// Whose.
+        /// The tenant's name.
         tenant: String,
-        /// Whether the traffic has changed, so that what was before does not count. Otherwise it is time.
+        /// True after drift, when earlier traffic does not count. False for a scheduled retraining.
         has_changed: bool,
     },
-    /// Have it decide for some keys.
+    /// Start an experiment in which a model manages a share of the keys.
     Try {
-        /// The model.
+        /// The model's id.
         id: String,
-        /// For how many of 10,000 keys.
+        /// The share of the keys, out of 10,000.
         share: u32,
-        /// For how long at most.
+        /// The maximum duration of the experiment.
         longest_ms: u64,
-        /// What was found.
+        /// The measurements that led to this step.
         reason: String,
     },
-    /// Have it decide for all.
+    /// Promote a model, so that it manages all keys.
     Promote {
-        /// The model.
+        /// The model's id.
         id: String,
-        /// What was found.
+        /// The measurements that led to this step.
         reason: String,
     },
-    /// Give it up.
+    /// Reject a model.
     Refuse {
-        /// The model.
+        /// The model's id.
         id: String,
-        /// What was found.
+        /// The measurements that led to this step.
         reason: String,
     },
-    /// Take it back.
+    /// Roll back a promoted model to the one that it replaced.
     RollBack {
-        /// The model.
+        /// The model's id.
         id: String,
-        /// What was found.
+        /// The measurements that led to this step.
         reason: String,
     },
 }
 
 impl Step {
-    /// The step in words, for the log.
+    /// Describes the step for the log.
     pub fn words(&self) -> String {
         match self {
             Step::Learn { tenant, has_changed } => {

@@ -1,6 +1,8 @@
-//! The plan over what one node says second by second.
+//! Tests of the plan, against a node that reports once a second.
 
-use predis_proto::admin::{JudgeModelsReply, Judgement, Model, ModelTrial, ModelsInForce, ShadowScore};
+use predis_proto::admin::{
+    JudgeModelsReply, Judgement, Model, ModelTrial, ModelsInForce, ProbationScore, ShadowScore,
+};
 
 use super::*;
 use crate::evidence::{Evidence, Verdict};
@@ -12,6 +14,8 @@ struct World {
     /// What a command takes, and how many fail in a second.
     command_ns: u64,
     errors: u64,
+    /// How many more hits a second the promoted model has than the one that it replaced.
+    probation_lift: i64,
 }
 
 impl World {
@@ -26,6 +30,7 @@ impl World {
             look: Look { nodes, ..Look::default() },
             command_ns: 5_000,
             errors: 0,
+            probation_lift: 0,
         };
         assert_eq!(world.pass(100, 0), "");
         world
@@ -47,8 +52,44 @@ impl World {
         self.node().in_force = vec![ModelsInForce { candidate: id.clone(), ..Default::default() }];
         let trial =
             (status == "trial").then(|| ModelTrial { began_at_ms: self.look.at_ms, ..Default::default() });
-        self.look.models =
-            vec![Model { id, tenant: "shop".into(), status: status.into(), trial, ..Default::default() }];
+        self.look.models = vec![Model { trial, ..self.model(&id, status) }];
+    }
+
+    /// Returns a model that has just got this status.
+    fn model(&self, id: &str, status: &str) -> Model {
+        let changed_at_ms = self.look.at_ms;
+        Model {
+            id: id.into(),
+            tenant: "shop".into(),
+            status: status.into(),
+            changed_at_ms,
+            ..Default::default()
+        }
+    }
+
+    /// Returns a world in which a model has passed its experiment, and whose node simulates the replaced model.
+    fn on_probation() -> World {
+        let mut world = World::with("candidate");
+        world.says(300, 8, "started an experiment");
+        world.has("trial");
+        world.says(300, 8, "was promoted");
+        world.has("production");
+        world.node().judgements[0].probation =
+            Some(ProbationScore { model_id: "ab".into(), ..Default::default() });
+        world
+    }
+
+    fn restart_trainer(&mut self) {
+        let reports = std::mem::replace(&mut self.plan, Plan::new(Terms::default())).reports;
+        reports.iter().for_each(|report| self.plan.reports.adopt(report.clone()));
+    }
+
+    /// Adds a candidate, and lets the node evaluate it.
+    fn add_candidate(&mut self, id: &str, status: &str) {
+        self.node().judgements[0].candidate = id.into();
+        self.node().in_force = vec![ModelsInForce { candidate: id.into(), ..Default::default() }];
+        let trial = (status == "trial").then(ModelTrial::default);
+        self.look.models.push(Model { trial, ..self.model(id, status) });
     }
 
     fn evidence(&self) -> Evidence {
@@ -59,7 +100,13 @@ impl World {
     fn pass(&mut self, seconds: i64, more: i64) -> String {
         for second in 0..seconds {
             self.look.at_ms += 1000;
-            let (command_ns, errors, node) = (self.command_ns, self.errors, self.node());
+            let &mut World { command_ns, errors, probation_lift, .. } = self;
+            let node = self.node();
+            if let Some(score) = &mut node.judgements[0].probation {
+                score.reads += 1000;
+                score.previous_hits += 500;
+                score.hits += (498 + probation_lift + 2 * (second % 3)) as u64;
+            }
             node.commands += 1000;
             node.command_ns += 1000 * command_ns;
             node.errors += errors;
@@ -219,7 +266,8 @@ fn the_report_has_the_figures_that_decided_and_keeps_them() {
     world.look.models[0].changed_at_ms = 77;
     world.pass(100, -50);
     let ended = world.evidence();
-    assert_eq!(ended, Evidence { ended_at_ms: Some(77), updated_at_ms: ended.updated_at_ms, ..decided });
+    let Evidence { updated_at_ms, probation, .. } = ended;
+    assert_eq!(ended, Evidence { ended_at_ms: Some(77), updated_at_ms, probation, ..decided });
 
     world.look.models.clear();
     world.pass(1, 0);
@@ -237,7 +285,7 @@ fn the_next_trainer_finishes_or_replaces_the_reports_that_it_finds() {
     second.plan.reports.adopt(left.clone());
     second.pass(1, 0);
     let ended = second.evidence();
-    assert_eq!((ended.latest.reads, ended.ended_at_ms, ended.waiting_for), (9_000, Some(0), None));
+    assert_eq!((ended.latest.reads, ended.ended_at_ms, ended.waiting_for), (9_000, Some(100_000), None));
 
     let mut second = World::with("candidate");
     second.plan.reports.adopt(left.clone());
@@ -254,4 +302,111 @@ fn the_longest_reason_fits_into_the_cluster_metadata() {
     (0..100_000).for_each(|block| contest.add(10_000_000, 10_000_000, block % 2));
     let reason = format!("no conclusive result before the timeout: {contest}");
     assert!(reason.len() <= 200, "{reason}");
+}
+
+#[test]
+fn a_model_that_falls_behind_the_replaced_one_is_rolled_back_with_the_figures() {
+    let mut world = World { probation_lift: 8, ..World::on_probation() };
+    assert_eq!(world.pass(100, 0), "");
+    let ahead = world.evidence().probation.unwrap();
+    assert_eq!((ahead.is_running, ahead.total.reads, ahead.losing_streak), (true, 99_000, None));
+
+    world.probation_lift = -100;
+    assert_eq!(
+        world.pass(100, 0),
+        "model ab was rolled back: behind the model that it replaced: hit ratio 40.00% against 50.00% (-10.00 points, \
+         97.5% interval -10.25 to -9.75) over 30000 reads, worse in 30 of 30 blocks"
+    );
+    world.has("rolled_back");
+    let rolled_back_at_ms = world.look.at_ms;
+    assert_eq!(world.pass(10, 0), "");
+    let ended = world.evidence().probation.unwrap();
+    assert_eq!((ended.is_running, ended.ends_at_ms), (false, rolled_back_at_ms));
+    assert_eq!(ended.losing_streak.map(|streak| streak.treatment.hits), Some(12_000));
+}
+
+#[test]
+fn a_probation_survives_a_restart_of_the_trainer_and_is_not_extended_by_it() {
+    let mut world = World { probation_lift: -100, ..World::on_probation() };
+    assert_eq!(world.pass(20, 0), "");
+    world.restart_trainer();
+    world.says(31, 0, "rolled back: behind the model that it replaced");
+    assert_eq!(world.evidence().probation.unwrap().total.blocks, 30);
+
+    let mut world = World::on_probation();
+    assert_eq!(world.pass(890, 0), "");
+    world.restart_trainer();
+    world.probation_lift = -100;
+    assert_eq!(world.pass(100, 0), "", "only ten seconds were left");
+    assert!(!world.evidence().probation.unwrap().is_running);
+}
+
+#[test]
+fn a_restored_model_is_not_on_probation_even_for_the_next_trainer() {
+    let mut world = World::with("rolled_back");
+    world.look.models.push(world.model("cd", "production"));
+    world.restart_trainer();
+    assert_eq!(world.pass(1, 0), "");
+    world.node().judgements[0].stand_in = "lru".into();
+    assert_eq!(world.pass(10, 0), "");
+}
+
+#[test]
+fn a_promotion_starts_a_probation_whatever_the_clock_of_the_cluster() {
+    for changed_at_ms in [0, u64::MAX] {
+        let mut world = World::new();
+        world.pass(1_000, 0);
+        world.has("production");
+        world.look.models[0].changed_at_ms = changed_at_ms;
+        assert_eq!(world.pass(890, 0), "");
+        world.node().judgements[0].stand_in = "lru".into();
+        world.says(1, 0, "rolled back");
+        world.look.at_ms += 10_000;
+        assert_eq!(world.pass(1, 0), "");
+    }
+}
+
+#[test]
+fn a_fallback_counts_only_on_a_node_that_cannot_compare_the_models() {
+    let mut world = World { probation_lift: 8, ..World::on_probation() };
+    let older_release = Judgement { probation: None, ..world.node().judgements[0].clone() };
+    let set_second_node = |world: &mut World, stand_in: &str| {
+        let judgements = vec![Judgement { stand_in: stand_in.into(), ..older_release.clone() }];
+        world.look.nodes.insert(2, Some(JudgeModelsReply { judgements, ..Default::default() }));
+    };
+    set_second_node(&mut world, "");
+    assert_eq!(world.pass(1, 0), "");
+    world.node().judgements[0].stand_in = "lru".into();
+    assert_eq!(world.pass(100, 0), "", "the replaced model would be even worse");
+
+    set_second_node(&mut world, "lfu");
+    world.says(1, 0, "rolled back: node 2 fell back to lfu");
+
+    set_second_node(&mut world, "");
+    world.probation_lift = -100;
+    world.says(30, 0, "rolled back: behind the model that it replaced");
+}
+
+#[test]
+fn the_counters_of_another_promotion_are_ignored() {
+    let mut world = World { probation_lift: -100, ..World::on_probation() };
+    world.node().judgements[0].probation.as_mut().unwrap().model_id = "an earlier one".into();
+    assert_eq!(world.pass(100, 0), "");
+}
+
+#[test]
+fn a_successor_is_not_promoted_over_a_model_that_is_losing_and_is_tested_again_after_the_rollback() {
+    let mut world = World::on_probation();
+    world.add_candidate("cd", "trial");
+    assert_eq!(world.pass(20, 8), "");
+    world.probation_lift = -100;
+    assert_eq!(world.pass(20, 8), "");
+    let successor = |world: &World| Evidence::from(world.plan.reports.iter().nth(1).unwrap());
+    assert_eq!(successor(&world).verdict, Verdict::Better);
+    assert!(successor(&world).waiting_for.unwrap().contains("losing hits on probation"));
+    world.says(20, 8, "model ab was rolled back");
+
+    world.look.models[0].status = "rolled_back".into();
+    assert_eq!(world.pass(11, 8), "");
+    assert_eq!(successor(&world).latest.blocks, 10, "its lead was over a control that is gone");
 }

@@ -280,7 +280,11 @@ impl Lineage {
     /// Saves the evidence of finished experiments at once, and that of running ones from time to time.
     fn save_evidence(&mut self, now: UnixSeconds) {
         for (id, experiment) in &mut self.experiments {
-            let is_running = self.models.get(id).is_some_and(|model| is_under_test(model.status));
+            let is_running = self.models.get(id).is_some_and(|model| is_under_test(model.status))
+                || experiment
+                    .evidence
+                    .probation
+                    .is_some_and(|probation| probation.is_running && probation.total.blocks > 0);
             if experiment.unsaved_since.is_none_or(|since| is_running && now - since < SAVE_RUNNING_S) {
                 continue;
             }

@@ -11,7 +11,7 @@ import { bounds, exposure, isUnderTest, modelActions, modelLink, statusBadge, te
 /** @import { Page } from "../lib/page.js" */
 /** @import { Line, PlotOptions } from "../lib/plot.js" */
 /** @import { Tone } from "../lib/widgets.js" */
-/** @import { Evidence, Figures, Model, Stage, Trainer } from "./learning-shared.js" */
+/** @import { Evidence, Figures, Model, Probation, Stage, Trainer } from "./learning-shared.js" */
 
 /**
  * The reply of /api/learning/models/ID.
@@ -230,6 +230,38 @@ function requirements({ latest, criteria, trial_blocks: trialBlocks, trial_extra
   );
 }
 
+/**
+ * Shows how the model has done against the one that it replaced, which decides on a rollback.
+ * @param {Probation} probation
+ */
+function probationCard({ is_running: isRunning, ends_at_ms: endsAtMs, total, losing_streak: streak, min_loss: minLoss }) {
+  const note =
+    "After a promotion, a shadow cache keeps running the replaced model on the same reads. The trainer rolls the model " +
+    `back if it falls significantly behind, by at least ${format(minLoss, "points").replace("+", "")}.`;
+  return card(
+    { title: "Probation", note, aside: isRunning ? h("span", null, "Until ", time(endsAtMs / 1000)) : badge("Ended", "muted") },
+    table({
+      label: "Probation",
+      rows: [{ name: "Whole probation", figures: total }, ...(streak ? [{ name: "Losing streak", figures: streak }] : [])],
+      whenEmpty: MISSING,
+      columns: [
+        { title: "Period", cell: (row) => row.name },
+        { title: "Reads", cell: ({ figures }) => wholeNumber(figures.reads), isNumber: true, isOptional: true },
+        { title: "This model", cell: ({ figures }) => quantity(figures.treatment.hit_ratio, "ratio"), isNumber: true },
+        { title: "Replaced model", cell: ({ figures }) => quantity(figures.control.hit_ratio, "ratio"), isNumber: true },
+        { title: "Lift", cell: ({ figures }) => quantity(figures.lift, "points"), isNumber: true },
+        {
+          title: "Interval",
+          cell: ({ figures }) => (figures.lift_interval ? bounds(figures.lift_interval) : MISSING),
+          isNumber: true,
+          isOptional: true,
+        },
+        { title: "Blocks lost", cell: ({ figures }) => `${figures.blocks_lost} of ${figures.blocks}`, isNumber: true, isOptional: true },
+      ],
+    }),
+  );
+}
+
 /** @param {Evidence} evidence */
 function arms({ latest }) {
   return table({
@@ -317,6 +349,8 @@ export function renderModel(page) {
   const top = (/** @type {ModelDetail} */ model) => [
     statusLine(page, model),
     !model.is_in_cluster && notice("muted", "The cluster no longer lists this model. This is what the console has kept of it."),
+    model.status === "rolled_back" && notice("bad", `Rolled back: ${model.reason}`),
+    model.evidence?.probation && probationCard(model.evidence.probation),
     model.evidence ? headline(model, model.evidence) : notice("info", whyNoEvidence(model)),
   ];
   return [page.live(loadModel, top), experiment, background];

@@ -33,6 +33,16 @@ import { badge, quantity } from "../lib/widgets.js";
  */
 
 /**
+ * A promoted model (the treatment) against the model that it replaced (the control).
+ * @typedef {object} Probation
+ * @property {boolean} is_running
+ * @property {number} ends_at_ms
+ * @property {Figures} total
+ * @property {Figures | null} losing_streak
+ * @property {number} min_loss
+ */
+
+/**
  * @typedef {object} Evidence
  * @property {number} began_at_ms
  * @property {number | null} trial_began_at_ms
@@ -46,6 +56,7 @@ import { badge, quantity } from "../lib/widgets.js";
  * @property {number} trial_blocks
  * @property {number} trial_extra_hits
  * @property {Figures[]} history
+ * @property {Probation} [probation]
  */
 
 /**

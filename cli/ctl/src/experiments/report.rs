@@ -6,7 +6,7 @@ use crate::{
     table,
     time::utc,
 };
-use predis_learn::evidence::{Arm, Evidence, Figures, Interval, is_under_test};
+use predis_learn::evidence::{Arm, Evidence, Figures, Interval, Probation, is_under_test};
 use predis_model::document::short;
 use predis_proto::admin::{ListExperimentsReply, Model};
 use serde_json::{Value, json};
@@ -132,11 +132,33 @@ pub(super) fn show(experiment: &Experiment) -> Answer {
     }
     let sections = match &experiment.evidence {
         Ok(evidence) => {
-            vec![heading, verdict(evidence), arms(&evidence.latest), tests(evidence), history(evidence)]
+            let experiment = [verdict(evidence), arms(&evidence.latest), tests(evidence), history(evidence)];
+            [heading]
+                .into_iter()
+                .chain(evidence.probation.as_ref().map(probation))
+                .chain(experiment)
+                .collect()
         }
         Err(cause) => vec![heading, format!("no figures: {cause}")],
     };
     Answer::new(sections.join("\n\n"), experiment.json())
+}
+
+/// Formats the comparison with the replaced model, which decides on a rollback.
+fn probation(probation: &Probation) -> String {
+    let state = if probation.is_running { "runs until" } else { "was watched until" };
+    let until_ms = if probation.is_running { probation.ends_at_ms } else { probation.total.at_ms };
+    if probation.total.reads == 0 && !probation.is_running {
+        return "probation: no reads were compared with the replaced model".to_owned();
+    }
+    let row = |period: &str, figures: &Figures| {
+        let blocks_lost = format!("{} of {}", figures.blocks_lost, figures.blocks);
+        [&[period.to_owned()][..], &figure_cells(figures), &[blocks_lost]].concat()
+    };
+    let mut rows = vec![row("probation", &probation.total)];
+    rows.extend(probation.losing_streak.as_ref().map(|streak| row("losing streak", streak)));
+    let head = ["PERIOD", "READS", "REPLACED", "PROMOTED", "LIFT", "INTERVAL", "BLOCKS LOST"];
+    format!("probation: {state} {}\n{}", utc(until_ms), table::render(&head, &rows))
 }
 
 fn verdict(evidence: &Evidence) -> String {
@@ -199,7 +221,7 @@ fn history(evidence: &Evidence) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use predis_proto::admin::{ConfidenceInterval, ExperimentPoint, ExperimentReport};
+    use predis_proto::admin::{ConfidenceInterval, ExperimentPoint, ExperimentReport, ProbationReport};
 
     fn model(status: &str) -> Model {
         Model { id: "ab".repeat(32), tenant: "shop".into(), status: status.into(), ..Model::default() }
@@ -248,6 +270,39 @@ mod tests {
         assert_eq!(rows.len(), HISTORY_ROWS);
         assert!(rows[HISTORY_ROWS - 1].contains(" 37000 "), "{text}");
         assert!(!text.contains("waiting for"), "the experiment has ended: {text}");
+    }
+
+    #[test]
+    fn a_probation_is_shown_with_its_losing_streak() {
+        let mut reply = reply(true);
+        let streak = ExperimentPoint {
+            at_ms: 60_000,
+            reads: 30_000,
+            control_hits: 21_000,
+            treatment_hits: 12_000,
+            blocks: 30,
+            blocks_lost: 30,
+            lift: Some(ConfidenceInterval { mean: -0.3, low: -0.32, high: -0.28 }),
+            ..ExperimentPoint::default()
+        };
+        reply.reports[0].probation = Some(ProbationReport {
+            ends_at_ms: 900_000,
+            is_running: true,
+            total: Some(ExperimentPoint { lift: None, ..streak }),
+            losing_streak: Some(streak),
+            min_loss: 0.005,
+        });
+        let text = |status| show(&Experiment::new(model(status), Some(&reply))).text;
+        assert!(text("production").contains("probation: runs until 1970-01-01T00:15:00Z"));
+
+        let text = text("rolled_back");
+        assert!(text.contains("probation: was watched until 1970-01-01T00:01:00Z"), "{text}");
+        assert!(
+            text.contains(
+                "losing streak  30000  70.00%    40.00%    -30.00 pp  -32.00 to -28.00 pp  30 of 30"
+            ),
+            "{text}"
+        );
     }
 
     #[test]

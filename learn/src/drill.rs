@@ -1,0 +1,62 @@
+//! The workloads and the model of `predis drill rollback`.
+//!
+//! The model is trained on [`Workload::Jobs`], where a key that has been read twice is never read again. It therefore evicts
+//! such keys first, which really is better on that traffic. On [`Workload::Catalog`] the same rule evicts the popular keys.
+//! The model is frozen, so the nodes cannot correct it, and only a rollback helps.
+
+use predis_model::{Draft, miniature::Miniature};
+use predis_policy::{Lesson, Model, PolicyKind};
+use predis_types::mix64;
+
+/// The number of keys that the drill's tenant should hold. The drill works with a fifth more or fewer.
+pub const CACHE_ENTRIES: u64 = 1_024;
+
+/// The number of reads between the two reads of a job. More jobs are waiting than the cache holds.
+pub const JOB_GAP_READS: u64 = 3_000;
+
+/// The number of popular keys in the catalog. They all fit into the cache.
+pub const CATALOG_KEYS: u64 = 600;
+
+/// One in this many reads of the catalog is of a key that is never read again, so that the cache keeps evicting.
+const ONE_TIME_KEY_INTERVAL: u64 = 4;
+
+const TRAINING_READS: u64 = 60_000;
+
+/// A pattern of reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Each key is read twice, [`JOB_GAP_READS`] apart, and then never again.
+    Jobs,
+    /// Most reads are of [`CATALOG_KEYS`] popular keys.
+    Catalog,
+}
+
+impl Workload {
+    /// Returns the key of the read with this sequence number. The workloads have no key in common.
+    pub fn key(self, read: u64) -> String {
+        match self {
+            Workload::Jobs if read.is_multiple_of(2) => format!("job:{}", (read + JOB_GAP_READS) / 2),
+            Workload::Jobs => format!("job:{}", read / 2),
+            Workload::Catalog if read.is_multiple_of(ONE_TIME_KEY_INTERVAL) => format!("search:{read}"),
+            Workload::Catalog => format!("product:{}", mix64(read) % CATALOG_KEYS),
+        }
+    }
+}
+
+/// Returns a hash of a key, for a simulated cache. Each cluster hashes keys with a secret of its own, like `seed`.
+pub(crate) fn hash_key(key: &str, seed: u64) -> u64 {
+    key.bytes().fold(seed, |hash, byte| mix64(hash ^ u64::from(byte)))
+}
+
+/// Trains a frozen model by replaying [`Workload::Jobs`] in a simulated cache. The draft has no date yet.
+pub fn train() -> (Model, Draft) {
+    let mut cache = Miniature::new(PolicyKind::Learned, CACHE_ENTRIES);
+    cache.pool().study();
+    for read in 0..TRAINING_READS {
+        cache.read(hash_key(&Workload::Jobs.key(read), 0), 1);
+    }
+    let Lesson { model, intervals, .. } = cache.pool().lesson();
+    let model = model.expect("the workload is fixed, and reuses thousands of keys").frozen();
+    let source = "the job workload of the rollback drill".to_owned();
+    (model, Draft { source, intervals: intervals as u64, ..Draft::default() })
+}
