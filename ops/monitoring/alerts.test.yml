@@ -1,5 +1,6 @@
 # promtool test rules alerts.test.yml: checks that each alert is silent before its fault and fires after it.
 rule_files: [alerts.yml]
+evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series: [{series: 'predis_cluster_nodes{status="down"}', values: 0x10 1x40}]
@@ -57,3 +58,130 @@ tests:
       - alertname: PredisCertificateExpires
         eval_time: 25m
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "A certificate expires within 14 days"}}]
+
+  # In the next tests, a minute is one sample, and a fault begins at minute 10. Prometheus marks a series as stale when a
+  # scrape fails or its target disappears. `firing` lists every alert, so these tests also show which ones stay silent.
+  - name: static targets under another job name, of which one fails and then all
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cache", instance="a"}', values: 1x19 0x20}
+      - {series: 'up{job="cache", instance="b"}', values: 1x9 0x30}
+      - {series: 'up{job="unrelated", instance="x"}', values: 0x40}
+      - {series: 'predis_build_info{job="cache", instance="a"}', values: 1x19 stale}
+      - {series: 'predis_build_info{job="cache", instance="b"}', values: 1x9 stale}
+      - {series: 'predis_raft_applied_index{job="cache", instance="a"}', values: 7x19 stale}
+      - {series: 'predis_cluster_nodes{job="cache", instance="a", status="up"}', values: 2x19 stale}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname, namespace, instance) (ALERTS{alertstate="firing"})', eval_time: 10m}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="PredisNodeUnreachable", instance="b"}', value: 1}]}
+      - {expr: *firing, eval_time: 21m, exp_samples: [{labels: '{alertname="PredisClusterDown"}', value: 1}]}
+    alert_rule_test:
+      - alertname: PredisNodeUnreachable
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: cache, instance: b}
+            exp_annotations: {summary: "Node b cannot be scraped"}
+
+  - name: DNS discovery loses one container, which costs the Raft majority, and then the last
+    interval: 1m
+    input_series:
+      - {series: 'up{job="predis", instance="a"}', values: 1x19 stale}
+      - {series: 'up{job="predis", instance="b"}', values: 1x9 stale}
+      - {series: 'predis_build_info{job="predis", instance="a"}', values: 1x19 stale}
+      - {series: 'predis_build_info{job="predis", instance="b"}', values: 1x9 stale}
+      - {series: 'predis_raft_applied_index{job="predis", instance="a"}', values: 7x19 stale}
+      - {series: 'predis_cluster_nodes{job="predis", instance="a", status="up"}', values: 2x19 stale}
+      - {series: 'predis_cluster_nodes{job="predis", instance="a", status="down"}', values: 0x19 stale}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m}
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="PredisNodeMissing"}', value: 1}]}
+      - {expr: *firing, eval_time: 21m, exp_samples: [{labels: '{alertname="PredisClusterDown"}', value: 1}]}
+      - {expr: *firing, eval_time: 23h, exp_samples: [{labels: '{alertname="PredisClusterDown"}', value: 1}]}
+      - {expr: *firing, eval_time: 25h, exp_samples: [{labels: '{alertname="PredisNotScraped"}', value: 1}]}
+    alert_rule_test:
+      - alertname: PredisNodeMissing
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: predis}
+            exp_annotations: {summary: "Members of the cluster that are missing from service discovery: 1"}
+
+  - name: Kubernetes loses a pod of one cluster and all pods of another
+    interval: 1m
+    input_series:
+      - {series: 'up{job="predis", namespace="one", service="s", instance="a"}', values: 1x20}
+      - {series: 'up{job="predis", namespace="one", service="s", instance="b"}', values: 1x9 stale}
+      - {series: 'up{job="predis", namespace="two", service="s", instance="c"}', values: 1x9 stale}
+      - {series: 'predis_build_info{job="predis", namespace="one", service="s", instance="a"}', values: 1x20}
+      - {series: 'predis_build_info{job="predis", namespace="one", service="s", instance="b"}', values: 1x9 stale}
+      - {series: 'predis_build_info{job="predis", namespace="two", service="s", instance="c"}', values: 1x9 stale}
+      - {series: 'predis_raft_applied_index{job="predis", namespace="one", service="s", instance="a"}', values: 7x20}
+      - {series: 'predis_cluster_nodes{job="predis", namespace="one", service="s", instance="a", status="up"}', values: 2x9 1x10}
+      - {series: 'predis_cluster_nodes{job="predis", namespace="one", service="s", instance="a", status="down"}', values: 0x9 1x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="PredisNodeDown", namespace="one"}', value: 1}
+          - {labels: '{alertname="PredisNodeMissing", namespace="one"}', value: 1}
+          - {labels: '{alertname="PredisClusterDown", namespace="two"}', value: 1}
+
+  - name: targets that have never replied
+    interval: 1m
+    input_series: [{series: 'up{job="predis", instance="a"}', values: 0x20}]
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="PredisClusterDown"}', value: 1}]}
+
+  - name: service discovery has never found a target
+    interval: 1m
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="PredisNotScraped"}', value: 1}]}
+
+  # Green joins at minute 5 and is discovered a minute later. Both blue nodes are removed at minute 10, and stay in the list of
+  # targets. One stops at once, and the other reports the old members until minute 15. A scale-in is the second half of this.
+  - name: a blue-green upgrade and a scale-in are silent
+    interval: 1m
+    input_series:
+      - {series: 'up{job="predis", instance="blue"}', values: 1x14 0x25}
+      - {series: 'predis_build_info{job="predis", instance="blue"}', values: 1x14 stale}
+      - {series: 'predis_raft_applied_index{job="predis", instance="blue"}', values: 1x4 2x9 stale}
+      - {series: 'predis_cluster_nodes{job="predis", instance="blue", status="up"}', values: 2x4 3x9 stale}
+      - {series: 'up{job="predis", instance="blue-2"}', values: 1x9 0x30}
+      - {series: 'predis_build_info{job="predis", instance="blue-2"}', values: 1x9 stale}
+      - {series: 'up{job="predis", instance="green"}', values: _x6 1x34}
+      - {series: 'predis_build_info{job="predis", instance="green"}', values: _x6 1x34}
+      - {series: 'predis_raft_applied_index{job="predis", instance="green"}', values: _x6 2x3 3x30}
+      - {series: 'predis_cluster_nodes{job="predis", instance="green", status="up"}', values: _x6 3x3 1x30}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[40m])', eval_time: 40m}
+
+  - name: no trainer matters only where a tenant's policy is learned
+    interval: 1m
+    input_series:
+      - {series: 'predis_trainer_active{namespace="learned"}', values: 1x9 0x20 1x10}
+      - {series: 'predis_active_policy{namespace="learned", tenant="shop", policy="learned"}', values: 1x40}
+      - {series: 'predis_trainer_active{namespace="plain"}', values: 0x40}
+    alert_rule_test:
+      - {alertname: PredisNoTrainer, eval_time: 19m}
+      - alertname: PredisNoTrainer
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: learned}
+            exp_annotations: {summary: "No trainer is active, so models are neither retrained nor rolled back"}
+      - {alertname: PredisNoTrainer, eval_time: 32m}
+
+  - name: a rollback is one alert for half an hour
+    interval: 1m
+    input_series:
+      - {series: 'predis_model_event_timestamp_seconds{instance="a", tenant="shop", event="promotion", model="1a"}', values: 0x9 stale}
+      - {series: 'predis_model_event_timestamp_seconds{instance="a", tenant="shop", event="rollback", model="1a"}', values: _x10 600x40}
+      - {series: 'predis_model_event_timestamp_seconds{instance="b", tenant="shop", event="rollback", model="1a"}', values: _x10 600x40}
+    alert_rule_test:
+      - {alertname: PredisModelRolledBack, eval_time: 9m}
+      - alertname: PredisModelRolledBack
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, tenant: shop, model: 1a}
+            exp_annotations: {summary: "Model 1a of tenant shop was rolled back"}
+      - {alertname: PredisModelRolledBack, eval_time: 41m}

@@ -1,43 +1,101 @@
+# Prometheus alert rules for Predis. docs/guides/alerts.md explains each, and alerts.test.yml tests them.
+#
+# The nodes of one cluster share the labels job, namespace and service; the last two exist only on Kubernetes. Every selector
+# has a matcher for job, which the Helm chart replaces to limit the rules to one deployment.
 groups:
   - name: predis
+    interval: 15s
     rules:
+      # A node that fails a scrape or leaves service discovery has no predis_build_info. A cluster that has left service
+      # discovery altogether has no `up` either, so it is remembered for a day.
+      - alert: PredisClusterDown
+        expr: >-
+          group by (job, namespace, service) (up{job="predis"} or last_over_time(predis_build_info{job=~".*"}[1d]))
+          unless on (job, namespace, service) predis_build_info{job=~".*"}
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No node of the cluster can be scraped"}
+      - alert: PredisNotScraped
+        expr: absent_over_time(predis_build_info{job=~".*"}[1d]) unless on () up{job="predis"}
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Service discovery finds no node, and none has been scraped for a day"}
+      # The next two rules compare the scraped nodes with the cluster's members, so a node that was removed on purpose
+      # raises neither. The members are counted by the node whose metadata is newest.
+      - alert: PredisNodeUnreachable
+        expr: >-
+          up{job=~".*"} == 0
+          and on (job, namespace, service) (
+            sum by (job, namespace, service) (
+              predis_cluster_nodes{job=~".*"}
+              and ignoring (status) topk by (job, namespace, service) (1, predis_raft_applied_index{job=~".*"})
+            ) > count by (job, namespace, service) (predis_build_info{job=~".*"})
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.instance }} cannot be scraped"}
+      - alert: PredisNodeMissing
+        expr: >-
+          sum by (job, namespace, service) (
+            predis_cluster_nodes{job=~".*"}
+            and ignoring (status) topk by (job, namespace, service) (1, predis_raft_applied_index{job=~".*"})
+          ) - count by (job, namespace, service) (predis_build_info{job=~".*"}) > 0
+          unless on (job, namespace, service) up{job=~".*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Members of the cluster that are missing from service discovery: {{ $value }}"}
       - alert: PredisNodeDown
-        expr: max by (job, namespace) (predis_cluster_nodes{status="down"}) > 0
+        expr: max by (job, namespace) (predis_cluster_nodes{job=~".*", status="down"}) > 0
         for: 15s
         labels: {severity: warning}
         annotations: {summary: "A node is down"}
       - alert: PredisPartitionsUnserved
-        expr: max by (job, namespace) (predis_cluster_partitions{primary="no"}) > 0
+        expr: max by (job, namespace) (predis_cluster_partitions{job=~".*", primary="no"}) > 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "Partitions have no primary"}
       - alert: PredisNoLease
-        expr: predis_lease_valid == 0
+        expr: predis_lease_valid{job=~".*"} == 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "A node has no lease: it is isolated, or the cluster has lost its quorum"}
       - alert: PredisDataLost
-        expr: max by (job, namespace) (increase(predis_partitions_lost_total[30m])) > 0
+        expr: max by (job, namespace) (increase(predis_partitions_lost_total{job=~".*"}[30m])) > 0
         for: 0s
         labels: {severity: critical}
         annotations: {summary: "Partitions lost their data and restarted empty"}
       - alert: PredisWritesRefused
-        expr: sum by (job, namespace) (rate(predis_errors_total{code=~"OOM|NOREPLICAS|AMBIGUOUS"}[5m])) > 1
+        expr: sum by (job, namespace) (rate(predis_errors_total{job=~".*", code=~"OOM|NOREPLICAS|AMBIGUOUS"}[5m])) > 1
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Writes are failing: out of memory, or too few replicas"}
       - alert: PredisAuthFailures
-        expr: sum by (job, namespace) (rate(predis_refusals_total{reason="auth"}[5m])) > 1
+        expr: sum by (job, namespace) (rate(predis_refusals_total{job=~".*", reason="auth"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Repeated authentication failures"}
       - alert: PredisClockOff
-        expr: abs(predis_clock_offset_seconds) > 0.25
+        expr: abs(predis_clock_offset_seconds{job=~".*"}) > 0.25
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A node's clock offset is over half the limit at which it loses its lease"}
       - alert: PredisCertificateExpires
-        expr: predis_tls_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        expr: predis_tls_certificate_expires_timestamp_seconds{job=~".*"} - time() < 14 * 86400
         for: 0s
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 14 days"}
+      - alert: PredisNoTrainer
+        expr: >-
+          max by (job, namespace, service) (predis_trainer_active{job=~".*"}) == 0
+          and on (job, namespace, service) predis_active_policy{job=~".*"}
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "No trainer is active, so models are neither retrained nor rolled back"}
+      - alert: PredisModelRolledBack
+        expr: >-
+          time() - max by (job, namespace, service, tenant, model) (
+            predis_model_event_timestamp_seconds{job=~".*", event="rollback"}
+          ) < 30 * 60
+        for: 0s
+        labels: {severity: warning}
+        annotations: {summary: "Model {{ $labels.model }} of tenant {{ $labels.tenant }} was rolled back"}

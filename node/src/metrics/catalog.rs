@@ -230,6 +230,9 @@ catalog! {
              divided by the lookups of the same period is the gain in that period.";
         SHADOW_REQUESTS_TOTAL = Counter("predis_shadow_requests_total", "reads", ["tenant", "policy"])
             "Sampled reads on which the shadow cache's estimate is based.";
+        SHADOW_HITS_TOTAL = Counter("predis_shadow_hits_total", "reads", ["tenant", "policy"])
+            "Sampled reads that hit in the shadow cache. The policies control and candidate are the two arms \
+             of an experiment.";
         SHADOW_BASELINE_HITS_TOTAL =
             Counter("predis_shadow_baseline_hits_total", "reads", ["tenant", "policy", "memory"])
             "Hits that a simulated cache (lru or redis-lfu) would have had with this multiple of the \
@@ -249,6 +252,9 @@ catalog! {
         ACTIVE_POLICY = Gauge("predis_active_policy", "1", ["tenant", "policy"])
             "Names the policy that evicts for a tenant whose configured policy is learned: learned, a \
              fallback policy, or lru while the node has no lease.";
+        POLICY_RESETS_TOTAL = Counter("predis_policy_resets_total", "events", ["tenant"])
+            "Times that the learned policy on this node restarted its statistics because the workload had \
+             moved to other keys.";
         DRIFT_SCORE = Gauge("predis_drift_score", "none", ["tenant", "test"])
             "How far the traffic has moved from its baseline, by drift test: ages, sizes, stability, \
              predictions or loss.";
@@ -262,6 +268,18 @@ catalog! {
         ACCESS_EVENTS_TOTAL = Counter("predis_access_events_total", "events", ["result"])
             "Sampled commands for the access log, by result: taken by a collector, or dropped because they \
              were not collected in time.";
+    }
+
+    "Models and the trainer" {
+        TRAINER_ACTIVE = Gauge("predis_trainer_active", "0 or 1", [])
+            "1 while a trainer holds the cluster's trainer lease, which lasts 30 seconds.";
+        MODELS = Gauge("predis_models", "models", ["tenant", "status"])
+            "Models that the cluster keeps for the tenant, by status: candidate, trial (in an experiment), \
+             production, retired, refused or rolled_back.";
+        MODEL_EVENT_TIMESTAMP_SECONDS =
+            Gauge("predis_model_event_timestamp_seconds", "Unix time", ["tenant", "event", "model"])
+            "Time of the tenant's latest event of each kind: candidate, rejection, rollback, experiment (its \
+             start, while it runs) or promotion (while that model stays in production).";
     }
 
     "Local consumers" {

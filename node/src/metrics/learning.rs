@@ -12,6 +12,7 @@ pub(super) fn write(page: &mut Page, running: &Running, continued: &mut Continue
     let state = running.serving.meta.published().state;
     models(page, running, &state);
     continued.retain_tenants(|name| state.tenants().values().any(|tenant| tenant.name == name));
+    resets(page, running, &state, continued);
     let judged =
         state.tenants().values().filter_map(|tenant| Some((&*tenant.name, memory.shadow_report(tenant.id)?)));
     let judged: Vec<(&str, ShadowReport)> = judged.collect();
@@ -35,6 +36,7 @@ pub(super) fn write(page: &mut Page, running: &Running, continued: &mut Continue
 fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut ContinuedCounters) {
     let (mut drifts, mut dropped, mut requests, mut baselines) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut hits = Vec::new();
     let mut extra_hits = Vec::new();
     for (tenant, report) in reports {
         let label = ("tenant", *tenant);
@@ -48,6 +50,8 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
             let total =
                 continued.next(&catalog::SHADOW_REQUESTS_TOTAL, tenant, &[policy], score.requests as f64);
             requests.push(([label, ("policy", policy)], total));
+            let total = continued.next(&catalog::SHADOW_HITS_TOTAL, tenant, &[policy], score.hits as f64);
+            hits.push(([label, ("policy", policy)], total));
             // The difference of two continued counters does not jump when the shadow caches restart.
             let gained =
                 continued.next(&catalog::SHADOW_EXTRA_HITS, tenant, &[policy, "gained"], score.gained_hits);
@@ -64,8 +68,22 @@ fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut C
     page.family(&catalog::DRIFTS_TOTAL, &drifts);
     page.family(&catalog::SHADOW_DROPPED_TOTAL, &dropped);
     page.family(&catalog::SHADOW_REQUESTS_TOTAL, &requests);
+    page.family(&catalog::SHADOW_HITS_TOTAL, &hits);
     page.family(&catalog::SHADOW_EXTRA_HITS, &extra_hits);
     page.family(&catalog::SHADOW_BASELINE_HITS_TOTAL, &baselines);
+}
+
+fn resets(page: &mut Page, running: &Running, state: &ClusterState, continued: &mut ContinuedCounters) {
+    let memory = &running.serving.engine.memory;
+    let learning = state.tenants().values().filter(|tenant| memory.active_models(tenant.id).is_some());
+    let samples = learning.map(|tenant| {
+        let resets = memory.policy_resets(tenant.id) as f64;
+        (
+            [("tenant", &*tenant.name)],
+            continued.next(&catalog::POLICY_RESETS_TOTAL, &tenant.name, &[], resets),
+        )
+    });
+    page.family(&catalog::POLICY_RESETS_TOTAL, &samples.collect::<Vec<_>>());
 }
 
 fn models(page: &mut Page, running: &Running, state: &ClusterState) {

@@ -7,6 +7,7 @@ mod catalog;
 mod continued;
 mod device;
 mod learning;
+mod models;
 mod page;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ pub fn render(status: &Status) -> String {
         replication(&mut page, &running);
         keys(&mut page, &running);
         learning::write(&mut page, &running, &mut lock(&status.continued_counters));
+        models::write(&mut page, &running);
         device::write(&mut page, &running.serving, &running.server);
         buffers(&mut page, &running);
         clients(&mut page, &running);

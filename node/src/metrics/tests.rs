@@ -98,3 +98,24 @@ async fn a_node_with_a_device_exports_the_catalog() {
     }
     node.shutdown().await.unwrap();
 }
+
+/// The Grafana dashboard and the alert rules query by name, so a renamed metric would silently empty them.
+#[test]
+fn the_dashboard_and_the_alerts_use_only_metrics_of_the_catalog() {
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/monitoring");
+    for file in ["dashboard.json", "alerts.yml"] {
+        let text = std::fs::read_to_string(folder.join(file)).unwrap();
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let names: BTreeSet<&str> = words.filter(|word| word.starts_with("predis_")).collect();
+        assert!(names.len() > 5, "{file}");
+        for name in names {
+            let is_it = |metric: &Metric| match metric.kind {
+                Kind::Histogram => {
+                    matches!(name.strip_prefix(metric.name), Some("_bucket" | "_count" | "_sum"))
+                }
+                Kind::Counter | Kind::Gauge => name == metric.name,
+            };
+            assert!(metrics().any(is_it), "{file} uses {name}");
+        }
+    }
+}
