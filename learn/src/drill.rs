@@ -11,8 +11,14 @@ use predis_types::mix64;
 /// The number of keys that the drill's tenant should hold. The drill works with a fifth more or fewer.
 pub const CACHE_ENTRIES: u64 = 1_024;
 
-/// The number of reads between the two reads of a job. More jobs are waiting than the cache holds.
-pub const JOB_GAP_READS: u64 = 3_000;
+/// The number of jobs that are queued together, and are then worked off in another order. The cache holds only half of them.
+const BATCH_JOBS: u64 = 2_048;
+
+/// It is odd, so multiplying by it permutes the jobs of a batch.
+const SHUFFLE_FACTOR: u64 = 389;
+
+/// The mean number of reads between the two reads of a job.
+pub const JOB_GAP_READS: u64 = 2 * BATCH_JOBS;
 
 /// The number of popular keys in the catalog. They all fit into the cache.
 pub const CATALOG_KEYS: u64 = 600;
@@ -25,7 +31,7 @@ const TRAINING_READS: u64 = 60_000;
 /// A pattern of reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
-    /// Each key is read twice, [`JOB_GAP_READS`] apart, and then never again.
+    /// Each key is read twice, about [`JOB_GAP_READS`] apart, and then never again.
     Jobs,
     /// Most reads are of [`CATALOG_KEYS`] popular keys.
     Catalog,
@@ -35,8 +41,15 @@ impl Workload {
     /// Returns the key of the read with this sequence number. The workloads have no key in common.
     pub fn key(self, read: u64) -> String {
         match self {
-            Workload::Jobs if read.is_multiple_of(2) => format!("job:{}", (read + JOB_GAP_READS) / 2),
-            Workload::Jobs => format!("job:{}", read / 2),
+            Workload::Jobs => {
+                let (batch, position) = (read / 2 / BATCH_JOBS, read / 2 % BATCH_JOBS);
+                if read.is_multiple_of(2) {
+                    format!("job:{}:{position}", batch + 1)
+                } else {
+                    // With a fixed gap, the nodes' own statistics would soon be as good as the model.
+                    format!("job:{batch}:{}", position * SHUFFLE_FACTOR % BATCH_JOBS)
+                }
+            }
             Workload::Catalog if read.is_multiple_of(ONE_TIME_KEY_INTERVAL) => format!("search:{read}"),
             Workload::Catalog => format!("product:{}", mix64(read) % CATALOG_KEYS),
         }

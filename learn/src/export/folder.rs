@@ -63,7 +63,8 @@ impl Folder {
         let path = root.join(within);
         let failed = |error: Errno| ExportError::Io(path.clone(), error.into());
         let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let mut directory = fs::open(&root, flags, Mode::empty()).map_err(failed)?;
+        let mut directory = fs::open(&root, flags, Mode::empty())
+            .map_err(|error| ExportError::Io(root.clone(), error.into()))?;
         for name in parts.map(Component::as_os_str) {
             match fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) {
                 Ok(found) if FileType::from_raw_mode(found.st_mode).is_symlink() => return Err(outside()),

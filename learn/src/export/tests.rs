@@ -78,6 +78,13 @@ fn no_path_leads_out_of_the_root() {
 }
 
 #[test]
+fn the_error_names_a_missing_root() {
+    let parent = tempfile::tempdir().unwrap();
+    let root = parent.path().join("missing");
+    assert!(matches!(Folder::open(&root, Path::new("logs")), Err(ExportError::Io(path, _)) if path == root));
+}
+
+#[test]
 fn files_wait_while_the_disk_fails_and_what_cannot_wait_is_counted() {
     let mut rig = Rig::new();
     rig.spool.limits.free_bytes = u64::MAX;

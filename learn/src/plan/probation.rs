@@ -16,6 +16,11 @@ use super::progress::{Block, with_intervals};
 /// The smallest loss of hit ratio that is worth a rollback, which discards what the nodes have learned.
 const MIN_LOSS: f64 = 0.005;
 
+/// How many times the square root of its reads a streak must have lost in hits. The square root is the largest standard
+/// deviation that independent reads can have. The confidence intervals alone raise too many false alarms, because every
+/// restart of a streak gives them another chance.
+const MIN_LOSS_DEVIATIONS: f64 = 2.0;
+
 /// The number of blocks over which a model must have a net loss. A short setback of a good model is therefore tolerated.
 const RECENT_BLOCKS: usize = 150;
 
@@ -23,6 +28,17 @@ const RECENT_BLOCKS: usize = 150;
 struct LosingStreak {
     contest: Contest,
     totals: ExperimentPoint,
+}
+
+impl LosingStreak {
+    fn lost_hits(&self) -> f64 {
+        self.totals.control_hits as f64 - self.totals.treatment_hits as f64
+    }
+
+    fn is_significant(&self) -> bool {
+        self.contest.verdict(0.0) == Verdict::Worse
+            && self.lost_hits() >= MIN_LOSS_DEVIATIONS * (self.totals.reads as f64).sqrt()
+    }
 }
 
 /// A model that was promoted recently.
@@ -106,25 +122,22 @@ impl Probation {
         });
         streak.contest.add(block.reads, block.control_hits, block.treatment_hits);
         streak.totals = block.added_to(streak.totals);
-        let lost_hits = streak.totals.control_hits as f64 - streak.totals.treatment_hits as f64;
-        if lost_hits < MIN_LOSS * streak.totals.reads as f64 {
+        if streak.lost_hits() < MIN_LOSS * streak.totals.reads as f64 {
             self.streak = None;
         }
     }
 
     fn significant_loss(&self) -> Option<String> {
-        let LosingStreak { contest, totals } = self.streak.as_ref()?;
-        let lift = contest.lift().filter(|_| contest.verdict(0.0) == Verdict::Worse && self.is_behind())?;
+        let LosingStreak { contest, totals } =
+            self.streak.as_ref().filter(|streak| streak.is_significant() && self.is_behind())?;
+        let lift = contest.lift()?;
         let percent = |hits: u64| 100.0 * hits as f64 / totals.reads as f64;
         Some(format!(
-            "behind the model that it replaced: hit ratio {:.2}% against {:.2}% ({:+.2} points, {:.1}% interval {:+.2} to \
-             {:+.2}) over {} reads, worse in {} of {} blocks",
+            "behind the model that it replaced: hit ratio {:.2}% against {:.2}% ({:+.2} points) over {} reads, worse in {} \
+             of {} blocks",
             percent(totals.treatment_hits),
             percent(totals.control_hits),
             100.0 * lift.mean,
-            100.0 * contest.confidence(),
-            100.0 * lift.low,
-            100.0 * lift.high,
             totals.reads,
             totals.blocks_lost,
             totals.blocks
@@ -185,7 +198,7 @@ mod tests {
     fn a_model_that_is_as_good_or_better_is_rarely_rolled_back() {
         let mut rng = SplitMix64::new(41);
         for reads in [200, 1_000, 5_000] {
-            for (lift, limit) in [(0.0, 20), (0.01, 0)] {
+            for (lift, limit) in [(0.0, 2), (0.01, 0)] {
                 let rollbacks =
                     (0..1_000).filter_map(|_| rollback_at(&mut rng, reads, 0.5, |_| lift)).count();
                 println!(

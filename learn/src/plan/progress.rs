@@ -39,7 +39,9 @@ impl Block {
 
 /// Returns `totals` with the confidence intervals of `contest`, which has seen the same blocks.
 pub(super) fn with_intervals(totals: ExperimentPoint, contest: &Contest) -> ExperimentPoint {
-    let interval = |Difference { mean, low, high }| ConfidenceInterval { mean, low, high };
+    // Both figures are differences of two ratios, whereas the approximate bounds can exceed that range.
+    let interval =
+        |Difference { mean, low, high }| ConfidenceInterval { mean, low: low.max(-1.0), high: high.min(1.0) };
     ExperimentPoint {
         lift: contest.lift().map(interval),
         win_margin: contest.win_margin().map(interval),

@@ -187,39 +187,3 @@ fn probations_on_real_traces() {
     );
     assert!(promotions > 0 && mistakes * 20 <= promotions);
 }
-
-// SCRATCH
-#[test]
-#[ignore = "scratch"]
-fn scratch() {
-    let var = |name: &str| std::env::var(name).unwrap().parse::<u64>().unwrap();
-    let (n, gap, spread, cat, once) = (var("N"), var("GAP"), var("SPREAD"), var("CAT"), var("ONCE"));
-    let job = move |read: u64, seed: u64| {
-        let id = if read.is_multiple_of(2) { (read + gap) / 2 } else {
-            let second = read / 2;
-            second / spread * spread + (second % spread * 389) % spread
-        };
-        hash_key(&format!("job:{id}"), seed)
-    };
-    let mut cache = Miniature::new(PolicyKind::Learned, n);
-    cache.pool().study();
-    (0..60_000).for_each(|read| _ = cache.read(job(read, 0), 1));
-    let model = Arc::new(cache.pool().lesson().model.unwrap().frozen());
-    for seed in 1..=var("SEEDS") {
-        let entries = n * (8 + seed % 5) / 10;
-        let mut cache = Miniature::new(PolicyKind::Learned, entries);
-        let mut jobs = (0..).map(|read| job(read, seed));
-        jobs.by_ref().take(6000).for_each(|hash| _ = cache.read(hash, 1));
-        let mut s = Simulation::new(&cache, model.clone());
-        let step = s.run(&mut jobs.by_ref().take(120 * 800), 800);
-        let (t, c) = (s.now_ms / 1000, s.counts.clone());
-        jobs.take(3000).for_each(|hash| s.read(hash));
-        let c1 = s.counts.clone();
-        let mut keys = (0..80 * 800u64).map(|read| hash_key(&if read.is_multiple_of(once) { format!("s{read}") } else { format!("p{}", predis_types::mix64(read) % cat) }, seed));
-        let back = s.run(&mut keys, 800);
-        let d = s.counts.clone();
-        let r = |a: u64, b: u64| a as f64 / b as f64;
-        println!("{entries}: {} {t}s {:.3}/{:.3}  {} {}s {:.3}/{:.3}", matches!(step, Some(Step::Promote { .. })), r(c.hits, c.reads), r(c.previous_hits, c.reads),
-            matches!(back, Some(Step::RollBack { .. })), s.now_ms / 1000 - t, r(d.hits - c1.hits, d.reads - c1.reads), r(d.previous_hits - c1.previous_hits, d.reads - c1.reads));
-    }
-}

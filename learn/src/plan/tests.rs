@@ -314,8 +314,8 @@ fn a_model_that_falls_behind_the_replaced_one_is_rolled_back_with_the_figures() 
     world.probation_lift = -100;
     assert_eq!(
         world.pass(100, 0),
-        "model ab was rolled back: behind the model that it replaced: hit ratio 40.00% against 50.00% (-10.00 points, \
-         97.5% interval -10.25 to -9.75) over 30000 reads, worse in 30 of 30 blocks"
+        "model ab was rolled back: behind the model that it replaced: hit ratio 40.00% against 50.00% (-10.00 points) \
+         over 30000 reads, worse in 30 of 30 blocks"
     );
     world.has("rolled_back");
     let rolled_back_at_ms = world.look.at_ms;
