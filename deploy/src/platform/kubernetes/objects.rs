@@ -215,6 +215,7 @@ enum Phase {
 struct Condition {
     r#type: String,
     status: String,
+    message: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -250,6 +251,13 @@ impl Pod {
     pub(super) fn is_ready(&self) -> bool {
         let is_ready = |condition: &Condition| condition.r#type == "Ready" && condition.status == "True";
         !self.is_terminating() && self.status.conditions.iter().any(is_ready)
+    }
+
+    /// Returns why the scheduler's latest attempt found no machine.
+    pub(super) fn scheduling_failure(&self) -> Option<&str> {
+        let is_failure =
+            |condition: &&Condition| condition.r#type == "PodScheduled" && condition.status == "False";
+        self.status.conditions.iter().find(is_failure).map(|condition| condition.message.as_str())
     }
 
     pub(super) fn waiting(&self) -> Option<&Waiting> {

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-/// How long a pod may stay Pending before the user is told why.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long a pod may stay Pending before the user is told why, and how long it may be stuck before the wait fails.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long the number of ready and of updated pods may stay the same. A pod's termination grace period is added, which
 /// covers both saving and loading its keys.
@@ -55,6 +55,9 @@ pub(super) struct Watch<'a> {
     workload: &'a str,
     /// When each pod was first seen Pending, by its UID. The workload's own UID stands for pods that are missing.
     pending_since: BTreeMap<String, Duration>,
+    /// Since when each of them has had an obstacle that needs the user. A pod that has waited minutes for a new machine
+    /// often gets a brief warning there, such as `NetworkNotReady`, which must not end the wait.
+    stuck_since: BTreeMap<String, Duration>,
     /// The UIDs for which a notice has been shown.
     notified: BTreeSet<String>,
     /// The numbers of ready and of updated pods, and when they last changed.
@@ -67,6 +70,7 @@ impl Watch<'_> {
         Watch {
             workload,
             pending_since: BTreeMap::new(),
+            stuck_since: BTreeMap::new(),
             notified: BTreeSet::new(),
             counts: [0, 0],
             counts_changed_at: Duration::ZERO,
@@ -106,19 +110,23 @@ impl Watch<'_> {
 
         let obstacles = find_obstacles(objects, workload, &pods);
         self.pending_since.retain(|uid, _| obstacles.iter().any(|(blocked, _)| blocked == uid));
+        self.stuck_since.retain(|uid, _| {
+            obstacles.iter().any(|(blocked, obstacle)| blocked == uid && obstacle.remedy.is_some())
+        });
         let mut notices = Vec::new();
         for (uid, obstacle) in &obstacles {
-            let since = *self.pending_since.entry((*uid).to_owned()).or_insert(now);
-            if now.saturating_sub(since) < PENDING_TIMEOUT {
-                continue;
-            }
-            if let Some(remedy) = obstacle.remedy {
+            let is_overdue = |since: &mut BTreeMap<String, Duration>| {
+                now.saturating_sub(*since.entry((*uid).to_owned()).or_insert(now)) >= PENDING_TIMEOUT
+            };
+            if let Some(remedy) = obstacle.remedy
+                && is_overdue(&mut self.stuck_since)
+            {
                 return Progress::Failed {
                     message: format!("{}; {remedy}", obstacle.description),
                     failing_pod: None,
                 };
             }
-            if self.notified.insert((*uid).to_owned()) {
+            if is_overdue(&mut self.pending_since) && self.notified.insert((*uid).to_owned()) {
                 notices.push(format!("still waiting: {}", obstacle.description));
             }
         }
@@ -205,23 +213,25 @@ fn pod_obstacle(objects: &Objects, pod: &Pod) -> Obstacle {
         return obstacle;
     }
 
-    let (event, remedy) = if pod.spec.node_name.is_some() {
+    let pending =
+        |cause: String, remedy| Obstacle { description: format!("pod {name} is Pending: {cause}"), remedy };
+    if pod.spec.node_name.is_some() {
         // The pod is being set up on its machine, so earlier scheduling failures no longer matter.
-        let event = events.iter().find(|event| event.reason != "FailedScheduling");
-        (
-            event,
-            event
-                .is_some_and(|event| event.is_warning())
-                .then_some("fix the cause and run this command again"),
-        )
-    } else if let Some(event) = events.iter().find(|event| SCALE_UP_EVENTS.contains(&event.reason.as_str())) {
-        (Some(event), None)
-    } else {
-        let remedy = "add machines, lower --cpus or --cache-memory, or set nodeSelector and tolerations in \
-                      custom-values.yaml";
-        (events.iter().find(|event| event.reason == "FailedScheduling").or(events.first()), Some(remedy))
+        let event = events.iter().copied().find(|event| event.reason != "FailedScheduling");
+        let is_failing = event.is_some_and(Event::is_warning);
+        return pending(describe(event), is_failing.then_some("fix the cause and run this command again"));
+    }
+    if let Some(event) = events.iter().find(|event| SCALE_UP_EVENTS.contains(&event.reason.as_str())) {
+        return pending(describe(Some(event)), None);
+    }
+    // A repeated event keeps its first message, even if the cause has changed. The pod's condition has the latest.
+    let cause = match pod.scheduling_failure() {
+        Some(message) => format!("FailedScheduling: {}", message.trim().trim_end_matches('.')),
+        None => describe(events.first().copied()),
     };
-    Obstacle { description: format!("pod {name} is Pending: {}", describe(event.copied())), remedy }
+    let remedy = "add machines, lower --cpus or --cache-memory, or set nodeSelector and tolerations in \
+                  custom-values.yaml";
+    pending(cause, Some(remedy))
 }
 
 /// Returns why a Pending claim has no volume, or `None` if its events do not point to the claim itself.
@@ -272,7 +282,8 @@ mod tests {
     }
 
     fn unscheduled() -> Value {
-        pod(None, json!({"phase": "Pending"}))
+        let condition = json!({"type": "PodScheduled", "status": "False", "message": "untolerated taint."});
+        pod(None, json!({"phase": "Pending", "conditions": [condition]}))
     }
 
     fn waiting(phase: &str, reason: &str, restarts: u32) -> Value {
@@ -313,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_stuck_pod_or_claim_fails_within_a_minute_with_its_event_and_a_remedy() {
-        let no_machine = event("pod", "Warning", "FailedScheduling", "untolerated taint.");
+        let no_machine = event("pod", "Warning", "FailedScheduling", "an earlier cause");
         let no_class = event("claim", "Normal", "FailedBinding", "no storage class is set");
         let no_driver = event("claim", "Normal", "ExternalProvisioning", "waiting for ebs.csi.aws.com");
         let deferred = event("claim", "Normal", "WaitForFirstConsumer", "waiting");
@@ -333,7 +344,7 @@ mod tests {
         ];
         for (items, expected) in cases {
             let reports = reports(&items);
-            assert!(matches!(&reports[..], [(40, message)] if message.contains(expected)), "{reports:?}");
+            assert!(matches!(&reports[..], [(30, message)] if message.contains(expected)), "{reports:?}");
         }
     }
 
@@ -357,11 +368,31 @@ mod tests {
             let reports = reports(&items);
             assert_eq!(
                 reports.iter().map(|(second, _)| *second).collect::<Vec<_>>(),
-                [40, 840],
+                [30, 840],
                 "{reports:?}"
             );
             assert!(reports.iter().all(|(_, message)| message.ends_with("in progress")), "{reports:?}");
         }
+    }
+
+    #[test]
+    fn a_warning_after_a_long_wait_fails_only_if_it_lasts() {
+        let starting = |kind: &str, reason: &str| {
+            let pod = waiting("Pending", "ContainerCreating", 0);
+            Objects::of(&[stateful_set(0), pod, event("pod", kind, reason, "details")])
+        };
+        let pulling = starting("Normal", "Pulling");
+        let no_network = starting("Warning", "NetworkNotReady");
+        let mut watch = Watch::new("blue");
+        let mut fails = |objects: &Objects, second: u64| {
+            matches!(watch.observe(objects, Duration::from_secs(second)), Progress::Failed { .. })
+        };
+        assert!(!fails(&pulling, 0));
+        assert!(!fails(&no_network, 120));
+        assert!(!fails(&pulling, 130));
+        assert!(!fails(&no_network, 160));
+        assert!(!fails(&no_network, 188));
+        assert!(fails(&no_network, 190));
     }
 
     #[test]
