@@ -6,6 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// Begins the message of a failure to open a tunnel through a proxy. The error's type is private to the HTTP library.
+const TUNNEL_ERROR_PREFIX: &str = "tunnel error: ";
+
 /// Why a request could not be made, or did not succeed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExportError {
@@ -32,6 +35,12 @@ pub(super) enum ExportError {
     SeveralAuthorizations,
     #[error("no system CA certificates were found: set ca_file")]
     NoCaCertificates,
+    #[error(
+        "{variable} must be a URL such as http://proxy.example.com:3128; percent-encode special characters in a user or password"
+    )]
+    InvalidProxy { variable: String },
+    #[error("cannot connect through the proxy: {0}")]
+    Proxy(String),
     #[error("{0}")]
     Connection(String),
     #[error("request timed out")]
@@ -55,9 +64,13 @@ impl ExportError {
 impl From<reqwest::Error> for ExportError {
     fn from(error: reqwest::Error) -> ExportError {
         let error = error.without_url();
-        // The outer errors only say which layer failed, and the last two what happened.
         let chain = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
         let messages: Vec<String> = chain.map(ToString::to_string).collect();
+        if let Some(tunnel) = messages.iter().position(|message| message.starts_with(TUNNEL_ERROR_PREFIX)) {
+            let causes = messages[tunnel..].join(": ");
+            return ExportError::Proxy(causes[TUNNEL_ERROR_PREFIX.len()..].to_owned());
+        }
+        // The outer errors only say which layer failed, and the last two what happened.
         ExportError::Connection(messages[messages.len().saturating_sub(2)..].join(": "))
     }
 }

@@ -20,6 +20,7 @@ mod fixtures;
 mod item;
 mod newrelic;
 mod otlp;
+mod proxy;
 mod reason;
 mod transport;
 mod webhook;

@@ -2,7 +2,7 @@
 //!
 //! Requests go through the proxy that `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` names, unless `NO_PROXY` exempts their host.
 
-use super::{api::Header, error::ExportError};
+use super::{api::Header, error::ExportError, proxy};
 use crate::series::UnixSeconds;
 use futures_util::future::BoxFuture;
 use percent_encoding::percent_decode_str;
@@ -74,6 +74,8 @@ impl Http {
         // Such a request may carry credentials in the clear, so it must stay on this machine.
         if is_plain && is_loopback(&url) {
             builder = builder.no_proxy();
+        } else {
+            proxy::check_variables(url.scheme(), |name| std::env::var(name).ok())?;
         }
         Ok(Http { client: builder.build()?, url, authorization })
     }
@@ -306,6 +308,25 @@ mod tests {
         let error =
             Http::new(&url, false, None).unwrap().post(json_request()).await.err().unwrap().to_string();
         assert!(error.contains("refused") && !error.contains("secret"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_proxy_is_not_taken_for_the_destination() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        let proxy = reqwest::Proxy::all(format!("http://ann:secret@{address}")).unwrap();
+        let http = Http {
+            client: client_builder(RootCertStore::empty()).proxy(proxy).build().unwrap(),
+            url: parse_url(&format!("https://{address}")).unwrap(),
+            authorization: None,
+        };
+        let error = http.post(json_request()).await.err().unwrap().to_string();
+        assert!(
+            error.starts_with("cannot connect through the proxy: ") && error.contains("refused"),
+            "{error}"
+        );
+        assert!(!error.contains("secret"), "{error}");
     }
 
     #[test]
