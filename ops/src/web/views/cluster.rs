@@ -10,7 +10,10 @@ use crate::{
     incident::IncidentJson,
     series::{Signals, UnixSeconds},
     snapshot::with_timeout,
-    web::{Console, access::Viewer},
+    web::{
+        Console,
+        access::{Permission, Viewer},
+    },
 };
 use axum::{
     Json,
@@ -165,6 +168,10 @@ async fn hot_keys(viewer: &Viewer) -> Option<Vec<HotKeyView>> {
 }
 
 async fn audit(viewer: &Viewer) -> Option<Vec<EventView>> {
+    // The cluster would deny an operator and log that. A viewer is read-only only if it has no users, and admits anyone.
+    if !viewer.can(Permission::Administer) && !viewer.is_read_only() {
+        return None;
+    }
     let mut client = AuditClient::new(viewer.admin().ok()?);
     let changes = with_timeout(client.list(admin::ListAuditRequest { limit: FETCHED_AUDIT_EVENTS }))
         .await
