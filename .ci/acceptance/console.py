@@ -7,7 +7,8 @@ changes     a model and a rollout on the page
 story       a secured cluster: login; a node is killed, and console, webhook and audit agree; all are killed
 insight     SLOWLOG, LATENCY, MONITOR, MEMORY STATS, hot and big keys; no tenant sees another's, and nobody a token
 doctor      against Predis, Redis and Valkey, which it must not change; evidence
-monitoring  the tests of the alerts; what alerts and dashboard name is on a node's page (the GPU's: see device.py)
+monitoring  the tests of the alerts; what alerts and dashboard name is on a node's page (the GPU's: see device.py;
+            the models': see exporters_events.py)
 
 access, keys, keys_secured, keys_standalone, learning, incidents, rollouts, audit, savings and demo are described in their
 files, console_*.py.
@@ -108,6 +109,9 @@ def story(predis, base, folder, checks, stack):
     checks.that(log_in(operator), "an operator is kept out")
     open_hot_keys()
     checks.that("front-page" not in page.content(), "an operator sees a tenant's keys")
+    checks.that(page.request.get(f"{url}/api/cluster").ok, "an operator cannot read /api/cluster")
+    denials = [line for node in cluster.nodes for line in node.tail(10_000).splitlines() if "access denied" in line]
+    checks.that(not any("watcher" in line and "Audit" in line for line in denials), f"an operator's visit is denied: {denials}")
     visit(page, f"{url}/nodes/node-1")
     denied = page.request.post(f"{url}/api/nodes/1/mode", data={"mode": "draining"})
     checks.that(page.get_by_role("button", name="Drain").is_disabled() and denied.status == 403, "an operator may drain a node")
@@ -242,9 +246,10 @@ def monitoring(predis, base, folder, checks, stack):
     page = "".join(map(cluster.page, cluster.nodes))
     panels = json.loads((MONITORING / "dashboard.json").read_bytes())["panels"]
     queries = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]]
-    for query in queries + re.findall("expr: (.*)", (MONITORING / "alerts.yml").read_text(encoding="utf-8")):
-        groups = set(re.findall(r"\w+", " ".join(re.findall(r"by \((.*?)\)", query)))) - {"job", "namespace", "instance"}
-        for name, selector in re.findall(r"(predis_(?!gpu_|device_)\w+)({.*?})?", query):
+    alerts = re.sub(r'job=~"\.\*"(, )?', "", (MONITORING / "alerts.yml").read_text(encoding="utf-8"))
+    for query in queries + re.findall(r"expr: (.*?)\n +for:", alerts, re.DOTALL):
+        groups = set(re.findall(r"\w+", " ".join(re.findall(r"by \((.*?)\)", query)))) - {"job", "namespace", "service", "instance"}
+        for name, selector in re.findall(r"(predis_(?!gpu_|device_|model)\w+)({.*?})?", query):
             labels = [f"{group}=" for group in groups] + re.findall(r'\w+=(?:".*?")?', selector)
             lines = re.findall(rf"^{name}\b.*", page, re.MULTILINE)
             checks.that(any(all(label in line for label in labels) for line in lines), f"no node has {name} with {labels}")

@@ -4,9 +4,11 @@ usage: exporters.py PREDIS [PART ...] [--base-port 31601]
 
 vendors   OTLP (read by opentelemetry-proto), Datadog, New Relic, a webhook, and CloudWatch (moto; botocore checks the
           signature), over TLS: series, an incident, hostile tags, traces with their parents, a rotated key
-refusals  429, 413, 5xx, 403, 400, a hang and a cut, each at a far side of its own: all is delivered once, or counted
+refusals  429, 413, 5xx, 403, 400, 500, a hang and a cut, each at a far side of its own: all is delivered once, or counted
 outage    a far side is away until the queue overflows: the counts add up, the newest are kept, memory is bounded
 restart   unsent items survive a stop and a kill -9, and arrive once and in order when the destination is back
+
+proxy, authorization and aws are described in exporters_access.py, and events in exporters_events.py.
 
 Run it with a Python that has opentelemetry-proto, moto, flask, flask-cors, grpcio, grpcio-reflection and redis-py.
 """
@@ -205,6 +207,17 @@ def begin(stack, process):
     return process
 
 
+def start_moto(port: int, stack: contextlib.ExitStack) -> str:
+    """Starts an empty mock of AWS that ends with the part, and returns its URL."""
+    logging.getLogger("werkzeug").setLevel(logging.ERROR)
+    moto, url = ThreadedMotoServer("127.0.0.1", port, verbose=False), f"http://127.0.0.1:{port}"
+    moto.start()
+    stack.callback(moto.stop)
+    # All of moto's servers in a process share their state.
+    urllib.request.urlopen(f"{url}/moto-api/reset", b"", timeout=30).close()
+    return url
+
+
 def traces(checks, nodes, spans, at_newrelic):
     """Commands, directly and through the proxy, and an admin call."""
     parent, wanted = "00f067aa0ba902b7", {}
@@ -241,13 +254,12 @@ def traces(checks, nodes, spans, at_newrelic):
 
 def vendors(predis, base, folder, checks, stack):
     """Each API gets what is its own."""
-    logging.getLogger("werkzeug").setLevel(logging.ERROR)
-    moto, moto_url = ThreadedMotoServer("127.0.0.1", base + 8, verbose=False), f"http://127.0.0.1:{base + 8}"
-    moto.start()
-    stack.callback(moto.stop)
+    moto_url = start_moto(base + 8, stack)
     aws = boto3.client("cloudwatch", "us-east-1", endpoint_url=moto_url, aws_access_key_id="TEST", aws_secret_access_key="test")
     nodes, paper = start(predis, base, folder, stack, 3), Authority(predis, folder / "certs").issue("member", "far")
     sides = otel, dog, relic, hook, cloud = [FarSide(read, paper) for read in (otlp, datadog, newrelic, webhook, cloudwatch(moto_url))]
+    throttled = [(400, "<Code>Throttling</Code>")]
+    cloud.trouble = lambda body: throttled.pop() if throttled and b"PutMetricAlarm" in body else None
     stranger = FarSide(otlp, Authority(predis, folder / "strange").issue("member", "far"))
     profile = f"[default]\naws_access_key_id = TEST\naws_secret_access_key = {cloud.key}\naws_session_token = a/b+c=="
     for name, text in {"otel": otel.key, "dog": dog.key, "relic": relic.key, "hook": f"{hook.url}/{hook.key}", "aws": profile}.items():
@@ -307,10 +319,10 @@ def refusals(predis, base, folder, checks, stack):
 
     hangs = first(15)
     troubles = {
-        "well": first(), "429": first((429, "")), "5xx": first((500, ""), (502, ""), (503, "")), "403": first((403, "")),
+        "well": first(), "429": first((429, "")), "5xx": first((502, ""), (503, ""), (504, "")), "403": first((403, "")),
         "cut": first((0, "")), "413": lambda body: (413, "") if len(body) > 2000 else None, "400": first((400, "")),
         "hang": lambda body: (seconds := hangs(body)) and (time.sleep(seconds) or 0, ""),
-        "throttled": first((400, "<Code>Throttling</Code>")), "expired": first((400, "<Code>RequestExpired</Code>")),
+        "500": first((500, '{"message": "cannot parse the point"}')),
     }
     sides = {name: FarSide(otlp, trouble=trouble) for name, trouble in troubles.items()}
     partial = FarSide(otlp, trouble=first((200, '{"partialSuccess":{"rejectedDataPoints":"2"}}')))
@@ -323,7 +335,8 @@ def refusals(predis, base, folder, checks, stack):
     for (name, side), lane in zip(sides.items(), lanes, strict=True):
         rest = whole[lane["dropped"] :]
         checks.that(points_of(side)[: len(rest)] == rest, f"{name}: points are lost uncounted, doubled or out of order")
-        checks.that((lane["dropped"] > 0) == (name == "400"), f"{name}: {lane}")
+        checks.that((lane["dropped"] > 0) == (name in ("400", "403", "500")), f"{name}: {lane}")
+    checks.that("status 500: cannot parse the point" in ops.tail(10_000), "the reason for a rejection is not logged")
     checks.that(last["dropped"] == 2, f"a partial success: {last}")
     pauses = {name: [b - a for a, b in zip(side.times, side.times[1:], strict=False)] for name, side in sides.items()}
     checks.that(pauses["429"][0] >= 5, "Retry-After is not heeded")
@@ -428,4 +441,9 @@ def run(part, predis, base, folder, checks):
 
 
 if __name__ == "__main__":
-    lab.run_parts("exporters", {part.__name__: part for part in (vendors, refusals, outage, restart)}, 31601, run)
+    # These import this file, so they cannot be imported at its top.
+    from exporters_access import authorization, aws, proxy
+    from exporters_events import events
+
+    parts = (vendors, refusals, outage, restart, proxy, authorization, aws, events)
+    lab.run_parts("exporters", {part.__name__: part for part in parts}, 31601, run)
