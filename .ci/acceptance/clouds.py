@@ -7,6 +7,7 @@ usage: clouds.py PREDIS_BINARY [PART ...]
   example, stack     the modules' example and `predis deploy` create and remove on moto
   regions, scaling   the machines' scripts start real nodes; docker, curl, aws, dnf and systemctl are stubs
   chart, pods        see clouds_kubernetes.py
+  values, old_folder see clouds_kubernetes_changes.py; OLD_PREDIS names a binary of the previous release
   envoy, mesh        the examples of a gateway and of sidecars, before three nodes
 
 A part whose tools are not on the PATH says so and is skipped. TOFU_PLUGINS names a filesystem mirror of the providers.
@@ -27,10 +28,11 @@ import sys
 from unittest import mock
 
 import clouds_kubernetes
+import clouds_kubernetes_changes
 import hostile_net
 import lab
 from clouds_lab import (DEPLOY, NAME, REPOSITORY, Containers, Machine, attempt, boot, certify, ctl, deploy, fill, is_filled,
-                        run, scale_out, serving, sidecar, stub)
+                        run, scale_out, serving, sidecar, stub, wait_for_trainer)
 
 ISOLATED = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 IMAGE = "210987654321.dkr.ecr.eu-west-1.example/team/predis:1"
@@ -136,6 +138,9 @@ def modules(_predis, _base, folder, checks):
         said = tofu(root / "cluster", "plan", how=attempt, **{**good, **change}).stderr
         checks.that("Invalid value for variable" in said, f"{change} is refused: {said}")
     checks.that(outputs(root / "cluster", {**layout("hhh"), "round_trip_ms": 0}), "one region needs no round trip")
+    for memory, disk_gib, stop_s in [("64mb", 32, 122), ("100GB", 231, 2168), ("1073741824", 33, 141)]:
+        node = outputs(root / "cluster", {**good, "memory": memory})["nodes"]["n0"]
+        checks.that(node["disk_gib"] == disk_gib and f'STOP_SECONDS="{stop_s}"' in node["script"], f"sizes follow {memory}")
     cluster = outputs(root / "cluster", good)
     wanted = ["10.0.0.0/15", *(f"10.{number}.0.10/32" for number in range(2, 6))]
     checks.that(cluster["cidrs"] == wanted, f"all are let in, by ranges that do not overlap: {cluster['cidrs']}")
@@ -267,14 +272,23 @@ def regions(predis, _, folder, checks):
 
         checks.that(lab.until("primaries at home, a copy abroad, voters in three", 90, placed, 1), "all is placed")
         checks.that(fill(folder, addresses[0]) and is_filled(folder, addresses[3]), "keys set abroad are read at home")
+        trainers = [one.name for one in machines if (one.root / "trainer.log").exists()]
+        checks.that(trainers == ["n2", "n3", "n4"], f"the home region runs the trainers: {trainers}")
+        wait_for_trainer(predis, folder, addresses[2])
 
 
 def scaling(predis, _, folder, checks):
-    deploy(predis, folder, "--no-start", *aws_options())
+    (folder / "datadog.key").write_text("key")
+    deploy(predis, folder, "--no-start", *aws_options(), "--monitoring=datadog", f"--datadog-key-file={folder}/datadog.key",
+           "--datadog-site=datadoghq.eu")
     with contextlib.ExitStack() as ending:
         containers, group = Containers(predis, folder), []
         scale_out(containers, group, 3, ending)
         checks.that(fill(folder, group[0].host), "keys are set")
+        wait_for_trainer(predis, folder, group[0].host)
+        checks.that(group[0].read("datadog.env") == "DD_API_KEY=key\nDD_SITE=datadoghq.eu\n", "the agent gets Datadog's site")
+        checks.that("--stop-timeout 134 " in group[0].read("predis.args"), "the stop timeout follows the memory")
+        checks.that("TimeoutStopSec=164" in group[0].read("docker.service.d/predis.conf"), "and systemd waits longer")
         scale_out(containers, group, 1, ending)
         checks.that(all("--status SUCCESS" in one.read("calls") for one in group), "each signals its success")
         checks.that("get-login-password --region eu-west-1" in group[0].read("calls"), "it logs in where the image is")
@@ -341,7 +355,9 @@ PARTS = {part.__name__: (part, needs) for part, *needs in [
     (checkov, "checkov", "helm"), (hadolint, "hadolint"), (modules, "tofu", "TOFU_PLUGINS", "shellcheck"),
     (example, "tofu", "TOFU_PLUGINS", "shellcheck", "moto_server", "aws"), (stack, "moto_server", "aws"),
     (regions, "tofu", "jq", "strip"), (scaling, "jq", "strip"), (clouds_kubernetes.chart, *clouds_kubernetes.TOOLS),
-    (clouds_kubernetes.pods, *clouds_kubernetes.TOOLS, "strip"), (envoy, "envoy", "jq", "strip"),
+    (clouds_kubernetes.pods, *clouds_kubernetes.TOOLS, "strip"),
+    (clouds_kubernetes_changes.values, *clouds_kubernetes.TOOLS, "strip"),
+    (clouds_kubernetes_changes.old_folder, *clouds_kubernetes.TOOLS, "strip", "OLD_PREDIS"), (envoy, "envoy", "jq", "strip"),
     (mesh, "envoy", "openssl", "jq", "strip"),
 ]}
 
@@ -372,7 +388,7 @@ def main():
     elif not shutil.which("unshare") or attempt(*ISOLATED, "ip", "link", "add", "type", "veth").returncode:
         print("clouds: skipped, it needs root, ip and unshare for a network of its own")
     else:
-        env = {name: os.environ[name] for name in ("PATH", "TMPDIR", "TOFU_PLUGINS") if name in os.environ}
+        env = {name: os.environ[name] for name in ("PATH", "TMPDIR", "TOFU_PLUGINS", "OLD_PREDIS") if name in os.environ}
         env.update(CLOUDS_ISOLATED="yes", PYTHONDONTWRITEBYTECODE="1")
         os.execvpe("unshare", [*ISOLATED, sys.executable, *sys.argv], env)
 

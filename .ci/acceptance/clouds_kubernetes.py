@@ -8,6 +8,7 @@ import re
 import secrets
 import shlex
 import shutil
+import socket
 import ssl
 import threading
 import urllib.error
@@ -17,28 +18,47 @@ from unittest import mock
 import lab
 from clouds_lab import DEPLOY, ENTER, NAME, USER, Containers, attempt, ctl, deploy, fill, is_filled, run, serving, stub
 
-TOOLS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "helm", "openssl")
+TOOLS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "helm", "openssl")
 SERVICE = f"predis.{NAME}.svc"
+PROVISIONER = "lab.example/disk"
+MISSING_IMAGE = "registry.example/missing:1"
 GREEN = {"nodes": 3, "image": "predis:2", "cpus": 0.5, "memoryLimit": "1Gi"}
 HOSTILE = ['a"b\'c', "$(PREDIS_NAME) $$ `id`", "x\n---\nkind: Pod", "{{ .Release.Name }}", "a: b # c", "\\", "true", "007"]
 BAD = [
     {"adminSha256": ""}, {"unknown": 1}, {"monitoring": "x"}, {"drainSeconds": -1}, {"tlsSecret": "a b"},
     {"founder": "red"}, {"groups": {"a\nb": GREEN}}, {"rollout": {"to": "red"}}, {"rollout": {"health": 1}},
     {"rollout": {"step": "1%\n- x"}}, {"groups": {"green": {"nodes": 3}}},
+    {"groups": {"console": GREEN}}, {"tolerations": [{"efect": "NoSchedule"}]}, {"imagePullSecrets": ["registry"]},
+    {"serviceMonitor": {"label": {}}}, {"console": {"hosts": ["a\n- b"]}}, {"volumeSize": "1"}, {"storageClass": "a b"},
     *({"groups": {"blue": blue}} for blue in [
         {"nodes": -1}, {"nodes": 0}, {"image": "$(id)"}, {"cpus": 0}, {"memoryLimit": "1Gi\n"}, {"settings": {"a: b": 1}},
     ]),
 ]
-MONITORS = {
-    "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-    "metadata": {"name": "servicemonitors.monitoring.coreos.com"},
-    "spec": {
-        "group": "monitoring.coreos.com", "scope": "Namespaced",
-        "names": {"plural": "servicemonitors", "kind": "ServiceMonitor"},
-        "versions": [{"name": "v1", "served": True, "storage": True,
-                      "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}],
-    },
-}
+
+
+def apply(*objects):
+    """Creates or updates these objects."""
+    run("kubectl", "apply", "--filename=-", feed=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+
+
+def install_operator_definitions():
+    """Adds the kinds of Prometheus Operator to the API server, without their schemas."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    kinds = {"servicemonitors": "ServiceMonitor", "prometheusrules": "PrometheusRule", "prometheuses": "Prometheus"}
+    apply(*({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.monitoring.coreos.com"},
+        "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"plural": plural, "kind": kind},
+                 "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]},
+    } for plural, kind in kinds.items()))
+    lab.until("the operator's kinds are known", 30, lambda: get(",".join(kinds)) == [], 0.5)
+
+
+def add_storage_class(name, is_default=False, can_expand=True):
+    """Creates or updates a class whose volumes the mock kubelet provisions."""
+    annotations = {"storageclass.kubernetes.io/is-default-class": json.dumps(is_default)}
+    apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name, "annotations": annotations},
+           "provisioner": PROVISIONER, "allowVolumeExpansion": can_expand})
 
 
 @contextlib.contextmanager
@@ -57,7 +77,8 @@ def control_plane(base, folder):
 
     def api(path, method="GET", body=None):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        request = urllib.request.Request(f"{server}/api/v1/namespaces/{NAME}/{path}", body and json.dumps(body).encode(),
+        path = path if path.startswith("/") else f"/namespaces/{NAME}/{path}"
+        request = urllib.request.Request(f"{server}/api/v1{path}", body and json.dumps(body).encode(),
                                          {"Authorization": f"Bearer {token}", "Content-Type": kind}, method=method)
         with urllib.request.urlopen(request, timeout=30, context=tls) as answer:
             return json.load(answer)
@@ -72,9 +93,13 @@ def control_plane(base, folder):
                 "--service-account-signing-key-file", key),
     ):
         lab.until("the API server is ready", 120, lambda: run("kubectl", "get", "--raw", "/readyz"), 1)
-        with serving(folder, "kube-controller-manager", "--kubeconfig", os.environ["KUBECONFIG"], "--leader-elect=false",
-                     "--secure-port=0", "--controllers",
-                     "statefulset,job,garbagecollector,namespace,serviceaccount,pvc-protection,disruption"):
+        common = ["--kubeconfig", os.environ["KUBECONFIG"], "--leader-elect=false", "--secure-port=0"]
+        with (
+            serving(folder, "kube-controller-manager", *common, "--controllers",
+                    "statefulset,deployment,replicaset,job,garbagecollector,namespace,serviceaccount,pvc-protection,"
+                    "persistentvolume-binder,disruption"),
+            serving(folder, "kube-scheduler", *common),
+        ):
             yield api
 
 
@@ -94,14 +119,20 @@ def environment(api, pod):
 
 
 class Kubelet(threading.Thread):
-    """Binds, starts, probes and stops the namespace's pods, each with a new address, and names them as DNS would."""
+    """Starts, probes and stops the namespace's pods, each with a new address, and names them as DNS would.
+
+    It also provisions the volumes of its storage classes. `programs` maps an image to another binary than the default one.
+    """
 
     def __init__(self, api, containers):
         super().__init__(daemon=True)
         self.api, self.containers, self.done = api, containers, threading.Event()
-        self.processes, self.claims, self.crashes = {}, {}, []
+        self.processes, self.claims, self.crashes, self.programs = {}, {}, [], {}
 
     def __enter__(self):
+        capacity = {"cpu": "64", "memory": "256Gi", "pods": "110"}
+        self.api("/nodes", "POST", {"metadata": {"name": "lab"}, "status": {"capacity": capacity, "allocatable": capacity}})
+        self.api("/nodes/lab", "PATCH", {"spec": {"taints": []}})
         self.start()
         return self
 
@@ -114,11 +145,38 @@ class Kubelet(threading.Thread):
     def run(self):
         while not self.done.wait(0.5):
             listed = self.api("pods")["items"]
-            for pod in listed:
+            for claim in self.api("persistentvolumeclaims")["items"]:
+                # The volume may exist already.
+                with contextlib.suppress(urllib.error.HTTPError):
+                    self.provision(claim)
+            for pod in (pod for pod in listed if "nodeName" in pod["spec"]):
                 # What it needs may be gone, or not there yet.
                 with contextlib.suppress(urllib.error.HTTPError):
                     self.tend(pod)
             self.containers.name(list(self.names(listed)))
+
+    def provision(self, claim):
+        """Creates a volume for a claim, which the real controller then binds."""
+        meta, spec = claim["metadata"], claim["spec"]
+        provisioner = meta.get("annotations", {}).get("volume.kubernetes.io/storage-provisioner")
+        if provisioner == PROVISIONER and claim["status"]["phase"] == "Pending":
+            self.api("/persistentvolumes", "POST", {"metadata": {"name": f"pvc-{meta['uid']}"}, "spec": {
+                "storageClassName": spec["storageClassName"], "capacity": spec["resources"]["requests"],
+                "accessModes": spec["accessModes"], "csi": {"driver": "lab.example", "volumeHandle": meta["uid"]},
+                "claimRef": {key: meta[key] for key in ("name", "namespace", "uid")},
+            }})
+
+    def fail_to_pull(self, pod):
+        """Reports what a kubelet does for an image that the registry does not have."""
+        meta, container = pod["metadata"], pod["spec"]["containers"][0]
+        waiting = {"reason": "ImagePullBackOff", "message": f'Back-off pulling image "{MISSING_IMAGE}"'}
+        status = {"name": container["name"], "image": MISSING_IMAGE, "imageID": "", "state": {"waiting": waiting}}
+        self.api(f"pods/{meta['name']}/status", "PATCH", {"status": {"containerStatuses": [status]}})
+        self.api("events", "POST", {
+            "metadata": {"generateName": meta["name"]}, "type": "Warning", "reason": "Failed",
+            "involvedObject": {"kind": "Pod", **{key: meta[key] for key in ("name", "namespace", "uid")}},
+            "message": f'Failed to pull image "{MISSING_IMAGE}": not found',
+        })
 
     def names(self, listed):
         """(address, name) of all that services select."""
@@ -128,7 +186,9 @@ class Kubelet(threading.Thread):
                 process = self.processes.get(pod["metadata"]["uid"])
                 is_selected = process and spec["selector"].items() <= pod["metadata"]["labels"].items()
                 if is_selected and (process.is_ready or spec.get("publishNotReadyAddresses")):
-                    host = f"{pod['spec']['hostname']}." if pod["spec"].get("subdomain") == name else ""
+                    # Only a headless Service gives its pods names of their own.
+                    has_own_name = spec["clusterIP"] == "None" and pod["spec"].get("subdomain") == name
+                    host = f"{pod['spec']['hostname']}." if has_own_name else ""
                     yield process.address, f"{host}{name}.{NAME}.svc"
 
     def mount(self, volume, path, group):
@@ -140,6 +200,10 @@ class Kubelet(threading.Thread):
                 (path / "lost+found").mkdir(parents=True)
             self.claims[path] = uid
             run("chmod", "-R", "g+rwX", path)
+        elif "configMap" in volume:
+            path.mkdir(exist_ok=True)
+            for name, text in self.api(f"configmaps/{volume['configMap']['name']}")["data"].items():
+                (path / name).write_text(text)
         else:
             path.mkdir(exist_ok=True)
             whole = volume.get("secret") or volume["projected"]
@@ -159,7 +223,9 @@ class Kubelet(threading.Thread):
         for mount in container["volumeMounts"]:
             volume = next(one for one in spec["volumes"] if one["name"] == mount["name"])
             self.mount(volume, root / mount["mountPath"][1:], spec["securityContext"]["fsGroup"])
-        self.api(f"pods/{name}/binding", "POST", {"metadata": {"name": name}, "target": {"name": "lab"}})
+        (root / "usr/bin/predis").unlink()
+        os.link(self.programs.get(container["image"], self.containers.folder / "image/system/usr/bin/predis"),
+                root / "usr/bin/predis")
         words = [ENTER[1], root, "predis", *container.get("args", ["server"])]
         process = lab.Process(ENTER[0], words, self.containers.folder / f"{name}.log")
         process.address, process.is_ready, process.is_ending = address, False, False
@@ -170,7 +236,12 @@ class Kubelet(threading.Thread):
         """One step of a pod's life."""
         meta, path = pod["metadata"], f"pods/{pod['metadata']['name']}"
         process = self.processes.get(meta["uid"])
-        if not process:
+        if not process and "deletionTimestamp" in meta:
+            self.api(path, "DELETE", {"gracePeriodSeconds": 0, "preconditions": {"uid": meta["uid"]}})
+        elif pod["spec"]["containers"][0]["image"] == MISSING_IMAGE:
+            if "containerStatuses" not in pod["status"]:
+                self.fail_to_pull(pod)
+        elif not process:
             self.processes[meta["uid"]] = self.launch(pod)
         elif "deletionTimestamp" in meta:
             if not process.alive():
@@ -197,13 +268,17 @@ class Kubelet(threading.Thread):
 
 
 def passes_probes(container, address):
-    """Whether all three pass. The kubelet checks no certificate."""
-    tls, ports = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), {one["name"]: one["containerPort"] for one in container["ports"]}
+    """Whether all that it has pass. The kubelet checks no certificate."""
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    ports = {one["name"]: one["containerPort"] for one in container.get("ports", [])}
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     try:
-        for get in (container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")):
-            url = f"{get['scheme']}://{address}:{ports[get['port']]}{get['path']}"
-            urllib.request.urlopen(url, timeout=1, context=tls).close()
+        for probe in (probe for name, probe in container.items() if name.endswith("Probe")):
+            if get := probe.get("httpGet"):
+                url = f"{get['scheme']}://{address}:{ports[get['port']]}{get['path']}"
+                urllib.request.urlopen(url, timeout=1, context=tls).close()
+            else:
+                socket.create_connection((address, ports[probe["tcpSocket"]["port"]]), timeout=1).close()
     except OSError:
         return False
     return True
@@ -212,6 +287,35 @@ def passes_probes(container, address):
 def get(*words):
     """Objects of the namespace."""
     return json.loads(run("kubectl", "--namespace", NAME, "--output=json", "get", *words))["items"]
+
+
+def node_pods():
+    """The pods of the nodes, without the console and the trainer."""
+    return get("pods", "--selector=app.kubernetes.io/name=predis")
+
+
+def console(folder, route):
+    """Calls the console's API through its Service, with the token that ONBOARDING.md names."""
+    token = (folder / "acme-corp/tokens/monitor.token").read_text().strip()
+    address = socket.gethostbyname(f"predis-console.{NAME}.svc")
+    request = urllib.request.Request(f"http://{address}:8889/api/{route}", headers={"Authorization": f"Bearer {token}"})
+    with urllib.request.urlopen(request, timeout=10) as answer:
+        return json.load(answer)
+
+
+@contextlib.contextmanager
+def cluster(predis, base, folder):
+    """The control plane and the mock kubelet, which is yielded. `kubectl exec` and `logs` reach its processes."""
+    stub(folder, "kubectl", f"""case $5 in
+        exec) exec {shlex.join(ENTER)} "{folder}/roots/$7" "${{@:9}}";;
+        logs) exec tail -n 3 "{folder}/$6.log";;
+        *) exec "{shutil.which('kubectl')}" "$@";;
+        esac""")
+    with (
+        control_plane(base, folder) as api, Kubelet(api, Containers(predis, folder)) as kubelet,
+        mock.patch.dict(os.environ, PATH=f"{folder}/bin:{os.environ['PATH']}"),
+    ):
+        yield kubelet
 
 
 def chart(_, base, folder, checks):
@@ -225,7 +329,7 @@ def chart(_, base, folder, checks):
         run("kubectl", "create", "namespace", NAME)
         run("kubectl", "label", "namespace", NAME, "pod-security.kubernetes.io/enforce=restricted")
         helm({})
-        lab.until("three pods are admitted", 60, lambda: len(get("pods")) == 3, 0.5)
+        lab.until("three nodes, the console and the trainer are admitted", 60, lambda: len(get("pods")) == 5, 0.5)
         said = attempt("kubectl", "--namespace", NAME, "run", "plain", "--image=predis").stderr
         checks.that("violates PodSecurity" in said, f"the namespace refuses an ordinary pod: {said}")
         lab.until("the budget counts the pods", 30, lambda: get("pdb")[0]["status"]["expectedPods"] == 3, 0.5)
@@ -237,8 +341,16 @@ def chart(_, base, folder, checks):
         done = helm({}, "--create-namespace", how=attempt, release="yes", namespace="123")
         checks.that(done.returncode == 0, f"names that YAML takes for a boolean or a number stay text: {done.stderr}")
 
-        run("kubectl", "apply", "--filename=-", feed=json.dumps(MONITORS))
-        lab.until("ServiceMonitors are known", 30, lambda: get("servicemonitors") == [], 0.5)
+        run("kubectl", "--namespace", NAME, "create", "secret", "generic", "predis-tls")
+        notes = helm({"groups": {"blue": {"memoryLimit": "100Gi"}}})
+        checks.that("console is not running" in notes and not get("deployments"), f"missing Secrets are named: {notes}")
+        (blue,) = (one["spec"] for one in get("statefulsets"))
+        size = blue["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
+        checks.that(size == "5Gi", f"Helm alone keeps the volume size, which is immutable: {size}")
+        grace_s = blue["template"]["spec"]["terminationGracePeriodSeconds"]
+        checks.that(grace_s == 120 + 120 + 2048, f"the grace period follows the memory: {grace_s}")
+
+        install_operator_definitions()
         settings = dict(zip("abcdefgh", HOSTILE))
         green = {**GREEN, "gpu": True, "settings": {**settings, "max_clients": 10_000_000}}
         helm({"groups": {"green": green}, "tlsVersion": "".join(HOSTILE)})
@@ -256,23 +368,19 @@ def chart(_, base, folder, checks):
         helm({"monitoring": "datadog"})
         notes = get("statefulsets")[0]["spec"]["template"]["metadata"]["annotations"]
         checks.that("openmetrics" in json.loads(notes["ad.datadoghq.com/predis.checks"]), "Datadog's annotation is JSON")
-        checks.that(not get("servicemonitors"), "the monitor is gone with Datadog")
+        checks.that(not get("servicemonitors,prometheusrules"), "the monitor is gone with Datadog")
         run("helm", "uninstall", "predis", "--namespace", NAME)
         lab.until("all is gone", 60, lambda: not get("pods,statefulsets,services,pdb,networkpolicies"), 0.5)
 
 
 def pods(predis, base, folder, checks):
     """`predis deploy` from the first run to --remove, and a rollout by Helm alone."""
-    stub(folder, "kubectl", f"""case $5 in
-        exec) exec {shlex.join(ENTER)} "{folder}/roots/$7" "${{@:9}}";;
-        logs) exec tail -n 3 "{folder}/$6.log";;
-        *) exec "{shutil.which('kubectl')}" "$@";;
-        esac""")
 
     def whole(after, count=3):
         nodes = [(node["name"], node["status"], node["mode"]) for node in ask("cluster", "status")["nodes"]]
         checks.that([node[1:] for node in nodes] == [("up", "active")] * count, f"after {after} all are active: {nodes}")
         checks.that(is_filled(folder, SERVICE), f"after {after} the keys are there")
+        lab.until(f"after {after} the console shows the nodes", 60, lambda: len(console(folder, "nodes")["nodes"]) == count, 1)
 
     def ask(*words):
         return ctl(predis, folder, SERVICE, *words)
@@ -280,21 +388,20 @@ def pods(predis, base, folder, checks):
     def uids():
         return {pod["metadata"]["uid"] for pod in get("pods")}
 
-    with (
-        control_plane(base, folder) as api, Kubelet(api, Containers(predis, folder)) as kubelet,
-        mock.patch.dict(os.environ, PATH=f"{folder}/bin:{os.environ['PATH']}"),
-    ):
-        deploy(predis, folder, "--deployment-type=kubernetes", "--cache-memory=128mb")
+    with cluster(predis, base, folder) as kubelet:
+        add_storage_class("standard", is_default=True)
+        passed = deploy(predis, folder, "--deployment-type=kubernetes", "--cache-memory=128mb")["checks"]
+        checks.that({"console", "trainer"} <= {line.split(":")[0] for line in passed}, f"both are verified: {passed}")
         checks.that(fill(folder, SERVICE), "keys are set through the service")
         checks.that(is_filled(folder, f"predis-blue-2.predis-nodes.{NAME}.svc"), "and read at a pod's name")
         first = uids()
         checks.that(not deploy(predis, folder)["changed"] and uids() == first, "a second run changes nothing")
-        deploy(predis, folder, "--rotate")
+        deploy(predis, folder, "--rotate", "--overlap=1s")
         checks.that(not uids() & first, "a rotation starts every pod anew")
         whole("a rotation")
         deploy(predis, folder, "--image=predis:2", "--step=50%", "--every=1s", "--health=0.5")
         images = [pod["spec"]["containers"][0]["image"] for pod in get("pods")]
-        checks.that(images == ["predis:2"] * 3 and len(get("pvc")) == 3, f"blue is left, with the new image: {images}")
+        checks.that(images == ["predis:2"] * 5 and len(get("pvc")) == 4, f"blue is left, with the new image: {images}")
         whole("an upgrade")
 
         run("kubectl", "--namespace", NAME, "create", "secret", "generic", "predis-admin",

@@ -90,6 +90,13 @@ def ctl(predis, folder, host, *words):
     return json.loads(run(predis, "ctl", "--json", "--addr", f"{host}:7379", *files, *words))
 
 
+def wait_for_trainer(predis, folder, host):
+    """Fails unless a trainer holds the lease."""
+    ports = [f"--{flag}={host}:{port}" for flag, port in [("addr", 7379), ("proxy", 6380), ("metrics", 9090)]]
+    run(predis, "deploy", "finish", "--trainer", *ports, "--tls-ca", folder / "acme-corp/certs/ca.crt",
+        feed=(folder / "acme-corp/auth_tokens.json").read_text())
+
+
 class Containers:
     """The image's files, and one list of names for the containers and for this script."""
 
@@ -127,9 +134,14 @@ class Machine:
         stub(self.root, "dnf", "")
         stub(self.root, "systemctl", "")
         stub(self.root, "docker", f"""case $1 in
-            container) test -e env;;
+            container) test -e "$3.args";;
+            start) test -e "$2.args";;
             login) cat >/dev/null;;
-            run) cat "${{@: -2:1}}" >env; {enter} predis server </dev/null &>node.log & echo $! >pid;;
+            run) name=$3; echo "$*" >"$name.args"; case $name in
+                predis) cat "${{@: -2:1}}" >env; {enter} predis server </dev/null &>node.log & echo $! >pid;;
+                predis-trainer) until [ "$1" = trainer ]; do shift; done
+                    WITHOUT_ENV=yes {enter} predis "$@" </dev/null &>trainer.log & ;;
+                esac;;
             exec) exec {enter} "${{@:4}}";;
             stop) kill "$(cat pid)";;
             esac""")
@@ -215,7 +227,9 @@ def sidecar(folder: pathlib.Path, identity: str, signer: str = "mesh", node: Mac
 def enter(root, words):
     """Becomes a command in a container, with the image's variables and those of its file `env`."""
     env = {"PATH": "/usr/bin", "PREDIS_DATA_DIR": "/data"}
-    env.update(line.split("=", 1) for line in (root / "env").read_text().splitlines())
+    # A machine's trainer shares the node's folder here, but is a container with no variables of its own.
+    if "WITHOUT_ENV" not in os.environ:
+        env.update(line.split("=", 1) for line in (root / "env").read_text().splitlines())
     # As runc does.
     if pathlib.Path("/dev/stdin").is_fifo():
         os.fchown(0, USER, USER)
