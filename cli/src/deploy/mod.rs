@@ -56,7 +56,7 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "SITE", value_parser = |text: &str| certs::host(text)?.parse::<Word>().map_err(str::to_owned))]
     datadog_site: Option<Word>,
     /// Run a trainer, which retrains the eviction model when the traffic changes [default: yes]
-    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, value_parser = clap::builder::BoolishValueParser::new())]
     trainer: Option<bool>,
     /// Container image [default: predis:VERSION]
     #[arg(long)]
@@ -72,7 +72,7 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "N")]
     cpus: Option<f64>,
     /// Store string values on a GPU.
-    #[arg(long, value_name = "yes|no", num_args = 0..=1, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     gpu: Option<bool>,
     /// Set a node setting, such as max_clients=500; an empty value restores the default. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = |text: &str| pair(text, |name| name.replace('-', "_")))]
@@ -219,8 +219,9 @@ impl DeployArgs {
             ));
         }
         let passed: String = checks.iter().map(|check| format!("ok  {check}\n")).collect();
+        let files = if changed.len() == 1 { "file" } else { "files" };
         let text = format!(
-            "{passed}{} files written; connection instructions: {}",
+            "{passed}{} {files} written; connection instructions: {}",
             changed.len(),
             folder.path("ONBOARDING.md").display()
         );
