@@ -72,6 +72,7 @@ def replay(predis: str, folder: Path, workload: Workload) -> Any:
 
 
 def main() -> None:
+    """Prints the table."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("predis")
     parser.add_argument("traces", type=Path)
