@@ -59,7 +59,8 @@ class Customer:
         done = call(*self.command, *words, **how)
         self.public.add(done.stdout + done.stderr)
         if self.home.exists():
-            self.secrets |= {self.token(user) for user in ("admin", "app", "reader", "monitor")}
+            self.secrets |= {self.token(user) for user in ("admin", "app", "reader", "monitor", "trainer")}
+            self.secrets.add(self.read("trainer/signing.key").splitlines()[1])
             self.secrets |= {self.read(key).splitlines()[2] for key in ("authority/ca.key", "certs/server.key")}
             self.secrets |= set(re.findall(r"(?:PASSWORD|KEY)=(.+)", self.read(".env")))
         return done
@@ -132,6 +133,7 @@ def files(acme, checks):
     ids = [*hostile, "", "ab", "Acme", "a" * 51, "1abc", "-abc", "a_b", "abc/d", "acmé"]
     lines = [[f"--customer-id={text}"] for text in ids]
     flags = ["image", "region", "host", "set=log", "parameter=VpcId", "cache-memory", "monitoring", "deployment-type"]
+    flags += ["datadog-site", "trainer"]
     values = [f"--{flag}={text}" for flag in flags for text in hostile]
     values += [f"--cache-memory={size}" for size in ("0", "-1", "nan", "inf", "1kb")]
     values += ["--nodes=2", "--nodes=50", "--cpus=0", "--cpus=nan", "--port-offset=65000", "--set=insecure=true", "--rotate"]
@@ -146,10 +148,11 @@ def files(acme, checks):
     acme.deploy("--no-start", "--monitoring", "datadog", "--datadog-key-file", acme.folder / "key", umask=0)
     written = acme.files()
     checks.that(acme.home.stat().st_mode & 0o777 == 0o700, "the folder is open")
-    checks.that(len(acme.secrets) == 8, "secrets are used twice")
+    checks.that(len(acme.secrets) == 10, "secrets are used twice")
     for path in written:
         mode = (acme.home / path).stat().st_mode & 0o777
-        checks.that(mode == (0o600 if acme.has_secret(acme.read(path)) else 0o644), f"{path} has the mode {mode:o}")
+        is_private = acme.has_secret(acme.read(path)) or path.startswith("console/")
+        checks.that(mode == (0o600 if is_private else 0o644), f"{path} has the mode {mode:o}")
     shown = acme.deploy("--dry-run", "--json").stdout
     checks.that({file["path"] for file in json.loads(shown)["files"]} == set(written), "a dry run shows other files")
     wrapper, env = [ROOT / "deploy/deploy_customer_secure.sh", *acme.command[2:]], {**os.environ, "PREDIS": acme.predis}
@@ -231,15 +234,17 @@ def first(acme, checks):
     took = time.monotonic() - began
     print(f"    deployed and checked in {took:.1f} s; {load()}")
     checks.that(took <= OPTIONS.deploy_s, f"deploying took {took:.1f} s")
-    checks.that(all(f"ok  {check}" in said for check in ("TLS", "token", "SET and GET", "metrics")), f"it checked: {said}")
+    wanted = ("TLS", "token", "SET and GET", "metrics", "console", "trainer")
+    checks.that(all(f"ok  {check}" in said for check in wanted), f"it checked: {said}")
     with acme.client() as client:
         checks.that(all(client.set(key, key) for key in KEYS), "SET")
+    lab.until("the default tenant has shadow caches", 15, lambda: "s3fifo" in str(acme.ask("ctl", "models", "shadows")), 1)
 
 
 def whole(acme, checks, image, when):
-    """Blue and the console alone are there, with this image, the same addresses and all keys."""
+    """Blue, the console and the trainer alone are there, with this image, the same addresses and all keys."""
     images = {name: one["Config"]["Image"] for name, one in containers().items()}
-    checks.that(images == dict.fromkeys([*BLUE, "console"], image), f"{when}: the containers are {images}")
+    checks.that(images == dict.fromkeys([*BLUE, "console", "trainer"], image), f"{when}: the containers are {images}")
     members = sorted((node["name"], node["status"], node["resp_addr"]) for node in acme.ask("ctl", "nodes")["nodes"])
     wanted = [(name, "up", f"127.0.0.1:{acme.port + number}") for number, name in enumerate(BLUE)]
     checks.that(members == wanted, f"{when}: the members are {members}")
@@ -263,13 +268,15 @@ def guarded(acme, checks):
     """What Docker says of the containers, and whom the nodes let in."""
     for name, one in containers().items():
         host = one["HostConfig"]
+        writable = [] if name == "trainer" else ["/data"]
         holds = {
-            "read-only": host["ReadonlyRootfs"] and [m["Destination"] for m in one["Mounts"] if m["RW"]] == ["/data"],
+            "read-only": host["ReadonlyRootfs"] and [m["Destination"] for m in one["Mounts"] if m["RW"]] == writable,
             "without capabilities": host["CapDrop"] == ["ALL"] and not host["CapAdd"] and not host["Privileged"],
             "without new privileges": "no-new-privileges:true" in host["SecurityOpt"],
             "without root": one["Config"]["User"].split(":")[0] not in ("", "0", "root"),
             "limited": host["Memory"] and host["PidsLimit"] and (host["NanoCpus"] or host["CpuQuota"]),
-            "on loopback": {port["HostIp"] for ports in host["PortBindings"].values() for port in ports} == {"127.0.0.1"},
+            "on loopback": {port["HostIp"] for ports in host["PortBindings"].values() for port in ports}
+            == (set() if name == "trainer" else {"127.0.0.1"}),
             "in its own network": list(one["NetworkSettings"]["Networks"]) == ["acme-corp-predis_default"],
         }
         for what, held in holds.items():
@@ -283,16 +290,15 @@ def guarded(acme, checks):
 
 
 def guide(acme, checks):
-    """Its snippets as they stand, but for those that later steps do."""
+    """Its snippets as they stand, but for those that demonstrations.py runs."""
     (acme.folder / "predis").symlink_to(acme.predis)
     how = {"cwd": acme.home, "env": {**os.environ, "PATH": f"{acme.folder}:{os.environ['PATH']}"}}
-    ping, python, operate = re.findall(r"```\w+\n(.*?)```", acme.read("ONBOARDING.md"), re.S)
+    ping, python, operate, *_ = re.findall(r"```\w+\n(.*?)```", acme.read("ONBOARDING.md"), re.S)
     if shutil.which("redis-cli"):
         checks.that("PONG" in call("sh", "-ec", ping, **how).stdout, "the guide's redis-cli")
     else:
         print("    skipped: there is no redis-cli")
     checks.that("kept:1" in call(sys.executable, "-c", python + "print(cache.get('kept:1'))", **how).stdout, "its Python")
-    operate = operate.replace("IMAGE", f"{IMAGE}:1").replace("--rotate", "--rotate --dry-run")
     checks.that("blue-3" in call("sh", "-ec", operate, **how).stdout, "its commands for operators")
 
 
@@ -339,7 +345,7 @@ def rotate(acme, checks):
     old, known, started = acme.token("app"), len(acme.secrets), boots()
     with unnoticed(acme, checks, "rotating"):
         acme.deploy("--rotate")
-    checks.that(len(acme.secrets) == known + 6, "four tokens, the key and the password are not all new")
+    checks.that(len(acme.secrets) == known + 7, "five tokens, the key and the password are not all new")
     checks.that(is_taken(old) and is_taken(acme.token("app")), "the old and the new token do not both work")
     certificate = ssl.PEM_cert_to_DER_cert(acme.read("certs/server.crt"))
     lab.until("all show the new certificate", 5, lambda: all(shown(number) == certificate for number in range(3)))
