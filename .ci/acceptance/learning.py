@@ -13,7 +13,7 @@ Parts, all of them unless some are named:
   trainer   two trainers; the one at work is killed, then the other's node
   drift     the load shifts: seconds until drift, candidate, trial and verdict
   drill     `predis drill rollback`: its errors, Ctrl-C, and a rollback across a change of trainer
-  demo      `predis demo --sabotage` refuses one model and promotes another, twice alike
+  demo      `predis demo --sabotage` refuses one model and promotes two others, twice alike
 
 Run it with a Python that has redis-py and cryptography.
 """

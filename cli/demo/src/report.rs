@@ -234,7 +234,7 @@ impl Report {
         let dip = &kill.hit_ratio;
         writeln!(
             f,
-            "The hit ratio was {:.3} before the kill, {:.3} at its lowest, and {:.3} at the end,\n\
+            "The hit ratio was {:.3} before the kill, {:.3} at its lowest since, and {:.3} at the end,\n\
              with a third of the memory gone.",
             dip.before(),
             dip.lowest(),
