@@ -7,9 +7,13 @@ use crate::driver::Cache;
 
 const ENTRIES: u64 = 2_000;
 
+/// The size for which the manual states the loss after a shift. A smaller cache needs relatively more evidence to detect one.
+const LARGE_ENTRIES: u64 = 10_000;
+
 /// A cache with a seeded source of requests.
 struct Workload {
     cache: Cache,
+    entries: u64,
     rng: SplitMix64,
     tick: u64,
 }
@@ -17,9 +21,13 @@ struct Workload {
 impl Workload {
     /// Returns a cache that has learned the first key set.
     fn warm(kind: PolicyKind, seed: u64) -> Workload {
+        Workload::warm_with(ENTRIES, kind, seed)
+    }
+
+    fn warm_with(entries: u64, kind: PolicyKind, seed: u64) -> Workload {
         let mut workload =
-            Workload { cache: Cache::new(kind, 4, ENTRIES), rng: SplitMix64::new(seed), tick: 0 };
-        workload.popular(0, 60_000);
+            Workload { cache: Cache::new(kind, 4, entries), entries, rng: SplitMix64::new(seed), tick: 0 };
+        workload.popular(0, 30 * entries as u32);
         workload
     }
 
@@ -33,7 +41,7 @@ impl Workload {
     fn popular(&mut self, key_set: u64, requests: u32) -> f64 {
         let mut hits = 0;
         for _ in 0..requests {
-            let range = 500 << self.rng.below(6);
+            let range = (self.entries / 4) << self.rng.below(6);
             let key = key_set << 32 | self.rng.below(range);
             hits += u32::from(self.request(key));
         }
@@ -47,18 +55,18 @@ impl Workload {
     /// The shift is dated by a sample, so the last few old keys may count as new.
     fn assert_shifted(&self) {
         assert_eq!(self.cache.pool.resets(), 1);
-        assert!(self.old_residents() < ENTRIES as usize / 100, "{}", self.old_residents());
+        assert!(self.old_residents() < self.entries as usize / 100, "{}", self.old_residents());
     }
 }
 
 #[test]
 fn after_a_shift_the_old_keys_leave_and_the_hit_ratio_keeps_up_with_lru() {
     for seed in 0..3 {
-        let mut learned = Workload::warm(PolicyKind::Learned, seed);
-        let mut lru = Workload::warm(PolicyKind::Lru, seed);
+        let mut learned = Workload::warm_with(LARGE_ENTRIES, PolicyKind::Learned, seed);
+        let mut lru = Workload::warm_with(LARGE_ENTRIES, PolicyKind::Lru, seed);
         assert_eq!(learned.cache.pool.resets(), 0, "steady traffic is no shift");
 
-        let behind = lru.popular(1, 10_000) - learned.popular(1, 10_000);
+        let behind = lru.popular(1, 50_000) - learned.popular(1, 50_000);
         assert!(behind < 0.02, "seed {seed}: {behind} behind LRU");
         learned.assert_shifted();
     }
