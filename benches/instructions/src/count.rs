@@ -1,49 +1,38 @@
-//! Valgrind's count of what this program does in the functions of `counted`.
+//! Runs the steps of `steps.rs` in a child process under callgrind, and reads their counts.
 
-use crate::{STEPS, figures::Figures, steps::OPERATIONS};
-use anyhow::{Context, ensure};
-use std::{
-    fs,
-    process::{Command, Stdio},
+use crate::{
+    STEPS,
+    callgrind::{self, Folder},
+    figures::Figures,
+    options::Options,
+    steps::{self, OPERATIONS},
 };
+use anyhow::{Context, ensure};
 
-/// Where the functions are that are counted, as valgrind names them.
-const COUNTED: &str = "predis_instructions::counted::";
+/// The functions after which callgrind dumps its counts and resets them.
+const COUNTED: &str = "predis_instructions::counted::*";
 
-/// Which valgrind there is.
-pub(crate) fn valgrind() -> Option<String> {
-    let said = Command::new("valgrind").arg("--version").output().ok()?;
-    Some(String::from_utf8_lossy(&said.stdout).trim().to_owned())
-}
-
-/// Instructions for each operation, by function.
-pub(crate) fn steps() -> anyhow::Result<Figures> {
-    let program = std::env::current_exe()?;
-    let folder = program.with_extension("counts");
-    if folder.exists() {
-        fs::remove_dir_all(&folder)?;
-    }
-    fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    // Counts are written and begin anew whenever such a function ends. Valgrind does not do so where they begin, too.
-    let done = Command::new("valgrind")
-        .args(["--tool=callgrind", "--quiet"])
-        .arg(format!("--callgrind-out-file={}", folder.join("counts").display()))
-        .arg(format!("--dump-after={COUNTED}*"))
-        .arg(program)
-        .arg(STEPS)
-        .stdin(Stdio::null())
-        .status()
-        .context("cannot start valgrind")?;
-    ensure!(done.success(), "valgrind ended with {done}");
+/// Returns the instructions per operation of each selected step.
+pub(crate) fn steps(options: &Options) -> anyhow::Result<Figures> {
     let mut figures = Figures::new();
-    for entry in fs::read_dir(&folder)? {
-        let text = fs::read_to_string(entry?.path())?;
-        let after = |start: &str| text.lines().find_map(|line| line.split_once(start)).map(|(_, rest)| rest);
-        if let Some(name) = after(&format!("--dump-after={COUNTED}")) {
-            let total = after("totals: ").and_then(|total| total.trim().parse::<f64>().ok());
-            figures.insert(name.to_owned(), total.context("valgrind says no total")? / OPERATIONS as f64);
-        }
+    for name in steps::names().filter(|name| options.selects(name, name)) {
+        let folder = Folder::create()?;
+        let status = folder
+            .command()
+            .arg(format!("--dump-after={COUNTED}"))
+            .arg(std::env::current_exe()?)
+            .args([STEPS, name])
+            .status()
+            .context("cannot start valgrind")?;
+        ensure!(status.success(), "the step {name} ended with {status}");
+        // The first dump has the preparation, which ends with `counted::begin`.
+        let dump = folder.dump(2);
+        ensure!(
+            dump.exists() && !folder.dump(3).exists(),
+            "callgrind did not see exactly one counted function in the step {name}"
+        );
+        figures.insert(name.to_owned(), callgrind::total(&dump)? / OPERATIONS as f64);
+        options.keep_profile(name, &dump)?;
     }
-    ensure!(figures.remove("begin").is_some(), "valgrind has not seen the functions that are counted");
     Ok(figures)
 }

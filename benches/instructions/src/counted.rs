@@ -3,7 +3,7 @@
 //! None is inlined, so that valgrind sees where it ends. Nothing else may be here, closures included.
 
 use predis_instructions::Store;
-use predis_resp::{Read, RequestDecoder, lookup};
+use predis_resp::{CommandSpec, Read, RequestDecoder, lookup};
 
 /// Ends what is not counted.
 #[inline(never)]
@@ -47,5 +47,13 @@ pub(crate) fn set(store: &mut Store, keys: &[&[u8]]) {
 pub(crate) fn set_new(store: &mut Store, keys: &[&[u8]]) {
     for key in keys {
         store.set(key, &[b'v'; 64]);
+    }
+}
+
+/// Executes commands of one kind.
+#[inline(never)]
+pub(crate) fn execute(store: &mut Store, spec: &'static CommandSpec, commands: &[Vec<&[u8]>]) {
+    for args in commands {
+        store.execute(spec, args);
     }
 }

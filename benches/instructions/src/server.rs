@@ -1,12 +1,19 @@
-//! Counts the instructions that a whole `predis server` process executes for each GET and SET, under callgrind.
+//! Counts the instructions that a whole `predis server` process executes for each command, under callgrind.
 //!
 //! The count includes the runtime, the sockets' user-space side and the replication log. What the node's timers execute anyway
 //! is measured while it is idle, and subtracted. Slower timers fall into only some measurements, so each figure is a median.
 
-use crate::figures::Figures;
+use crate::{
+    callgrind::{self, Folder},
+    figures::Figures,
+    options::Options,
+    workloads::{self, SCRIPT, Workload, command},
+};
 use anyhow::{Context, bail, ensure};
+use bytes::BytesMut;
+use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use predis_types::SplitMix64;
 use std::{
-    collections::BTreeMap,
     fs,
     io::{Read, Write},
     net::{TcpListener, TcpStream},
@@ -19,55 +26,153 @@ use std::{
 const KEYS: usize = 16_000;
 const VALUE_BYTES: usize = 64;
 
-/// The pipeline depths that are measured, each with its number of passes over all keys.
-const DEPTHS: [(usize, usize); 2] = [(1, 1), (16, 8)];
-
-/// How often each figure is measured.
-const ROUNDS: usize = 9;
+/// The pipeline depth of commands that are not counted.
+const FILL_DEPTH: usize = 64;
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const IDLE: Duration = Duration::from_secs(2);
 
-/// A server under callgrind. Dropping it kills the process and removes its files.
-struct Server {
-    process: Child,
-    folder: PathBuf,
-    port: u16,
-    dumps: usize,
+/// The maximum number of idle periods that are measured for one command.
+const IDLE_ROUNDS: usize = 5;
+
+/// The commands that are sent to a server.
+#[derive(Clone, Copy)]
+enum Traffic {
+    Get,
+    /// Overwrites keys.
+    Set,
+    Other(Workload),
 }
 
-/// Returns the instructions per command, named like `server_get_16` after the command and the pipeline depth.
-pub(crate) fn count(predis: &Path) -> anyhow::Result<Figures> {
+/// One figure of a kind of traffic.
+#[derive(Clone, Copy)]
+struct Case {
+    depth: usize,
+    /// The number of commands in one measurement.
+    commands: usize,
+}
+
+impl Traffic {
+    fn all() -> impl Iterator<Item = Traffic> {
+        [Traffic::Get, Traffic::Set].into_iter().chain(Workload::ALL.map(Traffic::Other))
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Traffic::Get => "get",
+            Traffic::Set => "set",
+            Traffic::Other(workload) => workload.name(),
+        }
+    }
+
+    fn cases(self) -> &'static [Case] {
+        match self {
+            Traffic::Get | Traffic::Set => {
+                &[Case { depth: 1, commands: KEYS }, Case { depth: 16, commands: 8 * KEYS }]
+            }
+            Traffic::Other(Workload::Evalsha) => {
+                &[Case { depth: 1, commands: 8_000 }, Case { depth: 16, commands: 16_000 }]
+            }
+            Traffic::Other(_) => &[Case { depth: 16, commands: 32_000 }],
+        }
+    }
+
+    /// Returns a name such as `server_get_16`, after the command and the pipeline depth.
+    fn figure(self, case: Case) -> String {
+        format!("server_{}_{}", self.name(), case.depth)
+    }
+
+    fn fill(self, rng: &mut SplitMix64) -> Vec<workloads::Command> {
+        match self {
+            Traffic::Get | Traffic::Set => Traffic::Set.draw(KEYS, rng),
+            Traffic::Other(workload) => workload.fill(rng),
+        }
+    }
+
+    fn draw(self, count: usize, rng: &mut SplitMix64) -> Vec<workloads::Command> {
+        let value = "v".repeat(VALUE_BYTES);
+        let key = |index: usize| format!("key:{:08}", index % KEYS);
+        let commands = (0..count).map(|index| match self {
+            Traffic::Get => command(&["GET", &key(index)]),
+            Traffic::Set => command(&["SET", &key(index), &value]),
+            Traffic::Other(workload) => workload.draw(rng),
+        });
+        commands.collect()
+    }
+
+    fn expects(self, reply: &Reply) -> bool {
+        match self {
+            Traffic::Get => matches!(reply, Reply::Bulk(value) if value[..] == [b'v'; VALUE_BYTES]),
+            Traffic::Set => *reply == Reply::ok(),
+            Traffic::Other(workload) => workload.expects(reply),
+        }
+    }
+}
+
+/// Returns the names of all figures of a server.
+pub(crate) fn names() -> impl Iterator<Item = String> {
+    Traffic::all().flat_map(|traffic| traffic.cases().iter().map(move |&case| traffic.figure(case)))
+}
+
+/// Returns the instructions per command of each selected figure. Each command gets a new server, so that its figures do not
+/// depend on what else is selected.
+pub(crate) fn count(predis: &Path, options: &Options) -> anyhow::Result<Figures> {
+    let mut figures = Figures::new();
+    for traffic in Traffic::all() {
+        let is_selected = |case: &Case| options.selects(&traffic.figure(*case), traffic.name());
+        let cases: Vec<Case> = traffic.cases().iter().copied().filter(is_selected).collect();
+        if !cases.is_empty() {
+            eprintln!("counting {} in a server", traffic.name());
+            figures.extend(count_traffic(predis, traffic, &cases, options)?);
+        }
+    }
+    Ok(figures)
+}
+
+fn count_traffic(
+    predis: &Path,
+    traffic: Traffic,
+    cases: &[Case],
+    options: &Options,
+) -> anyhow::Result<Figures> {
     let mut server = Server::start(predis)?;
     let mut client = server.connect()?;
-    let value = "v".repeat(VALUE_BYTES);
-    let key = |index: usize| format!("$12\r\nkey:{index:08}\r\n");
-    let gets: Vec<String> = (0..KEYS).map(|index| format!("*2\r\n$3\r\nGET\r\n{}", key(index))).collect();
-    let sets: Vec<String> = (0..KEYS)
-        .map(|index| format!("*3\r\n$3\r\nSET\r\n{}${VALUE_BYTES}\r\n{value}\r\n", key(index)))
-        .collect();
-    let found = format!("${VALUE_BYTES}\r\n{value}\r\n");
+    let mut rng = SplitMix64::new(1);
+    let succeeded = |reply: &Reply| !reply.is_error();
+    if matches!(traffic, Traffic::Other(Workload::Evalsha)) {
+        exchange(&mut client, &[command(&["SCRIPT", "LOAD", SCRIPT])], 1, succeeded)?;
+    }
+    exchange(&mut client, &traffic.fill(&mut rng), FILL_DEPTH, succeeded)?;
+    server.control(&callgrind::INSTRUMENT)?;
 
-    // The first pass creates the keys, so that every measured SET is an overwrite.
-    exchange(&mut client, &sets, 16, "+OK\r\n")?;
-    let mut samples: BTreeMap<String, Vec<f64>> = BTreeMap::new();
-    for _ in 0..ROUNDS {
-        let (idle, idle_time) = server.measure(|| {
+    let mut idle_rates = Vec::new();
+    for _ in 0..options.rounds.min(IDLE_ROUNDS) {
+        let idle = server.measure(|| {
             sleep(IDLE);
             Ok(())
         })?;
-        for (depth, passes) in DEPTHS {
-            for (name, requests, reply) in [("get", &gets, found.as_str()), ("set", &sets, "+OK\r\n")] {
-                let (total, time) = server.measure(|| {
-                    (0..passes).try_for_each(|_| exchange(&mut client, requests, depth, reply))
-                })?;
-                let background = idle * time.div_duration_f64(idle_time);
-                let each = (total - background) / (passes * KEYS) as f64;
-                samples.entry(format!("server_{name}_{depth}")).or_default().push(each);
+        idle_rates.push(idle.instructions / idle.time.as_secs_f64());
+    }
+    let idle_rate = median(idle_rates);
+
+    let mut figures = Figures::new();
+    for &case in cases {
+        let mut samples = Vec::new();
+        for _ in 0..options.rounds {
+            let commands = traffic.draw(case.commands, &mut rng);
+            let counted = server
+                .measure(|| exchange(&mut client, &commands, case.depth, |reply| traffic.expects(reply)))?;
+            let background = idle_rate * counted.time.as_secs_f64();
+            samples.push((counted.instructions - background) / case.commands as f64);
+            options.keep_profile(&traffic.figure(case), &counted.dump)?;
+            if let Traffic::Other(workload) = traffic {
+                let undo: Vec<_> = commands.iter().filter_map(|counted| workload.undo(counted)).collect();
+                exchange(&mut client, &undo, FILL_DEPTH, succeeded)?;
             }
         }
+        figures.insert(traffic.figure(case), median(samples));
     }
-    Ok(samples.into_iter().map(|(name, samples)| (name, median(samples))).collect())
+    Ok(figures)
 }
 
 fn median(mut samples: Vec<f64>) -> f64 {
@@ -75,53 +180,72 @@ fn median(mut samples: Vec<f64>) -> f64 {
     samples[samples.len() / 2]
 }
 
-/// Sends the requests, `depth` at a time, and checks that each gets `reply`.
-fn exchange(client: &mut TcpStream, requests: &[String], depth: usize, reply: &str) -> anyhow::Result<()> {
-    for pipeline in requests.chunks(depth) {
-        client.write_all(pipeline.concat().as_bytes())?;
-        let expected = reply.repeat(pipeline.len());
-        let mut received = vec![0; expected.len()];
-        client.read_exact(&mut received).context("cannot read the server's replies")?;
-        ensure!(
-            received == expected.as_bytes(),
-            "the server replied {:?}",
-            String::from_utf8_lossy(&received)
-        );
+/// Sends the commands, `depth` at a time, and checks each reply.
+fn exchange(
+    client: &mut TcpStream,
+    commands: &[workloads::Command],
+    depth: usize,
+    is_expected: impl Fn(&Reply) -> bool,
+) -> anyhow::Result<()> {
+    let mut decoder = ReplyDecoder::new(ReplyLimits::default());
+    let mut received = BytesMut::new();
+    let mut chunk = [0; 4096];
+    for pipeline in commands.chunks(depth) {
+        let mut requests = BytesMut::new();
+        pipeline.iter().for_each(|command| encode_command(command, &mut requests));
+        client.write_all(&requests)?;
+        for command in pipeline {
+            let reply = loop {
+                if let Some(reply) = decoder.decode(&mut received)? {
+                    break reply;
+                }
+                let size = client.read(&mut chunk).context("cannot read the server's replies")?;
+                ensure!(size > 0, "the server closed the connection");
+                received.extend_from_slice(&chunk[..size]);
+            };
+            ensure!(is_expected(&reply), "the server replied {reply:?} to {}", command[0]);
+        }
     }
     Ok(())
 }
 
+/// What a server executed during one measurement.
+struct Measurement {
+    instructions: f64,
+    time: Duration,
+    dump: PathBuf,
+}
+
+/// A server under callgrind. Dropping it kills the process and removes its files.
+struct Server {
+    process: Child,
+    folder: Folder,
+    port: u16,
+    dumps: usize,
+}
+
 impl Server {
+    /// Starts a server that is not instrumented yet.
     fn start(predis: &Path) -> anyhow::Result<Server> {
-        let folder = std::env::current_exe()?.with_extension("server");
-        if folder.exists() {
-            fs::remove_dir_all(&folder)?;
-        }
-        fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let folder = Folder::create()?;
         // The listeners stay open until all three exist, so that the ports differ.
         let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0"));
         let addrs =
             listeners.into_iter().map(|listener| listener?.local_addr()).collect::<Result<Vec<_>, _>>()?;
-        let mut command = Command::new("valgrind");
+        let mut command = folder.command();
         // Without fair scheduling, a busy worker can starve the thread that renews the lease.
-        command.args(["--tool=callgrind", "--quiet", "--fair-sched=yes"]);
-        command.arg(format!("--callgrind-out-file={}", folder.join("counts").display()));
+        command.arg("--fair-sched=yes");
         command
             .arg(predis)
             .args(["server", "--bootstrap", "--memory", "1gb", "--data-dir"])
-            .arg(folder.join("data"));
+            .arg(folder.path().join("data"));
         // A long round trip makes leases long, so that the slowed-down node keeps its own.
         command.args(["--round-trip-ms", "500"]);
         for (flag, addr) in ["--listen", "--grpc", "--metrics"].into_iter().zip(&addrs) {
             command.args([flag, &addr.to_string()]);
         }
-        let log = fs::File::create(folder.join("log"))?;
-        let process = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .context("cannot start valgrind")?;
+        let log = fs::File::create(folder.path().join("log"))?;
+        let process = command.stdout(Stdio::null()).stderr(log).spawn().context("cannot start valgrind")?;
         Ok(Server { process, folder, port: addrs[0].port(), dumps: 0 })
     }
 
@@ -143,32 +267,31 @@ impl Server {
             }
             sleep(Duration::from_millis(500));
         }
-        bail!("the server did not start:\n{}", fs::read_to_string(self.folder.join("log"))?)
+        bail!("the server did not start:\n{}", fs::read_to_string(self.folder.path().join("log"))?)
     }
 
-    /// Returns the instructions that the process executed while `work` ran, and how long that took.
-    fn measure(&mut self, work: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<(f64, Duration)> {
-        self.control("zero")?;
+    /// Counts the instructions that the process executes while `work` runs.
+    fn measure(&mut self, work: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<Measurement> {
+        self.control(&["zero"])?;
         let started = Instant::now();
         work()?;
         let time = started.elapsed();
-        self.control("dump")?;
+        self.control(&["dump"])?;
         self.dumps += 1;
-        let counts = fs::read_to_string(self.folder.join(format!("counts.{}", self.dumps)))?;
-        let total = counts.lines().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
-        Ok((total.context("callgrind's dump has no total")?, time))
+        let dump = self.folder.dump(self.dumps);
+        Ok(Measurement { instructions: callgrind::total(&dump)?, time, dump })
     }
 
     /// Sends a command to callgrind, and waits until it has been executed.
-    fn control(&self, command: &str) -> anyhow::Result<()> {
+    fn control(&self, command: &[&str]) -> anyhow::Result<()> {
         let output = Command::new("vgdb")
             .arg(format!("--pid={}", self.process.id()))
-            .arg(command)
+            .args(command)
             .output()
             .context("cannot run vgdb")?;
         ensure!(
             output.status.success(),
-            "vgdb {command} failed: {}",
+            "vgdb {command:?} failed: {}",
             String::from_utf8_lossy(&output.stderr)
         );
         Ok(())
@@ -177,9 +300,8 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The process may have exited already, and leftover files are removed by the next run.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
-        let _ = fs::remove_dir_all(&self.folder);
     }
 }

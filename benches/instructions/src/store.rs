@@ -6,6 +6,12 @@ use predis_resp::{CommandSpec, Protocol, find};
 use predis_shard::{Context, Cost, Effect, Journal, KeyHasher, ReplyWriter, Request, Shard};
 use predis_types::{PartitionId, TenantId};
 
+/// The rate at which [`Store::execute`] advances the clock.
+const COMMANDS_PER_MS: u64 = 512;
+
+/// The wall-clock time at which a store starts. Stream ids have as many digits as on a real node.
+const START_UNIX_MS: i64 = 1_800_000_000_000;
+
 struct Unheard;
 
 impl Journal for Unheard {
@@ -21,6 +27,7 @@ pub struct Store {
     /// The last reply.
     pub answer: BytesMut,
     tick: u64,
+    now_ms: u64,
 }
 
 impl Store {
@@ -34,24 +41,31 @@ impl Store {
             commands: [&b"get"[..], b"set", b"del"].map(|name| find(name).expect("a command")),
             answer: BytesMut::new(),
             tick: 0,
+            now_ms: 0,
         }
     }
 
     /// Whether there is such a key.
     pub fn get(&mut self, key: &[u8]) -> bool {
-        self.run(0, &[b"GET", key]);
+        self.run(self.commands[0], &[b"GET", key]);
         self.answer.first() == Some(&b'$') && self.answer[1] != b'-'
     }
 
     /// Stores a value.
     pub fn set(&mut self, key: &[u8], value: &[u8]) {
-        self.run(1, &[b"SET", key, value]);
+        self.run(self.commands[1], &[b"SET", key, value]);
     }
 
     /// Deletes a key; whether there was one.
     pub fn delete(&mut self, key: &[u8]) -> bool {
-        self.run(2, &[b"DEL", key]);
+        self.run(self.commands[2], &[b"DEL", key]);
         self.answer == ":1\r\n"
+    }
+
+    /// Executes a command whose first argument is its key. The clock advances with the commands, as stream ids require.
+    pub fn execute(&mut self, command: &'static CommandSpec, args: &[&[u8]]) {
+        self.now_ms = self.tick / COMMANDS_PER_MS;
+        self.run(command, args);
     }
 
     /// What a cache does: reads, and on a miss makes room and stores.
@@ -67,17 +81,16 @@ impl Store {
     pub fn evict(&mut self) -> bool {
         let victim = self.pool.over_with(1).then(|| self.pool.victim()).flatten();
         let Some((_, class)) = victim else { return false };
-        let cx = context(self.tick, &self.pool);
+        let cx = context(self.tick, self.now_ms, &self.pool);
         self.shard.evict(&cx, class, &mut Unheard);
         true
     }
 
-    fn run(&mut self, command: usize, args: &[&[u8]]) {
+    fn run(&mut self, command: &'static CommandSpec, args: &[&[u8]]) {
         self.tick += 1;
-        let cx = context(self.tick, &self.pool);
+        let cx = context(self.tick, self.now_ms, &self.pool);
         self.answer.clear();
-        let request =
-            Request { command: self.commands[command], args, hash: self.hasher.hash(args[1]), owned: &[] };
+        let request = Request { command, args, hash: self.hasher.hash(args[1]), owned: &[] };
         let out = &mut ReplyWriter {
             protocol: Protocol::Resp2,
             bytes: &mut self.answer,
@@ -88,6 +101,6 @@ impl Store {
     }
 }
 
-fn context(tick: u64, pool: &Pool) -> Context<'_> {
-    Context { tenant: TenantId(0), now_ms: 0, wall_ahead_ms: 0, tick, rng: 0, pool }
+fn context(tick: u64, now_ms: u64, pool: &Pool) -> Context<'_> {
+    Context { tenant: TenantId(0), now_ms, wall_ahead_ms: START_UNIX_MS, tick, rng: 0, pool }
 }
