@@ -172,7 +172,7 @@ impl Drop for Cluster {
 }
 
 /// Whether the node whose metrics listen there serves.
-pub async fn is_ready(addr: &str) -> bool {
+async fn is_ready(addr: &str) -> bool {
     let asked = async {
         let mut stream = TcpStream::connect(addr).await?;
         stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n").await?;

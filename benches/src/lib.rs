@@ -1,4 +1,4 @@
-//! Criterion benches and side-by-side comparisons; what the programs share.
+//! What the benchmarks of a node's parts and of whole clusters share.
 
 pub mod cluster;
 pub mod node;

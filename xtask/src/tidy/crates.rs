@@ -347,6 +347,12 @@ pub(crate) const CRATES: &[Crate] = &[
         may_use: &["predis-types", "predis-resp", "predis-policy", "predis-shard"],
     },
     Crate {
+        package: "predis-versus",
+        folder: "benches/versus",
+        is_pure: false,
+        may_use: &["predis-types", "predis-resp", "predis-trace"],
+    },
+    Crate {
         package: "predis-benches",
         folder: "benches",
         is_pure: false,
@@ -392,6 +398,7 @@ const OWNED: &[(&str, &[&str])] = &[
             "predis-chaos",
             "predis-benches",
             "predis-instructions",
+            "predis-versus",
             "xtask",
         ],
     ),

@@ -1,7 +1,7 @@
 //! Clients as one thread on one core: cheap enough to keep a server busy. Every reply is compared.
 
 use crate::{
-    requests::{Reply, Requests},
+    requests::{Keys, Protocol, Reply, Requests},
     stop,
 };
 use anyhow::{Context, bail, ensure};
@@ -22,6 +22,29 @@ const BUFFER_BYTES: usize = 16 << 10;
 
 /// How long nothing may come.
 const SILENCE: Duration = Duration::from_secs(10);
+
+/// How many keys are encoded at a time while a server is filled, and the pipeline depth of the writes.
+const FILL_KEYS: usize = 100_000;
+const FILL_DEPTH: usize = 64;
+
+/// Writes each of the first `count` keys once.
+pub(crate) fn fill(
+    clients: &mut Clients,
+    protocol: Protocol,
+    keys: Keys,
+    count: usize,
+    value_bytes: usize,
+) -> anyhow::Result<()> {
+    // Large values are not pipelined, so that they leave no large input buffer in the server.
+    let depth = if value_bytes < BUFFER_BYTES { FILL_DEPTH } else { 1 };
+    for first in (0..count).step_by(FILL_KEYS) {
+        let pairs = (first..count.min(first + FILL_KEYS)).map(|number| (keys.key(number), value_bytes));
+        let mut requests = Requests::sets(protocol, pairs, None);
+        let count = requests.len();
+        clients.run(&mut requests, count, depth)?;
+    }
+    Ok(())
+}
 
 /// The connections of one server's clients.
 pub(crate) struct Clients {
@@ -133,23 +156,23 @@ impl Connection {
 
     /// Reads once; how many replies are complete by that.
     fn receive(&mut self, reply: &Reply) -> anyhow::Result<usize> {
-        self.buffer.resize(self.buffer.len().max(reply.len), 0);
+        self.buffer.resize(self.buffer.len().max(reply.len()), 0);
         let got = self.stream.read(&mut self.buffer[self.filled..]).context("cannot receive")?;
         ensure!(got > 0, "the server has closed a connection");
         self.filled += got;
         let (mut replies, mut begin) = (0, 0);
         while begin < self.filled {
-            let one = &self.buffer[begin..self.filled.min(begin + reply.len)];
+            let one = &self.buffer[begin..self.filled.min(begin + reply.len())];
             // A long reply is compared when it begins and when it is whole.
-            let is_compared = one.len() <= got || one.len() == reply.len;
+            let is_compared = one.len() <= got || one.len() == reply.len();
             if is_compared && !reply.matches(one) || replies == self.waiting {
                 let rest = String::from_utf8_lossy(&self.buffer[begin..self.filled]);
                 bail!("not the reply that was expected: {}", rest.lines().next().unwrap_or_default());
             }
-            if one.len() < reply.len {
+            if one.len() < reply.len() {
                 break;
             }
-            begin += reply.len;
+            begin += reply.len();
             replies += 1;
         }
         if begin > 0 {

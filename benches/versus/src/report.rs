@@ -4,6 +4,9 @@ use anyhow::Context;
 use serde_json::{Map, Value};
 use std::{fmt, fs, path::Path};
 
+/// The bytes in a mebibyte.
+pub(crate) const MIB: f64 = (1 << 20) as f64;
+
 /// A table of numbers and names.
 pub(crate) struct Table {
     /// What it says and how that was measured.
@@ -56,8 +59,8 @@ impl fmt::Display for Table {
     }
 }
 
-/// Writes tables as an array of objects, their rows as objects of columns.
-pub(crate) fn write(path: &Path, tables: &[Table]) -> anyhow::Result<()> {
+/// Writes named tables as an array of objects. Each row is an object whose keys are the columns.
+pub(crate) fn write(path: &Path, tables: &[(&str, Table)]) -> anyhow::Result<()> {
     let value = |cell: &Cell| match cell {
         Cell::Text(text) => Value::from(text.as_str()),
         Cell::Number(number, _) => Value::from(*number),
@@ -67,17 +70,17 @@ pub(crate) fn write(path: &Path, tables: &[Table]) -> anyhow::Result<()> {
         let named = table.columns.iter().zip(row).map(|(column, cell)| ((*column).to_owned(), value(cell)));
         Value::Object(named.collect::<Map<_, _>>())
     };
-    let tables = tables.iter().map(|table| {
+    let tables = tables.iter().map(|(name, table)| {
         let rows: Value = table.rows.iter().map(|cells| row(table, cells)).collect();
-        serde_json::json!({ "about": table.about, "rows": rows })
+        serde_json::json!({ "name": name, "about": table.about, "rows": rows })
     });
     let text = serde_json::to_string_pretty(&tables.collect::<Value>())?;
     fs::write(path, text + "\n").with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The one in the middle.
+/// Returns the median of at least one number.
 pub(crate) fn median(numbers: impl Iterator<Item = f64>) -> f64 {
     let mut numbers: Vec<f64> = numbers.collect();
     numbers.sort_by(f64::total_cmp);
-    numbers[numbers.len() / 2]
+    numbers[(numbers.len() - 1) / 2].midpoint(numbers[numbers.len() / 2])
 }

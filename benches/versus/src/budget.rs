@@ -10,7 +10,7 @@
 use crate::{
     arguments::Arguments,
     report::{Cell, Table},
-    servers::{Kind, Server, Setup},
+    servers::{Budget, Server, Settings, Setup},
     stop,
 };
 use anyhow::{Context, ensure};
@@ -51,15 +51,11 @@ struct Probe {
 /// Every server that can be told a budget, one after the other.
 pub(crate) fn written_full(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Table> {
     let time = Duration::from_secs(60 * arguments.minutes as u64) / arguments.part as u32;
-    let budget = BUDGET_BYTES.to_string();
+    let budget = Budget { size_bytes: BUDGET_BYTES, peer_policy: "allkeys-lru" };
     let mut rows = Vec::new();
-    for program in setup.programs.iter().filter(|program| program.0 != Kind::Memcached) {
-        eprintln!("  {}", program.0.name());
-        let options = match program.0 {
-            Kind::Predis => vec!["--memory", &budget],
-            _ => vec!["--maxmemory", &budget, "--maxmemory-policy", "allkeys-lru"],
-        };
-        let server = setup.start_with(program, 1, &options)?;
+    for program in setup.resp_programs() {
+        eprintln!("  {}", program.kind.name());
+        let server = setup.start_with(program, Settings { budget: Some(budget), ..Settings::default() })?;
         rows.push(measure(&server, time)?);
     }
     let about = format!(

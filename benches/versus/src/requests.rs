@@ -8,16 +8,16 @@ use predis_types::{Rng, SplitMix64};
 /// How long a key is.
 pub(crate) const KEY_BYTES: usize = 16;
 
-/// How many keys MGET asks for.
-pub(crate) const MANY: usize = 100;
+/// The number of keys, the size of their values and the number of connections, unless a table says otherwise.
+pub(crate) const KEYS: usize = 1_000_000;
+pub(crate) const VALUE_BYTES: usize = 64;
+pub(crate) const CONNECTIONS: usize = 50;
 
 /// What servers are asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
     Get,
     Set,
-    /// A hundred keys of one slot.
-    Mget,
 }
 
 impl Operation {
@@ -25,7 +25,6 @@ impl Operation {
         match self {
             Operation::Get => "GET",
             Operation::Set => "SET",
-            Operation::Mget => "MGET of 100",
         }
     }
 }
@@ -59,20 +58,11 @@ impl Protocol {
         if kind == Kind::Memcached { Protocol::Memcached } else { Protocol::Resp }
     }
 
-    fn get(self, keys: &[String], out: &mut BytesMut) {
-        match (self, keys) {
-            (Protocol::Resp, [key]) => encode_command(&["GET", key], out),
-            (Protocol::Resp, keys) => {
-                let args: Vec<&str> = ["MGET"].into_iter().chain(keys.iter().map(String::as_str)).collect();
-                encode_command(&args, out);
-            }
+    fn get(self, key: &str, out: &mut BytesMut) {
+        match self {
+            Protocol::Resp => encode_command(&["GET", key], out),
             // Unlike `get`, it has replies of several requests sent together.
-            (Protocol::Memcached, [key]) => {
-                out.extend_from_slice(format!("mg {key} v\r\n").as_bytes());
-            }
-            (Protocol::Memcached, keys) => {
-                out.extend_from_slice(format!("get {}\r\n", keys.join(" ")).as_bytes());
-            }
+            Protocol::Memcached => out.extend_from_slice(format!("mg {key} v\r\n").as_bytes()),
         }
     }
 
@@ -98,44 +88,29 @@ impl Protocol {
         Reply::exactly(if self == Protocol::Resp { b"+OK\r\n" } else { b"STORED\r\n" })
     }
 
-    /// Values of so many keys.
-    fn values(self, count: usize, value_bytes: usize) -> Reply {
-        let value = "v".repeat(value_bytes);
-        match self {
-            Protocol::Resp => {
-                let array = if count > 1 { format!("*{count}\r\n") } else { String::new() };
-                let values = format!("${value_bytes}\r\n{value}\r\n").repeat(count);
-                Reply::exactly((array + &values).as_bytes())
-            }
-            Protocol::Memcached if count == 1 => {
-                Reply::exactly(format!("VA {value_bytes}\r\n{value}\r\n").as_bytes())
-            }
-            Protocol::Memcached => {
-                let (head, tail) = ("VALUE ", format!(" 0 {value_bytes}\r\n{value}\r\n"));
-                let len = (head.len() + KEY_BYTES + tail.len()) * count + "END\r\n".len();
-                Reply { len, head: head.into(), tail: (tail + "END\r\n").into_bytes() }
-            }
-        }
+    /// Returns the reply to a read of an existing key.
+    fn value(self, value_bytes: usize) -> Reply {
+        let prefix = if self == Protocol::Resp { "$" } else { "VA " };
+        Reply::exactly(format!("{prefix}{value_bytes}\r\n{}\r\n", "v".repeat(value_bytes)).as_bytes())
     }
 }
 
-/// The one reply that is right, but for keys that it names between its ends.
+/// The reply that every request must get.
 #[derive(Clone, Debug)]
-pub(crate) struct Reply {
-    pub(crate) len: usize,
-    head: Vec<u8>,
-    tail: Vec<u8>,
-}
+pub(crate) struct Reply(Vec<u8>);
 
 impl Reply {
     fn exactly(whole: &[u8]) -> Reply {
-        Reply { len: whole.len(), head: whole.to_vec(), tail: Vec::new() }
+        Reply(whole.to_vec())
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
     }
 
     /// Whether this is the reply, or the beginning of it.
     pub(crate) fn matches(&self, got: &[u8]) -> bool {
-        let head = self.head.len().min(got.len());
-        got[..head] == self.head[..head] && (got.len() < self.len || got.ends_with(&self.tail))
+        self.0.starts_with(got)
     }
 }
 
@@ -162,21 +137,16 @@ impl Requests {
         value_bytes: usize,
     ) -> Requests {
         let mut rng = SplitMix64::new(1);
-        let mut draw = |from: Keys| from.key(rng.below(keys as u64) as usize);
+        let mut draw = || Keys::Spread.key(rng.below(keys as u64) as usize);
         let value = vec![b'v'; value_bytes];
         let mut requests = Requests::new(match operation {
-            Operation::Get => protocol.values(1, value_bytes),
+            Operation::Get => protocol.value(value_bytes),
             Operation::Set => protocol.stored(),
-            Operation::Mget => protocol.values(MANY, value_bytes),
         });
         for _ in 0..count {
             match operation {
-                Operation::Get => protocol.get(&[draw(Keys::Spread)], &mut requests.bytes),
-                Operation::Set => protocol.set(&draw(Keys::Spread), &value, None, &mut requests.bytes),
-                Operation::Mget => {
-                    let keys: Vec<String> = (0..MANY).map(|_| draw(Keys::Together)).collect();
-                    protocol.get(&keys, &mut requests.bytes);
-                }
+                Operation::Get => protocol.get(&draw(), &mut requests.bytes),
+                Operation::Set => protocol.set(&draw(), &value, None, &mut requests.bytes),
             }
             requests.ends.push(requests.bytes.len());
         }

@@ -2,11 +2,10 @@
 
 use crate::{
     arguments::Arguments,
-    cpu::{CONNECTIONS, VALUE_BYTES, fill},
-    load::Clients,
+    load::{Clients, fill},
     report::{Cell, Table, median},
-    requests::{Keys, Operation, Protocol, Requests},
-    servers::{Kind, Setup},
+    requests::{CONNECTIONS, Keys, Operation, Protocol, Requests, VALUE_BYTES},
+    servers::{Settings, Setup},
 };
 use std::{
     collections::VecDeque,
@@ -31,13 +30,12 @@ const SECONDS: usize = 5;
 pub(crate) fn beyond_the_limit(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Table> {
     let count = RATE as usize * SECONDS / arguments.part;
     let mut rows = Vec::new();
-    for program in setup.programs.iter().filter(|program| program.0 != Kind::Memcached) {
-        eprintln!("  {}", program.0.name());
-        let limit = LIMIT.to_string();
-        let option = if program.0 == Kind::Predis { "--max-clients" } else { "--maxclients" };
-        let server = setup.start_with(program, 1, &[option, &limit])?;
+    for program in setup.resp_programs() {
+        eprintln!("  {}", program.kind.name());
+        let server =
+            setup.start_with(program, Settings { max_clients: Some(LIMIT), ..Settings::default() })?;
         let mut clients = Clients::connect(server.port, CONNECTIONS)?;
-        fill(&mut clients, Protocol::Resp, Keys::Spread, (KEYS, VALUE_BYTES))?;
+        fill(&mut clients, Protocol::Resp, Keys::Spread, KEYS, VALUE_BYTES)?;
         let mut requests = Requests::drawn(Protocol::Resp, Operation::Get, KEYS, KEYS, VALUE_BYTES);
         let mut samples = Vec::new();
         let came = AtomicUsize::new(0);
@@ -59,7 +57,7 @@ pub(crate) fn beyond_the_limit(setup: &Setup, arguments: &Arguments) -> anyhow::
         }
         let of = |one: fn(&(f64, f64)) -> f64| median(samples.iter().map(one));
         rows.push(vec![
-            program.0.name().into(),
+            program.kind.name().into(),
             Cell::Number(of(|sample| sample.0), 0),
             Cell::Number(of(|sample| sample.1), 0),
             Cell::Number(of(|sample| sample.1 / sample.0), 2),

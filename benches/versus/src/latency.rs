@@ -2,10 +2,9 @@
 
 use crate::{
     arguments::Arguments,
-    cpu::{CONNECTIONS, KEYS, VALUE_BYTES, fill},
-    load::Clients,
+    load::{Clients, fill},
     report::{Cell, Table, median},
-    requests::{Keys, Operation, Protocol, Requests},
+    requests::{CONNECTIONS, KEYS, Keys, Operation, Protocol, Requests, VALUE_BYTES},
     servers::{Kind, Setup},
 };
 
@@ -22,13 +21,13 @@ const SHARES: [f64; 3] = [0.5, 0.99, 0.999];
 
 /// Every server at half of what Redis, or else the first one, does at most without requests sent ahead.
 pub(crate) fn at_fixed_rate(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Table> {
-    let servers = setup.start_all()?;
+    let servers = setup.programs.iter().map(|program| setup.start(program)).collect::<Result<Vec<_>, _>>()?;
     let keys = KEYS / arguments.part;
     let mut clients = Vec::new();
     for server in &servers {
         eprintln!("  filling {}", server.kind.name());
         let mut connected = Clients::connect(server.port, CONNECTIONS)?;
-        fill(&mut connected, Protocol::of(server.kind), Keys::Spread, (keys, VALUE_BYTES))?;
+        fill(&mut connected, Protocol::of(server.kind), Keys::Spread, keys, VALUE_BYTES)?;
         clients.push(connected);
     }
     let first = servers.iter().position(|server| server.kind == Kind::Redis).unwrap_or_default();

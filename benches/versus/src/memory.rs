@@ -2,10 +2,9 @@
 
 use crate::{
     arguments::Arguments,
-    cpu::KEYS,
     load::Clients,
     report::{Cell, Table},
-    requests::{KEY_BYTES, Keys, Protocol, Requests},
+    requests::{KEY_BYTES, KEYS, Keys, Protocol, Requests},
     servers::{Server, Setup},
     stop,
 };
@@ -26,7 +25,7 @@ const DEPTH: usize = 8;
 const WRITERS: usize = 8;
 
 /// How long a server has after a lot of writes.
-const REST: Duration = Duration::from_secs(1);
+pub(crate) const REST: Duration = Duration::from_secs(1);
 
 /// No key ends while it is measured.
 const EXPIRY_S: u32 = 86_400;
@@ -38,7 +37,7 @@ const IDLE: usize = 2000;
 const SETTLE: Duration = Duration::from_secs(3);
 
 /// A server and the sizes of its values, by key.
-struct Filled {
+pub(crate) struct Filled {
     server: Server,
     clients: Clients,
     empty_bytes: usize,
@@ -46,7 +45,7 @@ struct Filled {
 }
 
 impl Filled {
-    fn new(server: Server, keys: usize) -> anyhow::Result<Filled> {
+    pub(crate) fn new(server: Server, keys: usize) -> anyhow::Result<Filled> {
         let clients = Clients::connect(server.port, WRITERS)?;
         stop::pause(REST)?;
         let empty_bytes = server.resident_bytes()?;
@@ -64,7 +63,7 @@ impl Filled {
     }
 
     /// Every key once.
-    fn fill(&mut self, value_bytes: usize, expiry_s: Option<u32>) -> anyhow::Result<()> {
+    pub(crate) fn fill(&mut self, value_bytes: usize, expiry_s: Option<u32>) -> anyhow::Result<()> {
         for first in (0..self.sizes.len()).step_by(PART) {
             let last = self.sizes.len().min(first + PART);
             let writes: Vec<_> = (first..last).map(|number| (number, value_bytes)).collect();
@@ -87,11 +86,11 @@ impl Filled {
     }
 
     /// Bytes for each key beyond key and value.
-    fn overhead(&self) -> anyhow::Result<Cell> {
+    pub(crate) fn overhead_bytes(&self) -> anyhow::Result<f64> {
         stop::pause(REST)?;
         let grown = self.server.resident_bytes()? as f64 - self.empty_bytes as f64;
         let given: usize = self.sizes.iter().map(|value_bytes| KEY_BYTES + value_bytes).sum();
-        Ok(Cell::Number((grown - given as f64) / self.sizes.len() as f64, 1))
+        Ok((grown - given as f64) / self.sizes.len() as f64)
     }
 }
 
@@ -101,21 +100,21 @@ pub(crate) fn per_key(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Ta
     let mut rows = Vec::new();
     for value_bytes in VALUES_BYTES {
         for program in &setup.programs {
-            eprintln!("  {}, values of {value_bytes} bytes", program.0.name());
-            let mut lasting = Filled::new(setup.start(program, 1)?, keys)?;
+            eprintln!("  {}, values of {value_bytes} bytes", program.kind.name());
+            let mut lasting = Filled::new(setup.start(program)?, keys)?;
             lasting.fill(value_bytes, None)?;
-            let new = lasting.overhead()?;
+            let new = Cell::Number(lasting.overhead_bytes()?, 1);
             lasting.overwrite(value_bytes)?;
-            let overwritten = lasting.overhead()?;
+            let overwritten = Cell::Number(lasting.overhead_bytes()?, 1);
             drop(lasting);
-            let mut ending = Filled::new(setup.start(program, 1)?, keys)?;
+            let mut ending = Filled::new(setup.start(program)?, keys)?;
             ending.fill(value_bytes, Some(EXPIRY_S))?;
             rows.push(vec![
                 value_bytes.into(),
-                program.0.name().into(),
+                program.kind.name().into(),
                 new,
                 overwritten,
-                ending.overhead()?,
+                Cell::Number(ending.overhead_bytes()?, 1),
             ]);
         }
     }
@@ -128,13 +127,11 @@ pub(crate) fn per_key(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Ta
 
 /// Bytes for each connection that has asked once and is silent since then.
 pub(crate) fn per_connection(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Table> {
-    // Both ends count, the server's in the server; some files are open anyway.
-    let open = getrlimit(Resource::Nofile).current.map_or(IDLE, |limit| (limit as usize).saturating_sub(100));
-    let count = (IDLE / arguments.part).min(open);
+    let count = within_file_limit(IDLE / arguments.part);
     let mut rows = Vec::new();
     for program in &setup.programs {
-        eprintln!("  {}", program.0.name());
-        let server = setup.start(program, 1)?;
+        eprintln!("  {}", program.kind.name());
+        let server = setup.start(program)?;
         let protocol = Protocol::of(server.kind);
         Clients::connect(server.port, 1)?.run(&mut Requests::pings(protocol, 1), 1, 1)?;
         stop::pause(SETTLE)?;
@@ -143,10 +140,16 @@ pub(crate) fn per_connection(setup: &Setup, arguments: &Arguments) -> anyhow::Re
         clients.run(&mut Requests::pings(protocol, count), count, 1)?;
         stop::pause(SETTLE)?;
         let grown = server.resident_bytes()? as f64 - before as f64;
-        rows.push(vec![program.0.name().into(), Cell::Number(grown / count as f64, 0)]);
+        rows.push(vec![program.kind.name().into(), Cell::Number(grown / count as f64, 0)]);
     }
     let about = format!(
         "Resident bytes for each of {count} connections that sent one PING each. What the kernel keeps is not in it."
     );
     Ok(Table { about, columns: vec!["server", "bytes"], rows })
+}
+
+/// Lowers a number of connections to what a process may open beside its other files.
+pub(crate) fn within_file_limit(connections: usize) -> usize {
+    let limit = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize);
+    connections.min(limit.saturating_sub(100)).max(1)
 }

@@ -1,0 +1,84 @@
+//! A blocking RESP client, for preparing data and for replaying traces. `load.rs` has the clients that generate load.
+
+use crate::stop;
+use anyhow::{Context, bail, ensure};
+use bytes::BytesMut;
+use predis_resp::{Reply, ReplyDecoder, ReplyLimits, encode_command};
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    time::Duration,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const READ_BYTES: usize = 256 << 10;
+
+/// One connection, which pipelines commands.
+pub(crate) struct Client {
+    stream: TcpStream,
+    decoder: ReplyDecoder,
+    /// The commands that were queued and not yet sent.
+    requests: BytesMut,
+    /// The number of commands whose replies have not been read.
+    pending: usize,
+    received: BytesMut,
+    chunk: Vec<u8>,
+}
+
+impl Client {
+    pub(crate) fn connect(port: u16) -> anyhow::Result<Client> {
+        let stream = TcpStream::connect(("127.0.0.1", port)).context("cannot connect")?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+        Ok(Client {
+            stream,
+            decoder: ReplyDecoder::new(ReplyLimits::default()),
+            requests: BytesMut::new(),
+            pending: 0,
+            received: BytesMut::new(),
+            chunk: vec![0; READ_BYTES],
+        })
+    }
+
+    /// Adds a command to the pipeline.
+    pub(crate) fn queue<A: AsRef<[u8]>>(&mut self, args: &[A]) {
+        encode_command(args, &mut self.requests);
+        self.pending += 1;
+    }
+
+    /// Sends the pipeline, and returns its replies. Fails if one of them is an error.
+    pub(crate) fn flush(&mut self) -> anyhow::Result<Vec<Reply>> {
+        stop::check()?;
+        self.stream.write_all(&self.requests).context("cannot send")?;
+        self.requests.clear();
+        let mut replies = Vec::with_capacity(self.pending);
+        while replies.len() < self.pending {
+            match self.decoder.decode(&mut self.received)? {
+                Some(Reply::Error(line)) => bail!("the server replied: {line}"),
+                Some(reply) => replies.push(reply),
+                None => {
+                    let size = self.stream.read(&mut self.chunk).context("cannot receive")?;
+                    ensure!(size > 0, "the server closed the connection");
+                    self.received.extend_from_slice(&self.chunk[..size]);
+                }
+            }
+        }
+        self.pending = 0;
+        Ok(replies)
+    }
+
+    /// Sends one command, and returns its reply. Fails if that is an error.
+    pub(crate) fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> anyhow::Result<Reply> {
+        self.queue(args);
+        self.flush()?.pop().context("there is no reply")
+    }
+
+    /// Returns a number from the section of INFO.
+    pub(crate) fn info(&mut self, section: &str, field: &str) -> anyhow::Result<u64> {
+        let Reply::Bulk(text) = self.call(&["INFO", section])? else { bail!("INFO returned no text") };
+        let text = String::from_utf8_lossy(&text);
+        let number = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.parse().ok());
+        number.with_context(|| format!("INFO {section} has no {field}"))
+    }
+}

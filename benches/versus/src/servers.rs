@@ -1,0 +1,264 @@
+//! Starts the servers as processes, reads what they use from `/proc`, and kills them when they are dropped.
+
+use crate::{arguments::Arguments, cores::Cores, programs::Program, stop};
+use anyhow::{Context, bail, ensure};
+use std::{
+    env,
+    fs::{self, File},
+    io::{Read, Write},
+    net::{TcpListener, TcpStream},
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
+use tempfile::TempDir;
+
+const READY_LIMIT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Predis's budget where a table sets none. No workload reaches it, but the eviction policy does its usual work.
+const AMPLE_BUDGET: &str = "8gb";
+
+/// The variable that overrides the number of Predis's worker threads.
+const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
+
+/// The products that are measured, in the order of the tables' columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Redis,
+    Valkey,
+    Memcached,
+    Predis,
+}
+
+impl Kind {
+    pub(crate) const ALL: [Kind; 4] = [Kind::Redis, Kind::Valkey, Kind::Memcached, Kind::Predis];
+
+    /// Returns the name that tables and `--servers` use.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Kind::Redis => "redis",
+            Kind::Valkey => "valkey",
+            Kind::Memcached => "memcached",
+            Kind::Predis => "predis",
+        }
+    }
+
+    /// Returns true for the servers that Predis's ratios refer to.
+    pub(crate) fn is_peer(self) -> bool {
+        matches!(self, Kind::Redis | Kind::Valkey)
+    }
+}
+
+/// A limit on a server's memory.
+#[derive(Clone, Copy)]
+pub(crate) struct Budget {
+    pub(crate) size_bytes: usize,
+    /// The `maxmemory-policy` of Redis and Valkey. Predis keeps its default policy.
+    pub(crate) peer_policy: &'static str,
+}
+
+/// The settings in which a server differs from its defaults. They do not apply to memcached, except for `threads`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Settings {
+    /// The number of threads, each of which gets a core. By default a server gets one core, and chooses its threads itself.
+    pub(crate) threads: Option<usize>,
+    pub(crate) budget: Option<Budget>,
+    pub(crate) max_clients: Option<usize>,
+}
+
+/// The programs to measure, and the cores on which they run.
+pub(crate) struct Setup {
+    pub(crate) programs: Vec<Program>,
+    pub(crate) cores: Cores,
+    predis_args: Vec<String>,
+}
+
+impl Setup {
+    pub(crate) fn new(arguments: &Arguments) -> anyhow::Result<Setup> {
+        let programs = Program::find_all(&arguments.servers)?;
+        if !programs.iter().any(|program| program.kind.is_peer()) {
+            eprintln!("warning: neither Redis nor Valkey is measured, so the tables have no ratios");
+        }
+        Ok(Setup { programs, cores: Cores::choose()?, predis_args: arguments.predis_args.clone() })
+    }
+
+    /// Returns a Markdown list of the programs, with anything that makes Predis differ from its defaults.
+    pub(crate) fn describe(&self) -> String {
+        let lines = self.programs.iter().map(|program| {
+            let mut words = vec![program.path.display().to_string()];
+            if program.kind == Kind::Predis {
+                words.extend(self.predis_args.iter().cloned());
+                if let Ok(workers) = env::var(WORKERS_VARIABLE) {
+                    words.insert(0, format!("{WORKERS_VARIABLE}={workers}"));
+                }
+            }
+            format!("- {}: `{}`\n", program.version, words.join(" "))
+        });
+        lines.collect()
+    }
+
+    pub(crate) fn program(&self, kind: Kind) -> Option<&Program> {
+        self.programs.iter().find(|program| program.kind == kind)
+    }
+
+    /// Returns the programs that speak RESP.
+    pub(crate) fn resp_programs(&self) -> impl Iterator<Item = &Program> {
+        self.programs.iter().filter(|program| program.kind != Kind::Memcached)
+    }
+
+    /// Starts a server with its default settings, and waits until it is ready.
+    pub(crate) fn start(&self, program: &Program) -> anyhow::Result<Server> {
+        self.start_with(program, Settings::default())
+    }
+
+    /// Starts a server, and waits until it is ready.
+    pub(crate) fn start_with(&self, program: &Program, settings: Settings) -> anyhow::Result<Server> {
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let ports = free_ports()?;
+        let log = File::create(folder.path().join("log")).context("cannot write a log")?;
+        let mut command = self.command(program, settings, ports);
+        command.current_dir(folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = self.cores.for_server(settings.threads.unwrap_or(1), || command.spawn())?;
+        let child = child.with_context(|| format!("cannot start {}", program.path.display()))?;
+        let mut server = Server { kind: program.kind, port: ports[0], child, folder };
+        server.wait_until_ready(ports[2])?;
+        Ok(server)
+    }
+
+    /// Returns the command line of a server that listens only on loopback, and takes no snapshots.
+    fn command(&self, program: &Program, settings: Settings, ports: [u16; 3]) -> Command {
+        let mut command = Command::new(&program.path);
+        let port = ports[0].to_string();
+        let threads = settings.threads.unwrap_or(1).to_string();
+        match program.kind {
+            Kind::Redis | Kind::Valkey => {
+                command.args(["--bind", "127.0.0.1", "--port", &port, "--save", "", "--appendonly", "no"]);
+                if threads != "1" {
+                    command.args(["--io-threads", &threads, "--io-threads-do-reads", "yes"]);
+                }
+                if let Some(budget) = settings.budget {
+                    command.args(["--maxmemory", &budget.size_bytes.to_string()]);
+                    command.args(["--maxmemory-policy", budget.peer_policy]);
+                }
+                if let Some(limit) = settings.max_clients {
+                    command.args(["--maxclients", &limit.to_string()]);
+                }
+            }
+            // Only root needs `-u`, because memcached does not run as root.
+            Kind::Memcached => {
+                command.args(["-l", "127.0.0.1", "-p", &port, "-t", &threads, "-u", "nobody"]);
+                command.args(["-m", "65536", "-c", "10000", "-I", "16m"]);
+            }
+            Kind::Predis => {
+                // Every setting has a variable, which would replace its default unnoticed.
+                for (name, _) in env::vars_os() {
+                    if name.as_encoded_bytes().starts_with(b"PREDIS_") {
+                        command.env_remove(name);
+                    }
+                }
+                let [listen, grpc, metrics] = ports.map(|port| format!("127.0.0.1:{port}"));
+                let budget = settings.budget.map(|budget| budget.size_bytes.to_string());
+                command.args(["server", "--bootstrap", "--data-dir", "data"]);
+                command.args(["--listen", &listen, "--grpc", &grpc, "--metrics", &metrics]);
+                command.args(["--memory", budget.as_deref().unwrap_or(AMPLE_BUDGET)]);
+                if let Some(limit) = settings.max_clients {
+                    command.args(["--max-clients", &limit.to_string()]);
+                }
+                if settings.threads.is_some() {
+                    command.env(WORKERS_VARIABLE, threads);
+                }
+                command.args(&self.predis_args);
+            }
+        }
+        command
+    }
+}
+
+/// A running server. Dropping it kills the process.
+pub(crate) struct Server {
+    pub(crate) kind: Kind,
+    pub(crate) port: u16,
+    child: Child,
+    /// Holds the server's data and log.
+    folder: TempDir,
+}
+
+impl Server {
+    fn wait_until_ready(&mut self, metrics_port: u16) -> anyhow::Result<()> {
+        let started = Instant::now();
+        loop {
+            let is_ready = match self.kind {
+                Kind::Predis => reports_ready(metrics_port).unwrap_or(false),
+                _ => TcpStream::connect(("127.0.0.1", self.port)).is_ok(),
+            };
+            if is_ready {
+                return Ok(());
+            }
+            if self.child.try_wait()?.is_some() || started.elapsed() > READY_LIMIT {
+                let log = fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
+                bail!("{} did not start:\n{log}", self.kind.name());
+            }
+            stop::pause(POLL_INTERVAL)?;
+        }
+    }
+
+    /// Returns the CPU time of all threads, in microseconds.
+    pub(crate) fn cpu_us(&self) -> anyhow::Result<f64> {
+        self.scheduled_us(0)
+    }
+
+    /// Returns how long all threads have waited for a core, in microseconds.
+    pub(crate) fn waited_us(&self) -> anyhow::Result<f64> {
+        self.scheduled_us(1)
+    }
+
+    /// Sums a column of `schedstat` over all threads.
+    fn scheduled_us(&self, column: usize) -> anyhow::Result<f64> {
+        let mut sum_ns = 0;
+        for task in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
+            // A thread may have ended meanwhile.
+            let text = fs::read_to_string(task?.path().join("schedstat")).unwrap_or_default();
+            sum_ns += text.split(' ').nth(column).and_then(|word| word.parse().ok()).unwrap_or(0u64);
+        }
+        ensure!(sum_ns > 0, "this kernel does not report the CPU time of threads (schedstat)");
+        Ok(sum_ns as f64 / 1e3)
+    }
+
+    /// Returns the resident set size, which includes the pages of the executable.
+    pub(crate) fn resident_bytes(&self) -> anyhow::Result<usize> {
+        let text = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let kib = line.and_then(|rest| rest.trim().strip_suffix(" kB")).and_then(|kib| kib.parse().ok());
+        kib.map(|kib: usize| kib << 10)
+            .with_context(|| format!("{} has exited, or /proc does not report VmRSS", self.kind.name()))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Asks Predis's `/readyz` whether the node serves all its slots.
+fn reports_ready(metrics_port: u16) -> std::io::Result<bool> {
+    let mut stream = TcpStream::connect(("127.0.0.1", metrics_port))?;
+    stream.set_read_timeout(Some(Duration::from_secs(1)))?;
+    stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response.starts_with("HTTP/1.1 200"))
+}
+
+/// Returns three free ports. They are bound at the same time, so that they differ.
+fn free_ports() -> anyhow::Result<[u16; 3]> {
+    let bind = |_| TcpListener::bind("127.0.0.1:0");
+    let held = (0..3).map(bind).collect::<Result<Vec<_>, _>>().context("no port is free")?;
+    let mut ports = [0; 3];
+    for (port, listener) in ports.iter_mut().zip(&held) {
+        *port = listener.local_addr()?.port();
+    }
+    Ok(ports)
+}
