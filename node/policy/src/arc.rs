@@ -37,10 +37,10 @@ impl Policy for Arc {
 
     fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
         let (once, often) = (pool.remembered(ONCE), pool.remembered(OFTEN));
-        let class = if self.once.take(pool, key.hash).is_some() {
+        let class = if self.once.take(pool, key.hash) {
             pool.set_aim(pool.aim().saturating_add(step(key, once, often)).min(pool.budget()));
             OFTEN
-        } else if self.often.take(pool, key.hash).is_some() {
+        } else if self.often.take(pool, key.hash) {
             pool.set_aim(pool.aim().saturating_sub(step(key, often, once)));
             OFTEN
         } else {

@@ -42,8 +42,6 @@ struct Line([u32; WAYS]);
 #[derive(Debug, Default)]
 pub(crate) struct Ghost<const WINDOW: usize> {
     lines: Box<[Line]>,
-    /// What is noted of the keys besides, if anything is.
-    notes: Box<[Line]>,
     /// How many entries there are in the partition: about as many keys are to be remembered.
     entries: usize,
     /// The budget that the lines were made for.
@@ -107,19 +105,6 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
     /// Remembers a key that left with its cost (counted as at least 1, so that the list stays bounded); all lists together
     /// remember keys of at most `capacity`.
     pub(crate) fn remember(&mut self, pool: &Pool, key: Key, capacity: u64) {
-        self.place(pool, key, capacity);
-    }
-
-    /// The same, with a note.
-    pub(crate) fn remember_with(&mut self, pool: &Pool, key: Key, capacity: u64, note: u32) {
-        let (line, way) = self.place(pool, key, capacity);
-        if self.notes.len() != self.lines.len() {
-            self.notes = vec![Line::default(); self.lines.len()].into();
-        }
-        self.notes[line].0[way] = note;
-    }
-
-    fn place(&mut self, pool: &Pool, key: Key, capacity: u64) -> (usize, usize) {
         let has_shrunk = self.lines.len() > FEW && pool.budget() < self.budget - self.budget / 4;
         if self.lines.is_empty() || has_shrunk {
             self.make_lines(pool);
@@ -136,16 +121,13 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
         let way = shortest.unwrap_or_default() as usize % WAYS;
         self.lines[line].0[way] =
             fingerprint << FINGERPRINT | ((entered.bucket % BUCKETS) as u32) << BUCKET | cost;
-        (line, way)
     }
 
     /// Begins anew, for as many entries as stay: under a budget that has shrunk many are about to go.
     #[cold]
     fn make_lines(&mut self, pool: &Pool) {
         self.budget = pool.budget();
-        let used = pool.used();
-        let staying = if used - used / 8 > self.budget { self.budget as f64 / used as f64 } else { 1.0 };
-        self.lines = vec![Line::default(); (self.entries as f64 * staying) as usize / FILL + LEAST].into();
+        self.lines = vec![Line::default(); pool.entries_that_stay(self.entries) / FILL + LEAST].into();
     }
 
     /// For how many more buckets each key of a line is remembered; 0 where there is none, or it is forgotten.
@@ -157,10 +139,10 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
         self.lines[line].0.map(|slot| if slot == 0 { 0 } else { life(slot) })
     }
 
-    /// Takes a key back out if it was still remembered; what was noted of it.
-    pub(crate) fn take(&mut self, pool: &Pool, hash: u64) -> Option<u32> {
+    /// Removes a key. Returns true if it was still remembered.
+    pub(crate) fn take(&mut self, pool: &Pool, hash: u64) -> bool {
         if self.lines.is_empty() {
-            return None;
+            return false;
         }
         let oldest = self.look(pool);
         let (lines, fingerprint) = self.home(hash);
@@ -175,12 +157,11 @@ impl<const WINDOW: usize> Ghost<WINDOW> {
                 let slot = self.lines[line].0[way];
                 if slot != 0 && slot >> FINGERPRINT == fingerprint && self.bucket(slot) >= oldest {
                     self.lines[line].0[way] = 0;
-                    let known = pool.ghosts(WINDOW).take_from(self.bucket(slot), from_bits(slot & 0xff));
-                    return known.then(|| self.notes.get(line).map_or(0, |notes| notes.0[way]));
+                    return pool.ghosts(WINDOW).take_from(self.bucket(slot), from_bits(slot & 0xff));
                 }
             }
         }
-        None
+        false
     }
 }
 
@@ -214,7 +195,7 @@ mod tests {
                 ghost.remember(&pool, key, budget);
             }
             let known = |range: std::ops::Range<u64>, ghost: &mut Ghost<0>| {
-                range.filter(|number| ghost.take(&pool, mix64(*number)).is_some()).count() as u64
+                range.filter(|number| ghost.take(&pool, mix64(*number))).count() as u64
             };
             let old = known(0..count - budget, &mut ghost);
             assert!(old <= 2 + (count - budget) / 400, "{old} of {count} were forgotten");
@@ -247,7 +228,7 @@ mod tests {
         // Its bucket's number comes again.
         for round in 0..4 {
             (0..1_010).for_each(|number| busy.remember(&pool, key(mix64(number + 10_000 * round)), 64));
-            assert!(still.take(&pool, 1).is_none(), "after round {round}");
+            assert!(!still.take(&pool, 1), "after round {round}");
         }
     }
 }

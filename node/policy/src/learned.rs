@@ -11,6 +11,7 @@
 //! history, and a reaction to workload shifts (`shift.rs`).
 
 mod counts;
+mod ghosts;
 mod hints;
 mod learner;
 mod model;
@@ -27,11 +28,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use crate::ghost::Ghost;
 use crate::policy::{Key, Policy, Verdict};
 use crate::pool::{Pool, Usage};
 use crate::rank::Rank;
 use crate::seen::{Deed, Seen};
+use ghosts::Ghosts;
 pub use hints::{Hint, Unheeded};
 use learner::Learner;
 pub use model::{Lesson, Model, Settings};
@@ -49,9 +50,6 @@ pub(crate) const NEXT: usize = 1;
 
 /// Uses that follow each other within this share of the entries, in requests, count as one.
 const BURST_PERCENT: u64 = 3;
-
-/// Keys that left are remembered up to so many budgets' worth.
-const GHOSTS: u64 = 2;
 
 /// Partitions tell of their requests so that the clock is behind by at most one part in so many of the entries; and after
 /// so many at the latest.
@@ -315,7 +313,7 @@ impl Places for Now<'_> {
 /// Ranks are what is kept of an entry's uses.
 #[derive(Debug, Default)]
 pub(crate) struct Learned {
-    ghost: Ghost<0>,
+    ghosts: Ghosts,
     /// Requests that the clock does not count yet, and how many there may be.
     untold: u64,
     most_untold: u64,
@@ -350,13 +348,12 @@ impl Learned {
 
 impl Policy for Learned {
     fn holds(&mut self, entries: usize) {
-        self.ghost.holds(entries * GHOSTS as usize);
+        self.ghosts.set_entries(entries);
     }
 
     fn enters(&mut self, pool: &Pool, key: Key, _: u64) -> Rank {
         let now = self.tick(pool);
-        let note = self.ghost.take(pool, key.hash);
-        let past = note.map(|note| Past::noted(note, pool.items(), now).used(now, self.burst));
+        let past = self.ghosts.take(key.hash).map(|past| past.used(now, self.burst));
         past.unwrap_or(Past::first(now)).rank()
     }
 
@@ -371,8 +368,7 @@ impl Policy for Learned {
     }
 
     fn judge(&mut self, pool: &Pool, key: Key, rank: Rank, _: u64) -> Verdict {
-        let note = Past::of(rank).note(pool.items());
-        self.ghost.remember_with(pool, key, pool.budget().saturating_mul(GHOSTS), note);
+        self.ghosts.insert(pool, key.hash, Past::of(rank), pool.learning().now() + self.untold);
         Verdict::Goes
     }
 }

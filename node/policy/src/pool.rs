@@ -195,6 +195,13 @@ impl Pool {
         self.usage().items.iter().sum()
     }
 
+    /// Estimates how many of a partition's `entries` will remain. Many are about to be evicted after the budget has shrunk.
+    pub(crate) fn entries_that_stay(&self, entries: usize) -> usize {
+        let (used, budget) = (self.used(), self.budget());
+        let share = if used - used / 8 > budget { budget as f64 / used as f64 } else { 1.0 };
+        (entries as f64 * share) as usize
+    }
+
     /// Whether entries must go until the budget is kept.
     pub fn over(&self) -> bool {
         self.over_with(0)

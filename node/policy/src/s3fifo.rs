@@ -67,7 +67,7 @@ impl Policy for S3fifo {
     }
 
     fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
-        let class = if self.ghost.take(pool, key.hash).is_some() {
+        let class = if self.ghost.take(pool, key.hash) {
             MAIN
         } else {
             let usage = pool.usage();

@@ -31,7 +31,7 @@ impl Policy for TwoQueues {
     }
 
     fn enters(&mut self, pool: &Pool, key: Key, tick: u64) -> Rank {
-        let class = if self.ghost.take(pool, key.hash).is_some() { FREQUENT } else { RECENT };
+        let class = if self.ghost.take(pool, key.hash) { FREQUENT } else { RECENT };
         Rank::new(class, self.stamps.next(tick))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-use super::counts::{Counts, age_number};
+use super::counts::{AGES, Counts, age_number};
 use super::model::{Lesson, Model, Settings};
 use super::past::Past;
 use super::shift::{Access, Change, ShiftDetector};
@@ -15,8 +15,13 @@ use super::worth::Worth;
 use crate::rank::Rank;
 use crate::seen::{Deed, Seen};
 
-/// The maximum number of watched keys. When it is reached, the sample is halved.
-const MAX_WATCHED: usize = 1 << 16;
+/// The maximum number of watched keys. When it is reached, the sample is halved. They fit into a hash table of 2^16
+/// slots, which takes 1.1 MB.
+const MAX_WATCHED: usize = 56_000;
+
+/// The low bits of a watched key's hash that are replaced by [`Watched::counted`].
+const COUNTED_MASK: u64 = 63;
+const _: () = assert!(AGES as u64 <= COUNTED_MASK);
 
 /// At first, keys with a hash up to this are watched: one in ten.
 pub(super) const INITIAL_MAX_HASH: u64 = u64::MAX / 10;
@@ -42,14 +47,12 @@ const NEGLIGIBLE_SHARE: f32 = 0.05;
 /// weight the old one misleads the policy for too long.
 const WEIGHT_AFTER_SHIFT: f32 = 1_000.0;
 
-/// A watched key.
+/// A watched key, in 16 bytes.
 #[derive(Clone, Debug)]
 struct Watched {
-    hash: u64,
+    hash_and_counted: u64,
     /// Its rank after its last access.
     rank: Rank,
-    /// The age bucket up to which its open interval has been counted.
-    counted: u8,
 }
 
 /// What the table is computed from.
@@ -169,7 +172,7 @@ impl Learner {
         if seen.hash > self.max_hash {
             return None;
         }
-        let watched = Watched { hash: seen.hash, rank: seen.rank, counted: 0 };
+        let watched = Watched { hash_and_counted: seen.hash & !COUNTED_MASK, rank: seen.rank };
         let at = watched.accessed_at(now);
         let access =
             Access { at, previous_at: self.watch(watched, now), is_miss: seen.deed == Deed::Entered };
@@ -189,9 +192,9 @@ impl Learner {
 
     /// Ends the key's open interval and begins the next. Returns the time at which the ended one began.
     fn watch(&mut self, next: Watched, now: u64) -> Option<u64> {
-        // The table uses the highest bits, which are the same in all watched hashes.
-        let spread = |hash: u64| hash.rotate_left(32) ^ hash;
-        if let Some(watched) = self.watched.find_mut(spread(next.hash), |watched| watched.hash == next.hash) {
+        if let Some(watched) =
+            self.watched.find_mut(next.table_hash(), |watched| watched.hash() == next.hash())
+        {
             let previous_at = watched.accessed_at(now);
             let counts = counts_for(previous_at, &mut self.current, &mut self.before_shift);
             let age = watched.count_until(counts, Past::of(next.rank).last());
@@ -201,11 +204,24 @@ impl Learner {
         }
         if self.watched.len() >= self.max_watched {
             self.max_hash /= 2;
-            self.watched.retain(|watched| watched.hash <= self.max_hash);
-        } else {
-            self.watched.insert_unique(spread(next.hash), next, |watched| spread(watched.hash));
+            self.watched.retain(|watched| watched.hash() <= self.max_hash);
+            return None;
         }
+        if self.watched.len() == self.watched.capacity() {
+            self.rebuild_watched();
+        }
+        self.watched.insert_unique(next.table_hash(), next, Watched::table_hash);
         None
+    }
+
+    /// Makes room for more keys. Left to itself, the table would outgrow `max_watched` once removed keys have used up its
+    /// free slots.
+    #[cold]
+    fn rebuild_watched(&mut self) {
+        let capacity = (2 * self.watched.len()).clamp(1, self.max_watched);
+        for watched in std::mem::replace(&mut self.watched, HashTable::with_capacity(capacity)) {
+            self.watched.insert_unique(watched.table_hash(), watched, Watched::table_hash);
+        }
     }
 
     /// Sets the statistics aside, and starts new ones for the workload that began at `shifted_at`.
@@ -331,6 +347,21 @@ fn counts_for<'s>(
 }
 
 impl Watched {
+    /// Returns the key's hash without its lowest bits.
+    fn hash(&self) -> u64 {
+        self.hash_and_counted & !COUNTED_MASK
+    }
+
+    /// Returns the hash for the table. That uses the highest and the lowest bits, which are the same in all watched hashes.
+    fn table_hash(&self) -> u64 {
+        self.hash().rotate_left(32) ^ self.hash()
+    }
+
+    /// Returns the age bucket up to which the open interval has been counted.
+    fn counted(&self) -> usize {
+        (self.hash_and_counted & COUNTED_MASK) as usize
+    }
+
     /// Returns the time of the last access. A rank holds only its low bits, so `now` supplies the rest.
     fn accessed_at(&self, now: u64) -> u64 {
         now.saturating_sub(Past::of(self.rank).age(now))
@@ -340,8 +371,36 @@ impl Watched {
     fn count_until(&mut self, counts: &mut Counts, now: u64) -> usize {
         let past = Past::of(self.rank);
         let age = age_number(past.age(now));
-        counts.pass(past.class(), usize::from(self.counted), age);
-        self.counted = self.counted.max(age as u8);
+        counts.pass(past.class(), self.counted(), age);
+        self.hash_and_counted = self.hash() | self.counted().max(age) as u64;
         age
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use predis_types::mix64;
+
+    use super::*;
+
+    #[test]
+    fn the_watched_keys_stay_within_their_memory() {
+        let mut learner = Learner::default();
+        let mut max_bytes = 0;
+        for now in 0..600_000 {
+            let rank = Past::first(now).rank();
+            learner.note(
+                &Seen { rank, ..Seen::new(mix64(now) / 10, Deed::Entered, 1, None) },
+                now,
+                1_000,
+                false,
+            );
+            if now % 3_000 == 0 {
+                learner.forget_before(now.saturating_sub(50_000 + now / 50), now);
+            }
+            max_bytes = learner.watched.allocation_size().max(max_bytes);
+        }
+        assert!(learner.max_hash < INITIAL_MAX_HASH, "the limit was reached");
+        assert!((1_000_000..1_200_000).contains(&max_bytes), "{max_bytes}");
     }
 }

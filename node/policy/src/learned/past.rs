@@ -2,8 +2,7 @@
 //! there were.
 //!
 //! ```text
-//!   a rank:                |  the last use 43  |  mean gap 11  |  uses 8  |
-//!   a note, of a ghost:    |  the last use 22  |  its unit 2  |  class 8  |
+//!   a rank:  |  the last use 43  |  mean gap 11  |  uses 8  |
 //! ```
 //! Times and gaps are counted in requests of the whole pool. Does not know what a past is worth.
 
@@ -48,11 +47,8 @@ const LEVEL_OF: [u8; MAX_USES as usize + 1] = {
     levels
 };
 
-/// A note's time is cut into units of about a 256th of the cache, so that it reaches far back whatever the size.
-const NOTE_TIME_BITS: u32 = 22;
-const UNIT_BITS: u32 = 2;
-const CLASS_BITS: u32 = 8;
-const _: () = assert!(CLASSES == 1 << CLASS_BITS);
+// Ghosts store a class in one byte.
+const _: () = assert!(CLASSES <= 1 << u8::BITS);
 
 /// A class by its octave and level, and back.
 pub(super) fn class_of(octave: usize, level: usize) -> usize {
@@ -134,29 +130,13 @@ impl Past {
         class_of(octave.min(OCTAVES - 1), usize::from(LEVEL_OF[self.uses as usize]))
     }
 
-    /// What is noted of it once the entry has left a cache of so many.
-    pub(super) fn note(self, entries: u64) -> u32 {
-        let unit = unit(entries);
-        let time = (self.last >> unit) as u32 & ((1 << NOTE_TIME_BITS) - 1);
-        time << (UNIT_BITS + CLASS_BITS) | (unit & 3) << CLASS_BITS | self.class() as u32
-    }
-
-    /// What a note says, roughly. The cache may have grown or shrunk a little since.
-    pub(super) fn noted(note: u32, entries: u64, now: u64) -> Past {
-        let near = unit(entries) + 1;
-        let unit = near.saturating_sub(near.wrapping_sub(note >> CLASS_BITS) & 3);
-        let time = note >> (UNIT_BITS + CLASS_BITS);
-        let ago = ((now >> unit) as u32).wrapping_sub(time) & ((1 << NOTE_TIME_BITS) - 1);
-        let (octave, level) = parts_of(note as usize & (CLASSES - 1));
+    /// Returns a typical history of a class, with its last use at `last`.
+    pub(super) fn typical(class: usize, last: u64) -> Past {
+        let (octave, level) = parts_of(class);
         // The middle of its octave.
         let gap = if octave == 0 { 1.0 } else { std::f32::consts::SQRT_2 * (1u64 << (octave - 1)) as f32 };
-        Past { last: now.saturating_sub(u64::from(ago) << unit), gap, uses: u32::from(LEVELS[level]) }
+        Past { last, gap, uses: u32::from(LEVELS[level]) }
     }
-}
-
-/// The unit of a note's time, as a power of two.
-fn unit(entries: u64) -> u32 {
-    entries.max(1).ilog2().saturating_sub(8)
 }
 
 #[cfg(test)]
@@ -196,18 +176,12 @@ mod tests {
     }
 
     #[test]
-    fn a_note_says_nearly_the_same() {
-        for entries in [1, 300, 5_000, 1 << 20, 1 << 30] {
-            let now = 40 * entries;
-            let past = Past::first(now / 2).used(now / 2 + now / 4, 0);
-            for later in [entries, entries * 2, entries.div_ceil(2)] {
-                let back = Past::noted(past.note(entries), later, now);
-                assert_eq!(back.class(), past.class(), "{entries}, then {later}");
-                assert!(
-                    back.last.abs_diff(past.last) <= entries / 128,
-                    "{entries}, then {later}: {back:?} {past:?}"
-                );
-            }
+    fn a_typical_past_is_in_its_class() {
+        let repeated =
+            (1..OCTAVES).flat_map(|octave| (1..LEVELS.len()).map(move |level| class_of(octave, level)));
+        for class in repeated.chain([Past::first(0).class()]) {
+            let past = Past::of(Past::typical(class, 7).rank());
+            assert_eq!((past.class(), past.last), (class, 7));
         }
     }
 }
