@@ -34,6 +34,10 @@ const CONVENTIONAL: [PolicyKind; 3] = [PolicyKind::Lru, PolicyKind::Lfu, PolicyK
 /// The maximum number of entries in a shadow cache.
 const MAX_ENTRIES: usize = 8_192;
 
+/// A shadow cache that will clearly outgrow [`MAX_ENTRIES`] is halved at this size already. It ends with the same sampling
+/// rate, but takes little memory for as long as the real cache is far from full.
+const MAX_EARLY_ENTRIES: usize = MAX_ENTRIES / 8;
+
 /// With fewer entries, a sample says too little about the whole cache to base a decision on it.
 const MIN_ENTRIES: usize = 100;
 
@@ -284,13 +288,24 @@ impl Shadows {
             count += 1;
             self.excess_accesses += 1;
             let is_overloaded =
-                self.excess_accesses > allowance.saturating_mul(BURST_CALLS) || self.entries() > MAX_ENTRIES;
+                self.excess_accesses > allowance.saturating_mul(BURST_CALLS) || self.is_too_large();
             if is_overloaded && self.share > MIN_SHARE {
                 self.set_share(self.share / 2.0);
                 (self.excess_accesses, end) = (self.excess_accesses / 2, self.end());
             }
         }
         count
+    }
+
+    /// Estimates the number of entries that a shadow cache will have when it is full.
+    fn entries_when_full(&self) -> f64 {
+        let pool = self.lru().pool();
+        self.entries() as f64 * pool.budget() as f64 / pool.used().max(1) as f64
+    }
+
+    fn is_too_large(&self) -> bool {
+        self.entries() > MAX_ENTRIES
+            || self.entries() > MAX_EARLY_ENTRIES && self.entries_when_full() > (2 * MAX_ENTRIES) as f64
     }
 
     /// Doubles the sampling rate once the load that halved it has been gone for long.
@@ -303,9 +318,7 @@ impl Shadows {
         }
         self.recent_calls = 0;
         let is_calm = std::mem::take(&mut self.recent_accesses) / CALM_CALLS <= allowance / 4;
-        let when_full = self.entries() as f64 * self.lru().pool().budget() as f64
-            / self.lru().pool().used().max(1) as f64;
-        if is_calm && self.share < 1.0 && when_full < (MAX_ENTRIES / 4) as f64 {
+        if is_calm && self.share < 1.0 && self.entries_when_full() < (MAX_ENTRIES / 4) as f64 {
             self.set_share(self.share * 2.0);
             self.warm_up();
         }

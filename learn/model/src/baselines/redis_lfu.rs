@@ -96,6 +96,7 @@ impl RedisLfu {
         }
         self.budget = budget;
         self.evict(0);
+        self.entries.shrink_to(2 * self.entries.len());
     }
 
     /// Applies an access that the real cache had, and returns true if this cache had the key.

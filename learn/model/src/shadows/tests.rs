@@ -53,6 +53,13 @@ fn a_scan_that_repeats_is_nothing_for_lru() {
 }
 
 #[test]
+fn the_shadows_of_a_cache_that_is_far_from_full_stay_small() {
+    let mut rig = Rig::new(PolicyKind::Lru, 10_000_000);
+    rig.ask(0..50_000);
+    assert!((MAX_EARLY_ENTRIES / 3..=MAX_EARLY_ENTRIES).contains(&rig.shadows.entries()));
+}
+
+#[test]
 fn a_share_of_the_keys_says_what_a_whole_cache_would_have_scored() {
     const READS: u64 = 600_000;
     let [mut runs, mut other] = [PolicyKind::S3fifo, PolicyKind::Lru].map(|kind| Rig::new(kind, 40_000));
