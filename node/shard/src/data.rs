@@ -129,6 +129,12 @@ impl Data {
         }
     }
 
+    /// Returns true if the cost of a large collection includes the cost of its table.
+    #[inline]
+    pub(crate) fn charges_tables(&self) -> bool {
+        self.cost == Cost::Memory && !self.declared_sizes
+    }
+
     /// The general case of [`Data::cost_of`].
     #[inline(never)]
     fn cost_of_any(&self, entry: Entry<'_>) -> u64 {

@@ -2,6 +2,8 @@
 //!
 //! The estimate is cheap and need not be exact. A wrong guess costs time, never correctness.
 
+use std::ptr;
+
 use predis_resp::{CommandId, parse_integer};
 use predis_types::TenantId;
 
@@ -47,7 +49,9 @@ impl Shard {
             |keyspace: &&crate::keyspace::Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
         let Some(keyspace) = self.tenants.get(tenant).filter(is_large) else { return request.args.len() };
         let visited = request.keys().enumerate().filter_map(|(position, key)| {
-            let (_, entry) = keyspace.seek(keyspace.hash(key), key)?;
+            let is_hashed =
+                request.args.get(request.command.keys.first).is_some_and(|first| ptr::eq(*first, key));
+            let (_, entry) = keyspace.seek(if is_hashed { request.hash } else { keyspace.hash(key) }, key)?;
             Some(match entry.form().kind() {
                 Some(Kind::STREAM) if matches!(reach, Reach::Stream) => {
                     visited_entries(entry.fields(Kind::STREAM).ok()?, request, position)

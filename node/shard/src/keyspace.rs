@@ -32,6 +32,7 @@ use crate::machine::CacheLines;
 use crate::prefetch_directory::PrefetchDirectory;
 use crate::reclaim::Reclaimer;
 use crate::record;
+use crate::same::same;
 use crate::stats::{Counters, Stats};
 use crate::tier::DeviceFailed;
 use crate::watched::Watched;
@@ -39,6 +40,8 @@ use crate::watched::Watched;
 /// The keys of one tenant in one partition.
 pub(crate) struct Keyspace {
     data: Data,
+    /// The key that [`Keyspace::locate`] found last. Whatever moves or frees a record updates or clears this.
+    last_found: Option<Found>,
     evictor: Evictor,
     /// The total cost of the entries.
     used: u64,
@@ -51,6 +54,13 @@ pub(crate) struct Keyspace {
     due_fields: Option<Box<due_fields::DueFields>>,
     databases: databases::Databases,
     pub(crate) counters: Counters,
+}
+
+/// The result of a search in the index.
+#[derive(Clone, Copy)]
+struct Found {
+    hash: u64,
+    at: Place,
 }
 
 impl Keyspace {
@@ -68,6 +78,7 @@ impl Keyspace {
         data.reclaimer = reclaimer;
         Keyspace {
             data,
+            last_found: None,
             evictor: Evictor::new(kind),
             used: 0,
             overhead: None,
@@ -133,6 +144,22 @@ impl Keyspace {
     /// Returns the place of `key`, even if the key has expired.
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
         self.data.find(hash, key)
+    }
+
+    /// Like [`Keyspace::find`], but remembers the result. A write needs its key for admission, to read the old value and to
+    /// commit each effect, and only the first of these searches the index.
+    #[inline]
+    pub(crate) fn locate(&mut self, hash: u64, key: &[u8]) -> Option<Place> {
+        if let Some(found) = self.last_found
+            && found.hash == hash
+            && same(self.data.arena.record(found.at).key(), key)
+        {
+            debug_assert!(self.data.find(hash, key) == Some(found.at), "the remembered place is stale");
+            return Some(found.at);
+        }
+        let at = self.data.find(hash, key)?;
+        self.last_found = Some(Found { hash, at });
+        Some(at)
     }
 
     /// Prefetches the key's index bucket. Returns the key's hash, which can be passed to [`Keyspace::record_lines`].
@@ -220,6 +247,7 @@ impl Keyspace {
             watched.flushed(|hash| self.data.has_hash(hash));
         }
         self.evictor.clear(cx.pool);
+        self.last_found = None;
         let cost = self.used;
         (self.used, self.expiring, self.due_fields, self.databases) = Default::default();
         let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declared_sizes));
@@ -268,6 +296,7 @@ impl Keyspace {
             directory.publish(&self.data.index);
         }
         if self.data.arena.is_wasteful() {
+            self.last_found = None;
             self.data.compact();
         }
     }

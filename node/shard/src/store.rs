@@ -56,13 +56,19 @@ impl Store<'_> {
     /// Returns the place of `key` if the key exists and has not expired. The place is valid until the next commit. Does
     /// not count a hit or miss, and does not notify the eviction policy.
     pub(crate) fn lookup(&mut self, key: Key<'_>) -> Option<Place> {
-        let at = self.keyspace.find(key.hash, key.bytes)?;
+        let at = self.keyspace.locate(key.hash, key.bytes)?;
         self.check_live(at).then_some(at)
     }
 
     /// Returns true if the entry has not expired. An expired entry is removed, unless the store is frozen.
+    #[inline]
     pub(crate) fn check_live(&mut self, at: Place) -> bool {
-        if !self.keyspace.may_expire(at) || !self.entry(at).is_expired(self.cx.now_ms) {
+        !self.keyspace.may_expire(at) || self.check_expiry(at)
+    }
+
+    /// Implements [`Store::check_live`] for an entry that may have an expiry time.
+    fn check_expiry(&mut self, at: Place) -> bool {
+        if !self.entry(at).is_expired(self.cx.now_ms) {
             return true;
         }
         if self.frozen {

@@ -2,7 +2,7 @@
 //!
 //! Whatever changes an entry's cost is told to the evictor here.
 
-use super::Keyspace;
+use super::{Found, Keyspace};
 use bytes::Bytes;
 use predis_policy::{Entries as _, Key, Rank};
 use predis_types::limits::MAX_BULK_BYTES;
@@ -42,7 +42,7 @@ impl Keyspace {
             Effect::Delete { key, reason } => self.delete(cx, (hash, key), *reason),
             Effect::Flush => drop(self.clear(cx)),
         }
-        if (self.watched.is_some() || self.due_fields.is_some())
+        if self.tracks_changes()
             && let Some(key) = effect.key()
         {
             self.changed(cx, hash, key);
@@ -58,8 +58,16 @@ impl Keyspace {
         fields: &[u8],
     ) -> (i64, bool) {
         let edited = self.edit(cx, (key.hash, key.bytes), kind, fields);
-        self.changed(cx, key.hash, key.bytes);
+        if self.tracks_changes() {
+            self.changed(cx, key.hash, key.bytes);
+        }
         edited
+    }
+
+    /// Returns false if [`Keyspace::changed`] has nothing to do.
+    #[inline]
+    fn tracks_changes(&self) -> bool {
+        self.watched.is_some() || self.due_fields.is_some()
     }
 
     #[inline(never)]
@@ -75,7 +83,7 @@ impl Keyspace {
         (value, owned): (&[u8], Option<&Bytes>),
         expire_at_ms: Option<u64>,
     ) {
-        let found = self.data.find(hash, key);
+        let found = self.locate(hash, key);
         if let Some(content) =
             self.data.tiered.as_mut().and_then(|tiered| tiered.put(key, value, expire_at_ms))
         {
@@ -118,7 +126,7 @@ impl Keyspace {
         if kind == Kind::EXPIRING_HASH {
             self.due_fields.get_or_insert_default();
         }
-        let found = self.data.find(hash, key).inspect(|at| self.touch(cx, hash, *at));
+        let found = self.locate(hash, key).inspect(|at| self.touch(cx, hash, *at));
         let (mut edited, len) = collection::edit(&mut [], fields, kind.order(), self.data.hasher);
         if let Edited::Leaf(bytes) = &mut edited {
             // What is set whole is mostly left as it is.
@@ -161,33 +169,42 @@ impl Keyspace {
         kind: Kind,
         fields: &[u8],
     ) -> (i64, bool) {
-        let Some((at, entry)) = self.data.seek(hash, key).filter(|(_, entry)| entry.form() == Form::of(kind))
-        else {
+        let found = self.locate(hash, key).map(|at| (at, self.data.arena.record(at)));
+        let Some((at, _)) = found.filter(|(_, record)| record.form() == Form::of(kind)) else {
             let len = self.set_collection(cx, (hash, key), (kind, fields), None);
             return (len, len == 0);
         };
-        let (expire_at_ms, len) = (entry.expire_at_ms(), entry.fields(kind).map_or(0, Fields::len) as i64);
-        let (before, hasher) = (entry.table().map(|_| self.data.cost_of(at)), self.data.hasher);
         self.touch(cx, hash, at);
-        let (edited, grown) = if let Some(before) = before
-            && let Some(Apart::Table(table)) = self.data.apart_mut(at)
-        {
+        let hasher = self.data.hasher;
+        let (edited, grown, len) = if let Some(Apart::Table(table)) = self.data.apart_mut(at) {
+            let old_table_cost = table.cost();
             let grown = table.put_all(Unpack(fields));
-            if !table.is_small() {
-                self.recount(cx, self.data.arena.rank(at), before, at);
-                return (grown, false);
+            let new_table_cost = table.cost();
+            let remaining = table.is_small().then(|| Fields::Table(table).pack());
+            if new_table_cost != old_table_cost && self.data.charges_tables() {
+                let new_cost = self.data.cost_of(at);
+                self.resize(
+                    cx,
+                    self.data.arena.rank(at),
+                    new_cost + old_table_cost - new_table_cost,
+                    new_cost,
+                );
             }
-            (collection::edit(&mut [], &Fields::Table(table).pack(), kind.order(), hasher).0, grown)
+            let Some(remaining) = remaining else { return (grown, false) };
+            let (edited, len) = collection::edit(&mut [], &remaining, kind.order(), hasher);
+            (edited, grown, len)
         } else {
             let leaf = record::payload_mut(self.data.arena.bytes_mut(at));
-            match collection::edit(leaf, fields, kind.order(), hasher) {
-                (Edited::InPlace, grown) => return (grown, len + grown == 0),
-                moved => moved,
-            }
+            let old_len = Fields::Leaf(Leaf(leaf)).len() as i64;
+            let (edited, grown) = collection::edit(leaf, fields, kind.order(), hasher);
+            (edited, grown, old_len + grown)
         };
-        let (found, mut bytes) = ((hash, at, before.unwrap_or_else(|| self.data.cost_of(at))), Vec::new());
-        self.rewrite(cx, found, key, edited.into_content(&mut bytes), expire_at_ms, Form::of(kind));
-        (grown, len + grown == 0)
+        if !matches!(edited, Edited::InPlace) || self.data.arena.record(at).is_apart() {
+            let found = (hash, at, self.data.cost_of(at));
+            let expire_at_ms = self.data.entry(at).expire_at_ms();
+            self.rewrite(cx, found, key, edited.into_content(&mut Vec::new()), expire_at_ms, Form::of(kind));
+        }
+        (grown, len == 0)
     }
 
     /// Puts another value in place of one, where it fits so well that the entry costs what it did; whether it does.
@@ -215,7 +232,7 @@ impl Keyspace {
         if end > MAX_BULK_BYTES {
             return;
         }
-        let found = self.data.find(hash, key);
+        let found = self.locate(hash, key);
         if let Some(at) = found {
             self.touch(cx, hash, at);
         }
@@ -277,7 +294,7 @@ impl Keyspace {
             }
             content => {
                 let now_at = self.data.add(rank, key, content, expire_at_ms, form);
-                self.data.index.replace(hash, at.bits(), now_at.bits());
+                self.relocate(hash, at, now_at);
                 self.data.free_record(at);
                 now_at
             }
@@ -286,8 +303,14 @@ impl Keyspace {
         self.expires(cx, (hash, now_at), old_expiry, expire_at_ms);
     }
 
+    /// Makes the index refer to a key's new record.
+    fn relocate(&mut self, hash: u64, from: Place, to: Place) {
+        self.data.index.replace(hash, from.bits(), to.bits());
+        self.last_found = Some(Found { hash, at: to });
+    }
+
     fn expire(&mut self, cx: &Context<'_>, (hash, key): (u64, &[u8]), expire_at_ms: Option<u64>) {
-        let Some(at) = self.data.find(hash, key) else { return };
+        let Some(at) = self.locate(hash, key) else { return };
         let before = self.data.entry(at).expire_at_ms();
         if before == expire_at_ms {
             return;
@@ -303,7 +326,7 @@ impl Keyspace {
         // There is no room for it yet.
         let (rank, old_cost) = (self.data.entry(at).rank(), self.data.cost_of(at));
         let now_at = self.data.arena.add_changed(at, |parts| parts.expire_at_ms = expire_at_ms);
-        self.data.index.replace(hash, at.bits(), now_at.bits());
+        self.relocate(hash, at, now_at);
         self.data.arena.kill(at);
         self.recount(cx, rank, old_cost, now_at);
         self.expires(cx, (hash, now_at), before, expire_at_ms);
@@ -330,13 +353,18 @@ impl Keyspace {
     fn recount(&mut self, cx: &Context<'_>, rank: Rank, before: u64, at: Place) {
         let now = self.data.cost_of(at);
         if now != before {
-            self.used = self.used - before + now;
-            self.evictor.resize(cx.pool, rank, (before, now));
+            self.resize(cx, rank, before, now);
         }
     }
 
+    /// Accounts for a change in an entry's cost.
+    fn resize(&mut self, cx: &Context<'_>, rank: Rank, old_cost: u64, new_cost: u64) {
+        self.used = self.used - old_cost + new_cost;
+        self.evictor.resize(cx.pool, rank, (old_cost, new_cost));
+    }
+
     fn delete(&mut self, cx: &Context<'_>, (hash, key): (u64, &[u8]), reason: DeleteReason) {
-        let Some(at) = self.data.find(hash, key) else { return };
+        let Some(at) = self.locate(hash, key) else { return };
         let (rank, cost) = (self.data.entry(at).rank(), self.data.cost_of(at));
         self.evictor.remove(cx.pool, hash, rank, cost);
         self.forget(hash, at);
@@ -350,6 +378,7 @@ impl Keyspace {
         self.expiring.change(entry.expire_at_ms(), None);
         self.databases.change_expiry(|| entry.key(), entry.expire_at_ms(), None);
         self.databases.count(entry.key(), -1);
+        self.last_found = None;
         self.data.remove(hash, at);
     }
 }

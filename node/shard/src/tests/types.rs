@@ -1,6 +1,6 @@
 //! Each type against a simple model under random commands with expiry; then its effects are replayed, and it is dumped and restored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use predis_resp::Reply;
 use predis_types::{Rng, SplitMix64};
@@ -93,6 +93,71 @@ fn lists() {
         asked(line, [list.len()])
     };
     check(step, |list| asked("LRANGE k 0 -1".into(), list));
+}
+
+#[test]
+fn lists_that_are_used_at_their_ends() {
+    let step = |list: &mut VecDeque<String>, [choice, a, b]: [usize; 3], _| {
+        // Long elements make short leaves, so the outer leaves often fill up and run empty.
+        let new = format!("{b}{}", "-".repeat([0, 0, 300, 900][b % 4]));
+        let count = (a % 7).min(list.len());
+        match choice {
+            ..4 => {
+                list.extend([new.clone(), a.to_string()]);
+                asked(format!("RPUSH k {new} {a}"), [list.len()])
+            }
+            4..8 => {
+                list.push_front(new.clone());
+                asked(format!("LPUSH k {new}"), [list.len()])
+            }
+            8 => asked("LPOP k".into(), list.pop_front()),
+            9 => asked("RPOP k".into(), list.pop_back()),
+            10 => asked(format!("LPOP k {count}"), list.drain(..count)),
+            11 => {
+                list.truncate(list.len() - count);
+                asked(format!("LTRIM k 0 -{}", count + 1), ["OK"])
+            }
+            12 | 13 => {
+                list.rotate_right(list.len().min(1));
+                asked("LMOVE k k RIGHT LEFT".into(), list.front())
+            }
+            14 => asked("LINDEX k -1".into(), list.back()),
+            _ => asked(format!("LINDEX k {a}"), list.get(a)),
+        }
+    };
+    check(step, |list| asked("LRANGE k 0 -1".into(), list));
+}
+
+#[test]
+fn a_key_is_found_again_after_its_record_has_moved_or_gone() {
+    let mut rig = Rig::new();
+    let mut rng = SplitMix64::new(1);
+    let mut lengths: BTreeMap<u64, i64> = BTreeMap::new();
+    for _ in 0..3_000 {
+        // Each command names the key of the one before it. Growing records leave dead ones, so the arena is compacted too.
+        let key = rng.below(200);
+        for _ in 0..6 {
+            match rng.below(2_000) {
+                0 => {
+                    drop(rig.shard.flush(&cx!(rig), &mut rig.effects));
+                    lengths.clear();
+                }
+                1..40 => {
+                    let deleted = i64::from(lengths.remove(&key).is_some());
+                    assert_eq!(rig.call(&format!("DEL {key}")), Reply::Integer(deleted));
+                }
+                40..300 => {
+                    let exists = i64::from(lengths.contains_key(&key));
+                    assert_eq!(rig.call(&format!("EXPIRE {key} 9999")), Reply::Integer(exists));
+                }
+                _ => {
+                    let length = lengths.entry(key).or_default();
+                    *length += 1;
+                    assert_eq!(rig.call(&format!("RPUSH {key} {length:040}")), Reply::Integer(*length));
+                }
+            }
+        }
+    }
 }
 
 #[test]
