@@ -1,7 +1,7 @@
 //! Processor-level helpers: memory prefetching, and comparing or summing many bytes at once.
 
 /// The size of a cache line.
-const LINE_BYTES: usize = 64;
+pub(crate) const LINE_BYTES: usize = 64;
 
 /// Prefetches the cache line that holds the start of `value`.
 #[inline]

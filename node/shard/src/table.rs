@@ -148,7 +148,7 @@ command_table! {
 
     // Lists
     Lpush | Rpush | Lpushx | Rpushx => returning(list::lpush),
-    Lpop | Rpop => returning(list::lpop),
+    Lpop | Rpop => list::lpop,
     Blpop | Brpop => returning(list::blpop),
     Lmpop | Blmpop => returning(list::lmpop),
     Lmove | Blmove | Rpoplpush | Brpoplpush => returning(list::lmove),
@@ -204,7 +204,7 @@ command_table! {
 
     // Streams
     Xlen => returning(stream::xlen),
-    Xadd => returning(stream::entries::add),
+    Xadd => stream::entries::add,
     Xrange | Xrevrange => returning(stream::entries::range),
     Xdel => returning(stream::entries::delete),
     Xtrim => returning(stream::entries::trim),

@@ -43,18 +43,22 @@ impl<'a> Draft<'a> {
         self.anew = Some(bytes);
     }
 
-    /// Where the field of a rank has the length of its name, that of its value, and its bytes; and where the leaf ends.
+    /// Returns the bytes that hold the name lengths, the value lengths and the contents of the fields with these ranks, and
+    /// the offset at which the leaf ends.
     #[inline(always)]
-    fn places(&self, rank: usize) -> ([Range<usize>; 3], usize) {
+    fn places(&self, ranks: Range<usize>) -> ([Range<usize>; 3], usize) {
         let leaf = self.leaf();
-        let mut rest = leaf.pairs().behind(rank);
-        let [names, values] = [1, 2].map(|at| width(leaf.0[at]));
-        let (of_name, of_value) =
-            (HEAD_BYTES + rank * names, HEAD_BYTES + leaf.len() * names + rank * values);
-        let begin = leaf.offset_of(&rest);
-        rest.next();
-        let places = [of_name..of_name + names, of_value..of_value + values, begin..leaf.offset_of(&rest)];
-        (places, leaf.offset_of(&rest.behind(usize::MAX)))
+        let name_width = width(leaf.0[1]);
+        let value_width = width(leaf.0[2]);
+        let column = |offset: usize, width: usize| offset + ranks.start * width..offset + ranks.end * width;
+        let start = leaf.pairs().behind(ranks.start);
+        let end = start.clone().behind(ranks.len());
+        let places = [
+            column(HEAD_BYTES, name_width),
+            column(HEAD_BYTES + leaf.len() * name_width, value_width),
+            leaf.offset_of(&start)..leaf.offset_of(&end),
+        ];
+        (places, leaf.offset_of(&end.behind(usize::MAX)))
     }
 
     /// Puts a field before that of a rank.
@@ -66,8 +70,10 @@ impl<'a> Draft<'a> {
             self.anew = Some(written(pairs));
             return;
         }
-        let ([of_name, of_value, field], mut end) = self.places(rank);
-        let mut shift = of_name.len() + of_value.len() + name.len() + value.len();
+        let ([of_name, of_value, field], mut end) = self.places(rank..rank);
+        let name_width = width(leaf.0[1]);
+        let value_width = width(leaf.0[2]);
+        let mut shift = name_width + value_width + name.len() + value.len();
         if end + shift > leaf.0.len() {
             self.move_to(end, end + shift);
         }
@@ -76,8 +82,8 @@ impl<'a> Draft<'a> {
         for (at, new) in [
             (field.start, value),
             (field.start, name),
-            (of_value.start, &lengths[1][..of_value.len()]),
-            (of_name.start, &lengths[0][..of_name.len()]),
+            (of_value.start, &lengths[1][..value_width]),
+            (of_name.start, &lengths[0][..name_width]),
         ] {
             if !new.is_empty() {
                 bytes.copy_within(at..end, at + shift);
@@ -87,11 +93,11 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Takes out the field of a rank.
-    pub(super) fn remove(&mut self, rank: usize) {
-        let ([of_name, of_value, field], end) = self.places(rank);
+    /// Removes the fields that have these ranks.
+    pub(super) fn remove(&mut self, ranks: Range<usize>) {
+        let ([of_name, of_value, field], end) = self.places(ranks.clone());
         let (bytes, mut shift) = (self.bytes(), 0);
-        bytes[0] -= 1;
+        bytes[0] -= ranks.len() as u8;
         for (gone, next) in [(of_name, of_value.start), (of_value, field.start), (field, end)] {
             shift += gone.len();
             if shift > 0 {
@@ -108,7 +114,7 @@ impl<'a> Draft<'a> {
             return self.bytes()[end - value.len()..end].copy_from_slice(value);
         }
         if old_bytes.is_some() {
-            self.remove(rank);
+            self.remove(rank..rank + 1);
         }
         if let Some(value) = value {
             self.insert(rank, (name, value));
@@ -165,6 +171,13 @@ mod tests {
                     "seed {seed}, step {step}"
                 );
                 assert!(bytes.len() <= leaf.size_bytes() * 5 / 4 + 32);
+                let middle = rank.min(model.len()) / 2..rank.min(model.len());
+                if !middle.is_empty() {
+                    assert_eq!(
+                        leaf.copy(middle.clone()),
+                        written(pairs().take(middle.end).skip(middle.start))
+                    );
+                }
                 let wanted = leaf.at(rank).unwrap_or_default().0;
                 let first = pairs().enumerate().find(|(_, (name, _))| *name == wanted);
                 assert_eq!(leaf.find(wanted), first.map(|(rank, (_, value))| (rank, value)));

@@ -8,7 +8,7 @@ use predis_types::{Rng, SplitMix64};
 
 use super::leaf::{Leaf, Pairs};
 use super::limits::Limit;
-use super::order::Pair;
+use super::order::{Order, Pair, Target};
 use super::table::{Table, pair};
 use crate::arena::Place;
 use crate::data::Data;
@@ -62,8 +62,8 @@ impl<'a> Fields<'a> {
                 data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value())
             }
             Fields::Table(table) => {
-                let (leaf, _) = table.tree.leaf_of(&|(known, _)| known <= name);
-                leaf.place_of(|(known, _)| known.cmp(name)).1
+                let target = Target::new(Order::Name, (name, &[]));
+                table.tree.leaf_of(&target).0.place_of(&target).1
             }
         }
     }
@@ -72,12 +72,24 @@ impl<'a> Fields<'a> {
     pub(crate) fn rank(self, is_before: impl Fn(Pair<'_>) -> bool) -> usize {
         let (leaf, before) = match self {
             Fields::Leaf(leaf) => (leaf, 0),
-            Fields::Table(table) => table.tree.leaf_of(&is_before),
+            Fields::Table(table) => table.tree.leaf_where(&is_before),
         };
-        before + leaf.seek(is_before).0
+        before + leaf.count_before(is_before)
+    }
+
+    /// Returns the number of fields that come before `field` in `order`, which must be the collection's. This is faster than
+    /// [`Fields::rank`], because it reads only one leaf.
+    pub(crate) fn rank_of(self, order: Order, field: Pair<'_>) -> usize {
+        let target = Target::new(order, field);
+        let (leaf, before) = match self {
+            Fields::Leaf(leaf) => (leaf, 0),
+            Fields::Table(table) => table.tree.leaf_of(&target),
+        };
+        before + leaf.place_of(&target).0
     }
 
     /// The fields from that of a rank to the end of its leaf.
+    #[inline(always)]
     fn from(self, rank: usize) -> Pairs<'a> {
         let (leaf, before) = match self {
             Fields::Leaf(leaf) => (leaf, rank),
@@ -97,6 +109,7 @@ impl<'a> Fields<'a> {
         })
     }
 
+    #[inline]
     pub(crate) fn at(self, rank: usize) -> Option<Pair<'a>> {
         self.from(rank).next()
     }

@@ -7,7 +7,10 @@
 //! together, so a field is reached by a sum and found by halving. This never leaves the node: [packed](predis_types::packed)
 //! fields do.
 
-use super::order::Pair;
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use super::order::{Pair, Target};
 use crate::same::same;
 
 pub(super) const HEAD_BYTES: usize = 3;
@@ -68,6 +71,30 @@ impl Lengths<'_> {
         }
     }
 
+    /// Returns only the first `count` lengths.
+    fn first(self, count: usize) -> Self {
+        Lengths { each: &self.each[..count * width(self.form)], ..self }
+    }
+
+    /// Returns the shortest form that holds these lengths.
+    fn shortest_form(self) -> u8 {
+        match self.form {
+            ..IN_BYTES => self.form,
+            IN_BYTES => form_of(self.each.iter().map(|length| usize::from(*length))),
+            IN_WORDS => form_of(self.each.chunks(4).map(sum_of_words)),
+        }
+    }
+
+    /// Appends the lengths to `out` in a form that holds them and is no longer than their own.
+    fn write(self, form: u8, out: &mut Vec<u8>) {
+        match form {
+            ..IN_BYTES => {}
+            _ if form == self.form => out.extend_from_slice(self.each),
+            // Words are little-endian, so each begins with its low byte.
+            _ => out.extend(self.each.iter().step_by(4)),
+        }
+    }
+
     #[inline(always)]
     fn pass_words(&mut self, count: usize) -> usize {
         sum_of_words(self.each.split_off(..4 * count).unwrap_or_default())
@@ -89,7 +116,39 @@ pub(super) struct Pairs<'a> {
     left: usize,
 }
 
-impl Pairs<'_> {
+impl<'a> Pairs<'a> {
+    #[inline(always)]
+    fn find_target(self, target: &Target<'_>) -> (usize, Option<&'a [u8]>) {
+        self.search_by(
+            #[inline(always)]
+            |field| target.position_of(field),
+        )
+    }
+
+    /// A binary search. Returns the number of fields that are `Less`, and the value of the one that is `Equal`.
+    #[inline(always)]
+    fn search_by(self, position_of: impl Fn(Pair<'_>) -> Ordering) -> (usize, Option<&'a [u8]>) {
+        // The candidates are the first `count` fields of `low`.
+        let len = self.left;
+        let mut low = self;
+        let mut count = len;
+        // Queues and logs are used at their ends, so the first field is tried first, and then the last.
+        let mut skipped = 0;
+        let mut is_first_probe = true;
+        while count > 0 {
+            let mut rest = low.clone().behind(skipped);
+            let Some(field) = rest.next() else { break };
+            match position_of(field) {
+                Ordering::Less => (low, count) = (rest, count - skipped - 1),
+                Ordering::Equal => return (len - rest.left - 1, Some(field.1)),
+                Ordering::Greater => count = skipped,
+            }
+            skipped = if is_first_probe { count.saturating_sub(1) } else { count / 2 };
+            is_first_probe = false;
+        }
+        (len - low.left, None)
+    }
+
     /// Without the first so many.
     #[inline(always)]
     pub(super) fn behind(mut self, count: usize) -> Self {
@@ -163,31 +222,39 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// Where a field belongs that others `compare` with, and its value if it is there.
-    #[inline]
-    pub(super) fn place_of(
-        self,
-        compare: impl Fn(Pair<'_>) -> std::cmp::Ordering,
-    ) -> (usize, Option<&'a [u8]>) {
-        let (rank, next) = self.seek(|known| compare(known).is_lt());
-        (rank, next.filter(|known| compare(*known).is_eq()).map(|(_, value)| value))
+    /// Returns the rank at which `target` belongs, and its value if the leaf has it.
+    pub(super) fn place_of(self, target: &Target<'_>) -> (usize, Option<&'a [u8]>) {
+        let pairs = self.pairs();
+        // Each arm gets its own copy of the search, in which the compiler knows the forms and tests them no more.
+        match (pairs.names.form, pairs.values.form) {
+            (..IN_BYTES, ..IN_BYTES) => pairs.find_target(target),
+            (..IN_BYTES, IN_BYTES) => pairs.find_target(target),
+            _ => pairs.find_target(target),
+        }
     }
 
-    /// How many fields come before something, and the first that does not.
+    /// Returns the number of leading fields for which `is_before` is true.
     #[inline]
-    pub(super) fn seek(self, is_before: impl Fn(Pair<'_>) -> bool) -> (usize, Option<Pair<'a>>) {
-        let (mut low, mut open, mut found) = (self.pairs(), self.len(), None);
-        for step in 0.. {
-            let Some(last) = open.checked_sub(1) else { break };
-            // Queues and logs are used at their ends.
-            let passed = [0, last].get(step).copied().unwrap_or(open / 2);
-            let mut rest = low.clone().behind(passed);
-            match rest.next() {
-                Some(pair) if is_before(pair) => (low, open) = (rest, last - passed),
-                other => (found, open) = (other, passed),
-            }
-        }
-        (self.len() - low.left, found)
+    pub(super) fn count_before(self, is_before: impl Fn(Pair<'_>) -> bool) -> usize {
+        self.pairs().search_by(|field| if is_before(field) { Ordering::Less } else { Ordering::Greater }).0
+    }
+
+    /// Returns a new leaf, without room, of the fields that have these ranks.
+    pub(super) fn copy(self, ranks: Range<usize>) -> Vec<u8> {
+        let count = ranks.len();
+        let start = self.pairs().behind(ranks.start);
+        let end = start.clone().behind(count);
+        let fields = &start.bytes[..start.bytes.len() - end.bytes.len()];
+        let names = start.names.first(count);
+        let values = start.values.first(count);
+        let forms = [names.shortest_form(), values.shortest_form()];
+        let mut bytes =
+            Vec::with_capacity(HEAD_BYTES + count * (width(forms[0]) + width(forms[1])) + fields.len());
+        bytes.extend([count as u8, forms[0], forms[1]]);
+        names.write(forms[0], &mut bytes);
+        values.write(forms[1], &mut bytes);
+        bytes.extend_from_slice(fields);
+        bytes
     }
 }
 

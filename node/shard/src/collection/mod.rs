@@ -10,19 +10,21 @@ mod draft;
 mod fields;
 mod leaf;
 mod limits;
+mod node;
 mod order;
 mod pieces;
 mod store;
 mod table;
 mod tree;
 
-use predis_types::packed::{Field, Unpack};
+use predis_types::packed::{self, Field, Unpack};
 
 use crate::cost::INLINE_BYTES;
 use crate::data::Content;
 use crate::entry::Apart;
 use crate::hashing::KeyHasher;
 use draft::Draft;
+use order::Target;
 
 pub use append::PieceError;
 pub(crate) use fields::Fields;
@@ -46,6 +48,26 @@ const LEAF_FIELDS: usize = 128;
 /// The [work](crate::Journal::worked) of going over a field of so many bytes.
 pub(crate) fn work(size_bytes: usize) -> usize {
     1 + size_bytes / BYTES_PER_FIELD
+}
+
+/// Returns an empty edit that has room for a few short fields, so that most commands allocate only once.
+#[inline]
+pub(crate) fn new_edit() -> Vec<u8> {
+    Vec::with_capacity(128)
+}
+
+/// Packs fields into an edit.
+#[inline]
+pub(crate) fn pack_edit<'a>(fields: impl IntoIterator<Item = Field<'a>>) -> Vec<u8> {
+    let mut edit = Vec::new();
+    for field in fields {
+        // Many commands change nothing, and then allocate nothing.
+        if edit.is_empty() {
+            edit = new_edit();
+        }
+        packed::put(field, &mut edit);
+    }
+    edit
 }
 
 /// Where a small collection is after an edit.
@@ -90,14 +112,14 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
 fn put(draft: &mut Draft<'_>, (name, value): Field<'_>, order: Order) -> bool {
     let leaf = draft.leaf();
     let (rank, old_bytes) = if order == Order::Name {
-        let (rank, old) = leaf.place_of(|known| order.compare(known, (name, &[])));
+        let (rank, old) = leaf.place_of(&Target::new(order, (name, &[])));
         (rank, old.map(<[u8]>::len))
     } else {
         leaf.find(name).map_or((leaf.len(), None), |(rank, old)| (rank, Some(old.len())))
     };
     if let (Order::Score, Some(value)) = (order, value) {
         draft.put(rank, old_bytes, name, None);
-        draft.insert(draft.leaf().seek(|known| order.compare(known, (name, value)).is_lt()).0, (name, value));
+        draft.insert(draft.leaf().place_of(&Target::new(order, (name, value))).0, (name, value));
     } else {
         draft.put(rank, old_bytes, name, value);
     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use predis_types::packed::{Field, Unpack, pack};
 
 use super::limits::count_within;
-use super::{Fields, Limits, Order};
+use super::{Fields, Limits, Order, pack_edit};
 use crate::arena::Place;
 use crate::cost;
 use crate::effect::{Effect, Journal};
@@ -29,6 +29,7 @@ impl Store<'_> {
     }
 
     /// The fields of what was found.
+    #[inline(always)]
     fn fields(&self, at: Option<Place>, kind: Kind) -> Result<Fields<'_>, CommandError> {
         let fields = at.map_or(Ok(Fields::NONE), |at| self.entry(at).fields(kind))?;
         if kind == Kind::EXPIRING_HASH && self.has_expiry_backlog(fields) {
@@ -106,8 +107,9 @@ impl Store<'_> {
     ) -> Result<i64, CommandError> {
         let limits = self.limits();
         let before = self.lookup_fields(key, kind)?;
-        let fields =
-            pack(edits.into_iter().filter(|(name, value)| value.is_some() || before.get(name).is_some()));
+        let fields = pack_edit(
+            edits.into_iter().filter(|(name, value)| value.is_some() || before.get(name).is_some()),
+        );
         limits.ensure_fits(before, kind, &fields)?;
         Ok(self.commit_edit(key, kind, &fields))
     }
@@ -180,7 +182,7 @@ impl Store<'_> {
             && count_within(kept(), limit.bytes) == kept_count;
         if !rewrites {
             limit.ensure_count(count)?;
-            let edit = pack(removed().map(|(name, _)| (name, None)));
+            let edit = pack_edit(removed().map(|(name, _)| (name, None)));
             return self.commit_removal(key, kind, &edit, count);
         }
         // One removed field is set too and then removed by an edit, so that notifications are those of any other removal.

@@ -4,13 +4,14 @@ use predis_policy::Rank;
 use predis_types::packed::Field;
 
 use super::leaf::Leaf;
-use super::order::{Order, Pair, score};
+use super::order::{Order, Pair, Target, score};
 use super::tree::Tree;
 use crate::arena::Place;
 use crate::cost::{self, Cost};
 use crate::data::{Content, Data};
 use crate::hashing::KeyHasher;
 use crate::record::{self, Form};
+use crate::same::same;
 
 /// The fields.
 pub(crate) struct Table {
@@ -37,7 +38,7 @@ impl Table {
     pub(super) fn of(leaf: Leaf<'_>, order: Order, hasher: KeyHasher) -> Table {
         let mut table = Table::new(order, hasher);
         if order == Order::Name {
-            table.tree = Tree::from(leaf);
+            table.tree = Tree::from_leaf(leaf, order);
             table.cost =
                 leaf.pairs().map(|(name, value)| cost::of_field(order, name.len(), value.len())).sum();
         } else {
@@ -60,42 +61,72 @@ impl Table {
         self.len() <= super::LEAF_FIELDS * 3 / 4 && self.cost <= cost::INLINE_BYTES as u64 * 7 / 8
     }
 
-    /// Sets and removes fields; by how many it has grown.
+    /// Sets and removes fields. Returns the change in their number.
     pub(crate) fn put_all<'f>(&mut self, fields: impl Iterator<Item = Field<'f>>) -> i64 {
-        let before = self.len();
-        for (name, value) in fields {
-            let old_bytes = self.put((name, value));
-            let cost =
-                |bytes: Option<usize>| bytes.map_or(0, |bytes| cost::of_field(self.order, name.len(), bytes));
-            self.cost = self.cost + cost(value.map(<[u8]>::len)) - cost(old_bytes);
+        let Table { order, .. } = *self;
+        let old_len = self.len();
+        let mut fields = fields.peekable();
+        while let Some((name, value)) = fields.next() {
+            let old_bytes = match (&mut self.hashed, value) {
+                (Some(data), _) => {
+                    put_hashed(data, (order == Order::Score).then_some(&mut self.tree), (name, value))
+                }
+                (None, Some(value)) => self.tree.insert(&Target::new(order, (name, value))),
+                (None, None) => self.tree.remove(&Target::new(order, (name, &[])), |(name, value)| {
+                    let is_removed = fields.next_if(|next| next.1.is_none() && same(next.0, name)).is_some();
+                    if is_removed {
+                        self.cost -= cost::of_field(order, name.len(), value.len());
+                    }
+                    is_removed
+                }),
+            };
+            let new_bytes = value.map(<[u8]>::len);
+            if new_bytes != old_bytes {
+                let cost =
+                    |bytes: Option<usize>| bytes.map_or(0, |bytes| cost::of_field(order, name.len(), bytes));
+                self.cost = self.cost + cost(new_bytes) - cost(old_bytes);
+            }
         }
-        self.len() as i64 - before as i64
+        self.len() as i64 - old_len as i64
     }
+}
 
-    /// The length of the value that was there.
-    fn put(&mut self, (name, value): Field<'_>) -> Option<usize> {
-        let Some(data) = &mut self.hashed else {
-            return self.tree.put(self.order, (name, value.unwrap_or_default()), value.is_none());
-        };
-        let hash = data.hasher.hash(name);
-        let (found, old) = data.seek(hash, name).map(|(at, entry)| (at, entry.value())).unzip();
-        if self.order == Order::Score && old.map(score) != value.map(score) {
-            for (value, removes) in [(old, true), (value, false)] {
-                value.and_then(|value| self.tree.put(self.order, (name, score(value)), removes));
+/// Sets or removes a field in a hash index, and in the tree of its scores if it has one. Returns the length of the old value.
+fn put_hashed(data: &mut Data, scores: Option<&mut Tree>, (name, value): Field<'_>) -> Option<usize> {
+    let hash = data.hasher.hash(name);
+    let (found, old) = data.seek(hash, name).map(|(at, entry)| (at, entry.value())).unzip();
+    if let Some(tree) = scores
+        && old.map(score) != value.map(score)
+    {
+        if let Some(old) = old {
+            tree.remove(&Target::new(Order::Score, (name, score(old))), |_| false);
+        }
+        if let Some(value) = value {
+            tree.insert(&Target::new(Order::Score, (name, score(value))));
+        }
+    }
+    let old_bytes = old.map(<[u8]>::len);
+    let add = |data: &mut Data, value| {
+        data.add(Rank::default(), name, Content::string(value, None), None, Form::STRING)
+    };
+    match (found, value) {
+        (Some(at), Some(value)) => {
+            if !record::overwrite(data.arena.bytes_mut(at), value, None) {
+                let new_at = add(data, value);
+                data.index.replace(hash, at.bits(), new_at.bits());
+                data.free_record(at);
+                data.compact();
             }
         }
-        let old_bytes = old.map(<[u8]>::len);
-        if let Some(at) = found {
-            if value.is_some_and(|value| record::overwrite(data.arena.bytes_mut(at), value, None)) {
-                return old_bytes;
-            }
+        (Some(at), None) => {
             data.remove(hash, at);
             data.compact();
         }
-        if let Some(value) = value {
-            let at = data.add(Rank::default(), name, Content::string(value, None), None, Form::STRING);
+        (None, Some(value)) => {
+            let at = add(data, value);
             data.add_to_index(hash, at);
         }
-        old_bytes
+        (None, None) => {}
     }
+    old_bytes
 }

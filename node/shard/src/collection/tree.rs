@@ -1,189 +1,215 @@
-//! Fields in order, found by what they are or by their rank: a B+ tree whose nodes count what is below them.
+//! The fields of a large ordered collection, which are found by their sort key or by their rank.
 //!
-//! There are no separators: a child is known by its first field. No node but the root is empty.
+//! ```text
+//!   | first leaf | a B+ tree of the leaves in between | last leaf |
+//! ```
+//! Queues and logs are used at their ends, so the two outer leaves are stored outside the B+ tree. A push or a pop then
+//! neither searches nor updates an inner node, however long the collection is. The B+ tree changes only when an outer leaf
+//! overflows or becomes empty. Each leaf has one owner, so there is no cached reference that could become stale.
 
 use std::mem;
 
-use super::LEAF_FIELDS;
 use super::draft::Draft;
-use super::leaf::{Leaf, written};
-use super::order::{Order, Pair};
+use super::leaf::Leaf;
+use super::node::{End, LeafEdit, Node};
+use super::order::{Order, Pair, Target};
 
-/// A leaf is split beyond this, unless it has one field alone. Allocators have this size.
-const LEAF_BYTES: usize = 2048;
-
-const CHILDREN: usize = 32;
-
-/// A node with all that is below it.
+/// A sequence of leaves. A single leaf is `first`, and `middle` is empty unless there are at least three.
+#[derive(Default)]
 pub(super) struct Tree {
-    len: usize,
-    body: Body,
-}
-
-enum Body {
-    Leaf(Box<[u8]>),
-    Inner(Vec<Tree>),
-}
-
-/// A field that is to be set or removed, and what comes of that.
-struct Change<'a> {
-    order: Order,
-    pair: Pair<'a>,
-    removes: bool,
-    /// The length of the value that was there.
-    old_bytes: Option<usize>,
-}
-
-impl Default for Tree {
-    fn default() -> Tree {
-        Tree { len: 0, body: Body::Leaf(Box::default()) }
-    }
-}
-
-impl From<Leaf<'_>> for Tree {
-    /// One that is too large is split when it is changed.
-    fn from(leaf: Leaf<'_>) -> Tree {
-        Tree { len: leaf.len(), body: Body::Leaf(leaf.0[..leaf.size_bytes()].into()) }
-    }
-}
-
-/// The child in which fields stop being before something.
-#[inline]
-fn child_of(children: &[Tree], is_before: impl Fn(Pair<'_>) -> bool) -> usize {
-    // Queues and logs are used at their ends.
-    match children {
-        [.., last] if is_before(last.first()) => children.len() - 1,
-        [_, second, rest @ ..] if is_before(second.first()) => {
-            1 + rest.partition_point(|child| is_before(child.first()))
-        }
-        _ => 0,
-    }
+    first: Node,
+    middle: Node,
+    last: Node,
 }
 
 impl Tree {
+    /// Creates a tree from the fields of a small collection.
+    pub(super) fn from_leaf(leaf: Leaf<'_>, order: Order) -> Tree {
+        Tree { first: Node::from_leaf(leaf.0[..leaf.size_bytes()].to_vec(), order), ..Tree::default() }
+    }
+
+    #[inline]
     pub(super) fn len(&self) -> usize {
-        self.len
+        self.first.len() + self.middle.len() + self.last.len()
     }
 
-    fn of(children: Vec<Tree>) -> Tree {
-        Tree { len: children.iter().map(Tree::len).sum(), body: Body::Inner(children) }
+    /// Returns the leaf in which `target` belongs, and the number of fields before that leaf.
+    pub(super) fn leaf_of(&self, target: &Target<'_>) -> (Leaf<'_>, usize) {
+        self.find_leaf(|node| node.starts_by(target))
     }
 
-    fn first(&self) -> Pair<'_> {
-        match &self.body {
-            Body::Leaf(leaf) => Leaf(leaf).at(0).unwrap_or_default(),
-            Body::Inner(children) => children[0].first(),
-        }
+    /// Returns the leaf in which `is_before` stops being true, and the number of fields before that leaf.
+    pub(super) fn leaf_where(&self, is_before: &dyn Fn(Pair<'_>) -> bool) -> (Leaf<'_>, usize) {
+        self.find_leaf(|node| is_before(node.first_field()))
     }
 
-    /// The leaf in which fields stop being before something, and how many fields come before that leaf.
-    pub(super) fn leaf_of(&self, is_before: &dyn Fn(Pair<'_>) -> bool) -> (Leaf<'_>, usize) {
-        match &self.body {
-            Body::Leaf(leaf) => (Leaf(leaf), 0),
-            Body::Inner(children) => {
-                let at = child_of(children, is_before);
-                let (leaf, before) = children[at].leaf_of(is_before);
-                (leaf, before + children[..at].iter().map(Tree::len).sum::<usize>())
-            }
-        }
-    }
-
-    /// The leaf with the field of this rank, and how many come before it there.
-    pub(super) fn leaf_at(&self, mut rank: usize) -> (Leaf<'_>, usize) {
-        match &self.body {
-            Body::Leaf(leaf) => (Leaf(leaf), rank),
-            Body::Inner(children) => {
-                let child = children
-                    .iter()
-                    .find(|child| rank.checked_sub(child.len).map(|less| rank = less).is_none());
-                child.map_or((Leaf(&[]), 0), |child| child.leaf_at(rank))
-            }
-        }
-    }
-
-    /// Sets or removes a field; the length of the value that was there.
-    pub(super) fn put(&mut self, order: Order, pair: Pair<'_>, removes: bool) -> Option<usize> {
-        let mut change = Change { order, pair, removes, old_bytes: None };
-        if let Some(right) = self.change(&mut change) {
-            *self = Tree::of(vec![mem::take(self), right]);
-        }
-        while let Body::Inner(children) = &mut self.body
-            && children.len() < 2
-        {
-            *self = children.pop().unwrap_or_default();
-        }
-        change.old_bytes
-    }
-
-    /// Carries a change out; what was split off to the right.
-    fn change(&mut self, change: &mut Change<'_>) -> Option<Tree> {
-        let right = match &mut self.body {
-            Body::Leaf(leaf) => change_leaf(leaf, change),
-            Body::Inner(children) => {
-                let at = child_of(children, |known| change.order.compare(known, change.pair).is_le());
-                if let Some(right) = children[at].change(change) {
-                    children.reserve_exact(1);
-                    children.insert(at + 1, right);
-                    join(children, at + 1);
-                } else if children[at].len == 0 {
-                    children.remove(at);
-                } else if change.removes {
-                    join(children, at);
-                    join(children, at.saturating_sub(1));
-                }
-                (children.len() > CHILDREN).then(|| {
-                    let right = children.split_off(CHILDREN / 2);
-                    children.shrink_to_fit();
-                    Tree::of(right)
-                })
-            }
+    #[inline]
+    fn find_leaf(&self, is_reached: impl Fn(&Node) -> bool) -> (Leaf<'_>, usize) {
+        let (part, fields_before) = if !self.last.is_empty() && is_reached(&self.last) {
+            (&self.last, self.first.len() + self.middle.len())
+        } else if !self.middle.is_empty() && is_reached(&self.middle) {
+            (&self.middle, self.first.len())
+        } else {
+            (&self.first, 0)
         };
-        self.len = change.applied_to(self.len) - right.as_ref().map_or(0, Tree::len);
-        right
+        let (leaf, before_in_part) = part.find_leaf(is_reached);
+        (leaf, fields_before + before_in_part)
+    }
+
+    /// Returns the leaf that holds the field of this rank, and the field's rank in that leaf.
+    #[inline]
+    pub(super) fn leaf_at(&self, rank: usize) -> (Leaf<'_>, usize) {
+        let Some(rank) = rank.checked_sub(self.first.len()) else { return self.first.leaf_at(rank) };
+        match rank.checked_sub(self.middle.len()) {
+            Some(rank) => self.last.leaf_at(rank),
+            None => self.middle.leaf_at(rank),
+        }
+    }
+
+    /// Sets a field. Returns the length of the value that it replaces.
+    pub(super) fn insert(&mut self, field: &Target<'_>) -> Option<usize> {
+        let (name, value) = field.pair;
+        let mut old_bytes = None;
+        self.edit(field, &mut |draft| {
+            let (rank, old) = draft.leaf().place_of(field);
+            old_bytes = old.map(<[u8]>::len);
+            draft.put(rank, old_bytes, name, Some(value));
+            LeafEdit { rank, has_shrunk: Some(value.len()) < old_bytes }
+        });
+        old_bytes
+    }
+
+    /// Removes a field, and returns the length of its value. The fields after it in its leaf are removed with it for as long
+    /// as `also_removes` accepts them, so that a range is removed with one search and one move per leaf.
+    pub(super) fn remove(
+        &mut self,
+        field: &Target<'_>,
+        mut also_removes: impl FnMut(Pair<'_>) -> bool,
+    ) -> Option<usize> {
+        let mut old_bytes = None;
+        self.edit(field, &mut |draft| {
+            let leaf = draft.leaf();
+            let (rank, old) = leaf.place_of(field);
+            old_bytes = old.map(<[u8]>::len);
+            if old_bytes.is_some() {
+                let following = leaf.pairs().behind(rank + 1).take_while(|next| also_removes(*next)).count();
+                draft.remove(rank..rank + 1 + following);
+            }
+            LeafEdit { rank, has_shrunk: old_bytes.is_some() }
+        });
+        old_bytes
+    }
+
+    /// Edits the leaf in which `target` belongs.
+    #[inline]
+    fn edit(&mut self, target: &Target<'_>, edit: &mut impl FnMut(&mut Draft<'_>) -> LeafEdit) {
+        let (end, leaf) = if !self.last.is_empty() && self.last.starts_by(target) {
+            (End::Back, &mut self.last)
+        } else if !self.middle.is_empty() && self.middle.starts_by(target) {
+            return self.middle.edit(target, edit);
+        } else {
+            (End::Front, &mut self.first)
+        };
+        match leaf.edit_leaf(target.order, edit) {
+            Some(right) => self.add_split(end, right),
+            None if leaf.is_empty() => self.replace_empty(end),
+            None => {}
+        }
+    }
+
+    /// Adds the leaf that was split off the end of an outer leaf.
+    #[inline(never)]
+    fn add_split(&mut self, end: End, right: Node) {
+        match end {
+            End::Front if self.last.is_empty() => self.last = right,
+            End::Front => self.middle.push(End::Front, right),
+            End::Back => self.middle.push(End::Back, mem::replace(&mut self.last, right)),
+        }
+    }
+
+    /// Replaces an outer leaf that has become empty with its neighbour.
+    #[inline(never)]
+    fn replace_empty(&mut self, end: End) {
+        match end {
+            End::Front if self.middle.is_empty() => self.first = mem::take(&mut self.last),
+            End::Front => self.first = self.middle.pop(End::Front),
+            End::Back => self.last = self.middle.pop(End::Back),
+        }
     }
 }
 
-impl Change<'_> {
-    fn applied_to(&self, len: usize) -> usize {
-        len + usize::from(!self.removes) - usize::from(self.old_bytes.is_some())
-    }
-}
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
 
-fn change_leaf(bytes: &mut Box<[u8]>, change: &mut Change<'_>) -> Option<Tree> {
-    let &mut Change { order, pair, removes, .. } = change;
-    let (rank, old) = Leaf(bytes).place_of(|known| order.compare(known, pair));
-    change.old_bytes = old.map(<[u8]>::len);
-    let (mut draft, value) = (Draft::new(bytes, LEAF_BYTES), (!removes).then_some(pair.1));
-    draft.put(rank, change.old_bytes, pair.0, value);
-    let (leaf, len) = (draft.leaf(), draft.leaf().len());
-    if len < 2 || !draft.exceeds(LEAF_FIELDS) {
-        if let Some(anew) = draft.finish(value.map(<[u8]>::len) < change.old_bytes) {
-            *bytes = anew.into();
-        }
-        return None;
-    }
-    // What grows at one end leaves full leaves behind.
-    let kept = if !removes && (rank == 0 || rank + 1 == len) { rank.max(1) } else { len / 2 };
-    let right = written(leaf.pairs().behind(kept));
-    *bytes = written(leaf.pairs().take(kept)).into();
-    Some(Tree { len: len - kept, body: Body::Leaf(right.into()) })
-}
+    use super::*;
+    use predis_types::{Rng, SplitMix64};
 
-/// Makes one of a child and the next, if that leaves room.
-fn join(children: &mut Vec<Tree>, at: usize) {
-    let [left, right, ..] = &mut children[at..] else { return };
-    let len = left.len + right.len;
-    match (&mut left.body, &mut right.body) {
-        (Body::Leaf(left), Body::Leaf(right))
-            if len <= LEAF_FIELDS * 3 / 4 && left.len() + right.len() <= LEAF_BYTES * 3 / 4 =>
-        {
-            *left = written(Leaf(left).pairs().chain(Leaf(right).pairs())).into();
+    /// Fields by name.
+    type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+    /// Checks the structure and compares every field with the model. Returns the height of the B+ tree.
+    fn verify(tree: &Tree, model: &Model) -> usize {
+        assert_eq!([tree.first.verify(Order::Name), tree.last.verify(Order::Name)], [0, 0]);
+        assert!(tree.middle.is_empty() || !tree.last.is_empty());
+        assert!(tree.last.is_empty() || !tree.first.is_empty());
+        for (rank, (name, value)) in model.iter().enumerate() {
+            let (leaf, rank_in_leaf) = tree.leaf_at(rank);
+            assert_eq!(leaf.at(rank_in_leaf), Some((&name[..], &value[..])));
+            assert_eq!(tree.leaf_of(&Target::new(Order::Name, (name, &[]))).1, rank - rank_in_leaf);
+            assert_eq!(tree.leaf_where(&|(known, _)| known <= &name[..]).1, rank - rank_in_leaf);
         }
-        (Body::Inner(left), Body::Inner(right)) if left.len() + right.len() <= CHILDREN * 3 / 4 => {
-            left.append(right)
-        }
-        _ => return,
+        tree.middle.verify(Order::Name)
     }
-    left.len = len;
-    children.remove(at + 1);
+
+    /// Removes `name` and up to `more` of the fields after it.
+    fn remove(tree: &mut Tree, model: &mut Model, name: &[u8], mut more: u64) {
+        let expected = model.remove(name).map(|value| value.len());
+        let removed = tree.remove(&Target::new(Order::Name, (name, &[])), |(next, value)| {
+            let removes = more > 0;
+            if removes {
+                more -= 1;
+                assert_eq!(model.remove(next).as_deref(), Some(value));
+            }
+            removes
+        });
+        assert_eq!(removed, expected);
+    }
+
+    #[test]
+    fn a_tree_agrees_with_a_map_at_its_ends_and_in_between() {
+        const GROWING_STEPS: i64 = 12_000;
+        let mut greatest_height = 0;
+        for seed in 0..12 {
+            let mut rng = SplitMix64::new(seed);
+            let mut tree = Tree::default();
+            let mut model = Model::new();
+            // With the longer padding all prefixes are equal. Large values make small leaves and a high tree.
+            let padding = vec![7; [0, 5, 8][seed as usize % 3]];
+            let max_value_bytes = [1, 9, 700, 3_000][seed as usize % 4];
+            for step in 0.. {
+                let is_growing = step < GROWING_STEPS;
+                if !is_growing && model.is_empty() {
+                    break;
+                }
+                let place = rng.below(3);
+                let offset = [-step, step, rng.below(2 * step as u64 + 1) as i64 - step][place as usize];
+                let name = [&padding[..], &((offset + (1 << 20)) as u32).to_be_bytes()].concat();
+                if rng.below(8) < if is_growing { 7 } else { 1 } {
+                    let value = vec![step as u8; rng.below(max_value_bytes) as usize];
+                    let replaced = tree.insert(&Target::new(Order::Name, (&name, &value)));
+                    assert_eq!(replaced, model.insert(name, value).map(|old| old.len()));
+                } else {
+                    let outermost = [model.keys().next(), model.keys().next_back(), None][place as usize];
+                    let name = outermost.cloned().unwrap_or(name);
+                    remove(&mut tree, &mut model, &name, rng.below(4));
+                }
+                assert_eq!(tree.len(), model.len(), "seed {seed}, step {step}");
+                if step % 1_000 == 0 || model.len() < 20 {
+                    greatest_height = greatest_height.max(verify(&tree, &model));
+                }
+            }
+        }
+        assert!(greatest_height >= 3);
+    }
 }

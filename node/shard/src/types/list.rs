@@ -9,11 +9,11 @@ use predis_types::packed;
 use super::ordinal::{self, Short};
 use super::replies::{self, bulk, is_second, ranks, removal};
 use super::{Kind, Type};
-use crate::collection::{Fields, Limit, Order, Pair};
+use crate::collection::{Fields, Limit, Order, Pair, new_edit};
 use crate::commands::{at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
-use crate::responder::ReplyRef;
+use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
 
 pub(super) const TYPE: Type = Type {
@@ -56,7 +56,7 @@ fn between(left: Pair<'_>, right: Pair<'_>) -> Option<Short> {
 }
 
 fn name_of(whole: i64, fraction: u128) -> Short {
-    let mut name = ordinal::signed(whole);
+    let mut name = Short::from_slice(&ordinal::signed(whole));
     name.extend_from_slice(ordinal::trimmed(&fraction.to_be_bytes()));
     name
 }
@@ -79,7 +79,7 @@ fn respaced(list: Fields<'_>, rank: usize, new: &[u8], limit: Limit) -> Result<V
 
 /// Elements as fields, at the positions behind one, or before it.
 fn numbered<'a>(elements: impl IntoIterator<Item = &'a [u8]>, mut at: i64, step: i64) -> Vec<u8> {
-    let mut fields = Vec::new();
+    let mut fields = new_edit();
     for element in elements {
         at = at.wrapping_add(step);
         packed::put((&ordinal::signed(at), Some(element)), &mut fields);
@@ -142,21 +142,31 @@ pub(crate) fn lpush(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 }
 
 /// `LPOP`, `RPOP key [count]`
-pub(crate) fn lpop(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (key, at_tail) = (request.key(), request.command.id == CommandId::Rpop);
+#[inline(never)]
+pub(crate) fn lpop(
+    store: &mut Store<'_>,
+    request: &Request<'_>,
+    responder: &mut impl Responder,
+) -> Result<(), CommandError> {
+    let key = request.key();
+    let at_tail = request.command.id == CommandId::Rpop;
     match request.args[2..] {
         [] => {
+            // The reply borrows the element, so it is sent before the removal, which cannot fail.
             let end = end_of(store.lookup_fields(key, LIST)?, at_tail);
-            let (said, edit) = (end.map_or(Reply::Null, |(_, element)| bulk(element)), removal(end));
+            responder.send(request, ReplyRef::String(end.map(|(_, element)| element)));
+            let edit = removal(end);
             store.commit_edit(key, LIST, &edit);
-            Ok(said)
         }
         [count] => {
             let count = replies::pop_count(count)?;
-            store.lookup(key).map_or(Ok(Reply::Null), |_| pop(store, key, count, at_tail).map(Reply::Array))
+            let exists = store.lookup(key).is_some();
+            let reply = if exists { Reply::Array(pop(store, key, count, at_tail)?) } else { Reply::Null };
+            responder.send(request, reply.into());
         }
-        _ => Err(WrongArity { name: request.command.name }.into()),
+        _ => return Err(WrongArity { name: request.command.name }.into()),
     }
+    Ok(())
 }
 
 /// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`, `RPOPLPUSH source destination`, and their blocking forms.

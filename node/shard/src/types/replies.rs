@@ -6,10 +6,9 @@ use bytes::Bytes;
 use predis_resp::{Aggregate, Reply};
 use predis_types::Database;
 use predis_types::limits::MAX_BULK_BYTES;
-use predis_types::packed::pack;
 
 use super::Kind;
-use crate::collection::{MAX_FIELDS, Pair};
+use crate::collection::{MAX_FIELDS, Pair, pack_edit};
 use crate::commands::scan::{ScanOptions, key_matches};
 use crate::commands::{at_least, ensure, integer, length, word};
 use crate::error::CommandError;
@@ -100,7 +99,7 @@ pub(super) fn key_name(key: &[u8]) -> Reply {
 
 /// The edit that removes these fields.
 pub(super) fn removal<'a>(fields: impl IntoIterator<Item = Pair<'a>>) -> Vec<u8> {
-    pack(fields.into_iter().map(|(name, _)| (name, None)))
+    pack_edit(fields.into_iter().map(|(name, _)| (name, None)))
 }
 
 /// The ranks from one index to another, both included, among so many; negative ones count from the end.

@@ -64,7 +64,9 @@ fn has(set: Fields<'_>, member: &[u8]) -> Reply {
 pub(crate) fn sadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let limits = store.limits();
     let set = store.lookup_fields(request.key(), SET)?;
-    let new = pack(request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field));
+    let new = collection::pack_edit(
+        request.args[2..].iter().copied().filter(|member| set.get(member).is_none()).map(field),
+    );
     limits.ensure_fits(set, SET, &new)?;
     Ok(Reply::Integer(store.commit_edit(request.key(), SET, &new)))
 }

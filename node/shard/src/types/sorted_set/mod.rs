@@ -10,7 +10,7 @@ use predis_types::packed;
 
 use super::replies::{self, bulk, removal};
 use super::{Kind, Type, ordinal};
-use crate::collection::{Fields, Order, Pair};
+use crate::collection::{Fields, Order, Pair, new_edit};
 use crate::commands::{double, ensure, length, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
@@ -151,7 +151,7 @@ impl Adding {
         let set = store.lookup_fields(key, ZSET)?;
         // A member may be named twice.
         let mut given: BTreeMap<&[u8], f64> = BTreeMap::new();
-        let (mut fields, mut changed, mut last) = (Vec::new(), 0, Reply::Null);
+        let (mut fields, mut changed, mut last) = (new_edit(), 0, None);
         for &(member, number) in members {
             let old = given.get(member).copied().or_else(|| set.get(member).map(score));
             let new = old.filter(|_| self.increments).map_or(number, |old| old + number);
@@ -159,17 +159,19 @@ impl Adding {
                 continue;
             }
             ensure(!new.is_nan(), "ERR resulting score is not a number (NaN)")?;
-            last = Reply::Double(new);
+            last = Some(new);
             if old != Some(new) {
                 put((member, new), &mut fields);
                 changed += 1;
-                given.extend((members.len() > 1).then_some((member, new)));
+                if members.len() > 1 {
+                    given.insert(member, new);
+                }
             }
         }
         limits.ensure_fits(set, ZSET, &fields)?;
         let added = store.commit_edit(key, ZSET, &fields);
         Ok(if self.increments {
-            last
+            last.map_or(Reply::Null, Reply::Double)
         } else {
             Reply::Integer(if self.counts_changed { changed } else { added })
         })
@@ -206,7 +208,7 @@ pub(crate) fn zrank(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
     };
     let (set, member) = (store.read_fields(request.key(), ZSET)?, request.args[2]);
     let Some(value) = set.get(member) else { return Ok(Reply::Null) };
-    let rank = set.rank(|other| (other.1, other.0) < (value, member));
+    let rank = set.rank_of(Order::Score, (member, value));
     let rank = Reply::Integer(if request.command.id == CommandId::Zrank {
         length(rank)
     } else {

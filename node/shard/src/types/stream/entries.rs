@@ -6,11 +6,12 @@ use super::Stream;
 use predis_resp::{CommandId, Reply, WrongArity};
 
 use super::layout::{ALL, Edit, Head, Id, id_of};
-use super::{STREAM, existing, lookup, parse_id, parse_ids, parse_range, read, say_entries, say_id};
-use crate::collection::Limit;
+use super::{STREAM, existing, id_text, lookup, parse_id, parse_ids, parse_range, read, say_entries};
+use crate::collection::{Limit, new_edit};
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
+use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
 
 /// How many entries a node of a stream has in Redis.
@@ -90,8 +91,8 @@ impl Options {
         }
     }
 
-    /// Removes the oldest entries; how many.
-    fn trim(&self, store: &mut Store<'_>, request: &Request<'_>) -> Result<i64, CommandError> {
+    /// Removes the oldest entries of a stream to which `added` entries were ever added. Returns how many were removed.
+    fn trim(&self, store: &mut Store<'_>, request: &Request<'_>, added: u64) -> Result<i64, CommandError> {
         if self.keep.is_none() {
             return Ok(0);
         }
@@ -101,10 +102,10 @@ impl Options {
         let stream = lookup(store, request)?;
         let all = stream.entries(ALL);
         let mut count = self.excess(stream, &all);
-        if self.is_rough {
+        if self.is_rough && count > 0 {
             count = if self.limit == Some(0) { count } else { count.min(self.limit.unwrap_or(100 * batch)) };
             // Batches are counted from the first entry that was ever added.
-            let gone = (stream.head().added as usize).saturating_sub(all.len()) % batch;
+            let gone = (added as usize).saturating_sub(all.len()) % batch;
             if count < all.len() {
                 count = count.saturating_sub((gone + count) % batch);
             }
@@ -125,7 +126,19 @@ pub(super) fn trimmed(stream: Stream<'_>, request: &Request<'_>) -> Option<usize
 }
 
 /// `XADD key [options] *|id name value [name value ...]`
-pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+#[inline(never)]
+pub(crate) fn add(
+    store: &mut Store<'_>,
+    request: &Request<'_>,
+    responder: &mut impl Responder,
+) -> Result<(), CommandError> {
+    let id = add_entry(store, request)?.map(id_text);
+    responder.send(request, ReplyRef::String(id.as_deref()));
+    Ok(())
+}
+
+/// Executes XADD. Returns the id of the new entry, or `None` if NOMKSTREAM prevents it.
+fn add_entry(store: &mut Store<'_>, request: &Request<'_>) -> Result<Option<Id>, CommandError> {
     let mut args = &request.args[2..];
     let (options, arity) = (Options::take(&mut args)?, WrongArity { name: request.command.name });
     let (least, most) = match next(&mut args).map_err(|_| arity)? {
@@ -140,7 +153,7 @@ pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     let limits = store.limits();
     let stream = lookup(store, request)?;
     if options.must_exist && stream.0.is_empty() {
-        return Ok(Reply::Null);
+        return Ok(None);
     }
     let head = stream.head();
     ensure(
@@ -151,8 +164,9 @@ pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         head.last < most,
         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
     )?;
-    let (id, mut edit) = (least.max(head.last + 1), Edit(Vec::with_capacity(128)));
-    edit.head(Head { last: id, added: head.added.saturating_add(1), ..head });
+    let (id, mut edit) = (least.max(head.last + 1), Edit(new_edit()));
+    let added = head.added.saturating_add(1);
+    edit.head(Head { last: id, added, ..head });
     edit.entry(stream.usual_names(), id, args);
     if !limits.allows_large && is_full(stream, edit.0.len(), limits.base) && !options.would_trim(stream) {
         return Err(CommandError::CollectionTooLarge);
@@ -161,10 +175,10 @@ pub(crate) fn add(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     // A trim of this size may be rejected, which must happen before the entry is added.
     let max_removed = limits.change(STREAM).fields;
     if stream.0.len() >= max_removed && trimmed(stream, request).is_some_and(|count| count >= max_removed) {
-        options.trim(store, request)?;
+        options.trim(store, request, head.added)?;
     }
     store.commit_edit(request.key(), STREAM, &edit.0);
-    options.trim(store, request).map(|_| say_id(id))
+    options.trim(store, request, added).map(|_| Some(id))
 }
 
 /// Whether one more entry of this size would exceed `limit`.
@@ -179,7 +193,11 @@ pub(crate) fn trim(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     let mut args = &request.args[2..];
     let options = Options::take(&mut args)?;
     ensure(args.is_empty() && !options.must_exist, "ERR syntax error")?;
-    options.trim(store, request).map(Reply::Integer)
+    if options.keep.is_none() {
+        return Ok(Reply::Integer(0));
+    }
+    let added = lookup(store, request)?.head().added;
+    options.trim(store, request, added).map(Reply::Integer)
 }
 
 /// `XDEL key id [id ...]`

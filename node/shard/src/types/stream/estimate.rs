@@ -5,6 +5,7 @@ use predis_resp::{CommandId, parse_integer};
 use super::layout::Stream;
 use super::{entries, parse_range, read};
 use crate::collection::Fields;
+use crate::estimate::LONG_WORK;
 use crate::request::Request;
 
 /// XAUTOCLAIM scans this many pending entries for each one that it may claim.
@@ -25,6 +26,8 @@ fn visited(stream: Stream<'_>, request: &Request<'_>, position: usize) -> Option
     };
     match request.command.id {
         CommandId::Xread | CommandId::Xreadgroup => read::readable(stream, request, position),
+        // Most streams that are trimmed are too short to be worth parsing the options twice.
+        CommandId::Xadd | CommandId::Xtrim if stream.0.len() < LONG_WORK => None,
         CommandId::Xadd | CommandId::Xtrim => entries::trimmed(stream, request),
         CommandId::Xrange => between(2, 3),
         CommandId::Xrevrange => between(3, 2),

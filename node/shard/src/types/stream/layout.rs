@@ -14,8 +14,8 @@ use std::ops::{Range, RangeInclusive};
 
 use predis_types::packed;
 
-use crate::collection::{Fields, Pair};
-use crate::types::ordinal::{Short, put, take};
+use crate::collection::{Fields, Order, Pair};
+use crate::types::ordinal::{Encoded, Short, encode, put, take};
 
 /// Milliseconds in the upper half, a sequence number in the lower.
 pub(super) type Id = u128;
@@ -63,7 +63,11 @@ fn with_number(mut bytes: Short, number: u64) -> Short {
 }
 
 fn with_id(bytes: Short, id: Id) -> Short {
-    with_number(with_number(bytes, (id >> 64) as u64), id as u64)
+    with_rest(bytes, &entry_name(id))
+}
+
+fn entry_name(id: Id) -> Encoded<2> {
+    encode([(id >> 64) as u64, id as u64])
 }
 
 fn with_rest(mut bytes: Short, rest: &[u8]) -> Short {
@@ -127,23 +131,38 @@ impl<'a> Stream<'a> {
 
     fn ranks(self, prefix: &Short, ids: RangeInclusive<Id>) -> Range<usize> {
         let [first, last] = [ids.start(), ids.end()].map(|id| with_id(prefix.clone(), *id));
-        let start = self.0.rank(|(name, _)| *name < *first);
-        start..self.0.rank(|(name, _)| *name <= *last).max(start)
+        let start = self.rank_of(&first);
+        start..self.rank_of(&with_rest(last, &[0])).max(start)
+    }
+
+    /// Returns the number of fields whose names come before `name`.
+    fn rank_of(self, name: &[u8]) -> usize {
+        self.0.rank_of(Order::Name, (name, &[]))
+    }
+
+    /// Returns the number of fields before the first entry whose id is at least `id`.
+    fn rank_of_entry(self, id: Id) -> usize {
+        // Without groups, only the head and the usual names come before the entries, and there is no need to search.
+        let is_entry = |(name, _): Pair<'_>| name.first().is_some_and(|tag| *tag > OWNED);
+        let first_entry = if id == 0 { self.0.range(0..3).position(is_entry) } else { None };
+        first_entry.unwrap_or_else(|| self.rank_of(&entry_name(id)))
     }
 
     /// The fields whose names begin so, with the rest of their names.
     fn under(self, prefix: Short) -> impl Iterator<Item = Pair<'a>> {
-        let fields = self.0.range(self.0.rank(|(name, _)| *name < *prefix)..usize::MAX);
+        let fields = self.0.range(self.rank_of(&prefix)..usize::MAX);
         fields.map_while(move |(name, value)| Some((name.strip_prefix(&prefix[..])?, value)))
     }
 
     /// The ranks of the entries with these ids.
     pub(super) fn entries(self, ids: RangeInclusive<Id>) -> Range<usize> {
-        self.ranks(&Short::new(), ids)
+        let start = self.rank_of_entry(*ids.start());
+        // The entries are the last fields.
+        start..ids.end().checked_add(1).map_or(self.0.len(), |next| self.rank_of_entry(next).max(start))
     }
 
     pub(super) fn entry(self, id: Id) -> Option<&'a [u8]> {
-        self.0.get(&with_id(Short::new(), id))
+        self.0.get(&entry_name(id))
     }
 
     /// The names and values of an entry, in turn.
@@ -210,7 +229,9 @@ impl Edit {
     }
 
     pub(super) fn head(&mut self, Head { last, max_deleted, added }: Head) {
-        self.put(&HEAD, Some(with_number(with_id(with_id(Short::new(), last), max_deleted), added)));
+        let value =
+            encode([(last >> 64) as u64, last as u64, (max_deleted >> 64) as u64, max_deleted as u64, added]);
+        packed::put((&HEAD, Some(&value)), &mut self.0);
     }
 
     /// Adds an entry of these names and values to a stream with these usual names; the usual names, if they begin with it.
@@ -222,12 +243,12 @@ impl Edit {
             founds.then(|| tagged(0, from(0))).inspect(|names| self.put(&NAMES, Some(names.clone())));
         let is_usual = founds || usual.is_some_and(|names| texts(names).eq(from(0)));
         let entry = if is_usual { tagged(1, from(1)) } else { tagged(0, contents.iter().copied()) };
-        self.put(&with_id(Short::new(), id), Some(entry));
+        self.put(&entry_name(id), Some(entry));
         founded
     }
 
     pub(super) fn remove_entry(&mut self, id: Id) {
-        self.put(&with_id(Short::new(), id), None);
+        self.put(&entry_name(id), None);
     }
 
     /// Sets or removes a group, without what it has.

@@ -11,8 +11,9 @@ pub(crate) mod read;
 
 use std::ops::RangeInclusive;
 
-use predis_resp::{CommandId, Group, IntegerText, Reply};
+use predis_resp::{CommandId, Group, Reply};
 
+use super::ordinal::Short;
 use super::replies::bulk;
 use super::{Kind, Type};
 use crate::collection::{Limit, Order};
@@ -78,17 +79,30 @@ fn parse_range(start: &[u8], end: &[u8]) -> Result<RangeInclusive<Id>, CommandEr
         ..=parse(end, u64::MAX, -1, "ERR invalid end ID for the interval")?)
 }
 
-fn id_text(id: Id) -> Vec<u8> {
-    match [(id >> 64) as u64, id as u64].map(i64::try_from) {
-        [Ok(ms), Ok(sequence)] => {
-            [IntegerText::new(ms).as_bytes(), b"-", IntegerText::new(sequence).as_bytes()].concat()
+/// Returns an id as `milliseconds-sequence`.
+fn id_text(id: Id) -> Short {
+    // Two numbers of up to 20 digits and a hyphen, written from the end.
+    let mut text = [b'-'; 41];
+    let sequence_start = write_digits(id as u64, &mut text);
+    let start = write_digits((id >> 64) as u64, &mut text[..sequence_start - 1]);
+    Short::from_slice(&text[start..])
+}
+
+/// Writes a number in decimal at the end of `out`, and returns the index of its first digit.
+fn write_digits(mut number: u64, out: &mut [u8]) -> usize {
+    let mut start = out.len();
+    loop {
+        start -= 1;
+        out[start] = b'0' + (number % 10) as u8;
+        number /= 10;
+        if number == 0 {
+            return start;
         }
-        _ => format!("{}-{}", id >> 64, id as u64).into_bytes(),
     }
 }
 
 fn say_id(id: Id) -> Reply {
-    Reply::bulk(id_text(id))
+    bulk(&id_text(id))
 }
 
 /// An entry, which may have been deleted.
@@ -148,4 +162,17 @@ fn ensure_short_names(group: &[u8], consumer: &[u8]) -> Result<(), CommandError>
         group.len() + consumer.len() <= 1024,
         "ERR the names of a group and its consumer may have 1024 bytes together",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_every_length_are_written_in_decimal() {
+        for (ms, sequence) in [(0, 0), (10, 9), (1_700_000_000_000, 100), (u64::MAX, u64::MAX)] {
+            let id = Id::from(ms) << 64 | Id::from(sequence);
+            assert_eq!(id_text(id)[..], *format!("{ms}-{sequence}").as_bytes());
+        }
+    }
 }

@@ -101,7 +101,7 @@ pub(crate) fn pin_ids(store: &mut Store<'_>, request: &Request<'_>, args: &mut [
         if let Ok(Some(start)) =
             store.lookup_fields(store.key(key), STREAM).and_then(|fields| start(Stream(fields), id, false))
         {
-            *id = id_text(start).into();
+            *id = id_text(start).into_vec().into();
         }
     }
 }
