@@ -118,9 +118,9 @@ fn median_cpu_us(samples: &[Sample]) -> f64 {
 
 fn row(workload: &Workload, samples: &Samples) -> Vec<Cell> {
     let mut row = vec![Cell::Text(workload.label()), workload.depth.into()];
-    for cpu_us in samples.values().map(|samples| median_cpu_us(samples)) {
-        row.push(Cell::Number(cpu_us, if cpu_us < 100.0 { 2 } else { 0 }));
-    }
+    let times_us: Vec<f64> = samples.values().map(|samples| median_cpu_us(samples)).collect();
+    let decimals = if times_us.iter().all(|time_us| *time_us < 100.0) { 2 } else { 0 };
+    row.extend(times_us.into_iter().map(|time_us| Cell::Number(time_us, decimals)));
     row.extend(match Ratios::of(samples) {
         Some(ratios) => {
             [ratios.cpu, ratios.min_cpu, ratios.max_cpu, ratios.rate].map(|ratio| Cell::Number(ratio, 2))

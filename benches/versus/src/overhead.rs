@@ -47,6 +47,8 @@ pub(crate) const ROWS: [Row; 6] = [
 struct Figure {
     label: String,
     value: f64,
+    /// False if the peers' figures are about zero, so that a ratio would mean nothing.
+    has_ratio: bool,
 }
 
 impl Row {
@@ -65,11 +67,15 @@ impl Row {
                 let mut filled = Filled::new(setup.start(program)?, KEYS / part)?;
                 filled.fill(value_bytes, None)?;
                 let label = format!("Bytes per key beyond key and value, {value_bytes} B values");
-                Ok(vec![Figure { label, value: filled.overhead_bytes()? }])
+                Ok(vec![Figure { label, value: filled.overhead_bytes()?, has_ratio: true }])
             }
             Row::BlockedClient => {
                 let label = "A client blocked in BLPOP, kB".to_owned();
-                Ok(vec![Figure { label, value: blocked_client_bytes(setup, program, part)? / 1e3 }])
+                Ok(vec![Figure {
+                    label,
+                    value: blocked_client_bytes(setup, program, part)? / 1e3,
+                    has_ratio: true,
+                }])
             }
             Row::FullBudget { size_mib } => full_budget(setup, program, size_mib),
         }
@@ -93,7 +99,8 @@ pub(crate) fn measure(setup: &Setup, arguments: &Arguments) -> anyhow::Result<Ta
                 by_server.iter().map(|(kind, figures)| (*kind, figures[index].value)).collect();
             let mut cells = vec![Cell::Text(figure.label.clone())];
             cells.extend(values.iter().map(|(_, value)| Cell::Number(*value, 1)));
-            cells.push(ratio_to_smaller_peer(&values).map_or(Cell::Nothing, |ratio| Cell::Number(ratio, 2)));
+            let ratio = ratio_to_smaller_peer(&values).filter(|_| figure.has_ratio);
+            cells.push(ratio.map_or(Cell::Nothing, |ratio| Cell::Number(ratio, 2)));
             rows.push(cells);
         }
     }
@@ -161,10 +168,12 @@ fn full_budget(setup: &Setup, program: &Program, size_mib: usize) -> anyhow::Res
         Figure {
             label: format!("Growth beyond a full budget of {size_mib} MiB, MiB"),
             value: (beyond_bytes - empty_bytes as f64) / MIB,
+            has_ratio: false,
         },
         Figure {
             label: format!("Whole process beyond a full budget of {size_mib} MiB, MiB"),
             value: beyond_bytes / MIB,
+            has_ratio: true,
         },
     ])
 }
