@@ -12,7 +12,7 @@ ARG NO_TOOLCHAIN=${ROOTFS:+scratch}
 FROM ${NO_TOOLCHAIN:-$RUST_IMAGE} AS source
 ONBUILD WORKDIR /src
 ONBUILD COPY . .
-ONBUILD RUN cargo build --release --locked && deploy/rootfs.sh target/release/predis /rootfs
+ONBUILD RUN cargo build --profile dist --locked && deploy/rootfs.sh target/dist/predis /rootfs
 
 FROM scratch AS prebuilt
 ONBUILD COPY target/rootfs /rootfs

@@ -107,7 +107,7 @@ def build_from_source(stack: contextlib.ExitStack, predis: str, tag: str) -> Non
     with tempfile.TemporaryDirectory() as folder:
         context = pathlib.Path(folder)
         cargo = context / "cargo"
-        cargo.write_text("#!/usr/bin/bash\ninstall -D /predis target/release/predis\n")
+        cargo.write_text("#!/usr/bin/bash\ninstall -D /predis target/dist/predis\n")
         cargo.chmod(0o755)
         libc = pathlib.Path(re.findall(r"/\S+/libc\.so\S*", call("ldd", predis).stdout)[0]).parent
         same_path = ["/bin/sh", "/bin/bash", "/etc/ssl/certs/ca-certificates.crt"]

@@ -2,6 +2,7 @@
 //!
 //! Owns the command line only; each chore has its own module. Knows nothing of what Predis does.
 
+mod dist;
 mod features;
 mod kernels;
 mod licences;
@@ -31,6 +32,8 @@ Commands:
                                   Hours of the simulator: N short runs (10000), M long ones (500), every planted
                                   bug under K seeds (200), J at once (one a core); progress on standard error, a
                                   report in Markdown or JSON on standard output
+  dist [--no-pgo]                 Build target/dist/predis for packages and images, with link-time optimisation, and
+                                  with profile-guided optimisation if llvm-profdata is found or named by LLVM_PROFDATA
   help                            Print this text
 
 Exit status: 0 success, 1 findings or a failure, 2 wrong usage.
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
         }
         "tidy" => flagged(flags, &["--json"], tidy::run),
         "features" => flagged(flags, &["--check"], features::run),
+        "dist" => flagged(flags, &["--no-pgo"], dist::run),
         "docs" => flagged(flags, &[], reference::run),
         "kernels" => flagged(flags, &["--check"], kernels::run),
         "licences" => flagged(flags, &["--json", "--offline"], licences::run),
