@@ -57,6 +57,7 @@ pub(crate) fn config(
         max_clients,
         timeout_s: 0,
         query_buffer_bytes: DEFAULT_QUERY_BUFFER_BYTES,
+        client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
         proxy_listen: ports.proxy,
         profile: profile(),

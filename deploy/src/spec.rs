@@ -20,12 +20,17 @@ pub const DEFAULT_IMAGE: &str = concat!("predis:", env!("CARGO_PKG_VERSION"));
 pub const DEFAULT_CACHE_BYTES: u64 = 1 << 30;
 
 /// The node settings that `--set` may change.
-const SETTINGS: [&str; 5] = ["client_query_buffer_limit", "log", "max_clients", "memory", "timeout"];
+const SETTINGS: [&str; 6] =
+    ["client_query_buffer_limit", "log", "max_clients", "maxmemory_clients", "memory", "timeout"];
 
 fn is_valid_setting(setting: &str, value: &str) -> bool {
     match setting {
         "log" => true,
         "max_clients" | "timeout" => value.parse::<u32>().is_ok(),
+        "maxmemory_clients" if value == "0" => true,
+        "maxmemory_clients" if value.ends_with('%') => {
+            value[..value.len() - 1].parse::<u8>().is_ok_and(|percent| percent <= 100)
+        }
         _ => predis_types::parse_size(value).is_ok(),
     }
 }

@@ -10,7 +10,9 @@ pub use predis_server::standalone::{
     BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, Standalone, StandaloneConfig,
     TlsAuthClients, TlsSettings,
 };
-pub use predis_server::tunables::{DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES, parse_memory_size};
+pub use predis_server::tunables::{
+    ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES, MIN_QUERY_BUFFER_BYTES, parse_memory_size,
+};
 
 use crate::{links, supervisor::Damping, tls::TlsConfig};
 use predis_meta::ClusterState;
@@ -137,6 +139,8 @@ pub struct NodeConfig {
     pub timeout_s: u64,
     /// How much a client may send ahead of the replies that it reads, in bytes: at least [`LEAST_QUERY_BUFFER_BYTES`].
     pub query_buffer_bytes: usize,
+    /// The limit on the buffers of all clients together.
+    pub client_memory_limit: ClientMemoryLimit,
     /// Whether it can be reached from beyond this machine and was not told that this is fine without authentication.
     pub exposed: bool,
     /// The configuration of standalone mode, if the node runs in it. The user's port then takes the place of `proxy_listen`,
@@ -151,6 +155,7 @@ impl NodeConfig {
     pub fn tunables(&self) -> Tunables {
         let tunables = Tunables::new(self.memory_bytes, self.max_clients, self.timeout_s);
         tunables.set_query_buffer_bytes(self.query_buffer_bytes);
+        tunables.set_client_memory_limit(self.client_memory_limit);
         tunables
     }
 }

@@ -30,6 +30,7 @@ const PLACE: &str = r"^[A-Za-z0-9._-]{0,64}$";
 const ADDRESS: &str = r"^[^ ]+:[0-9]{1,5}$";
 /// A size of memory.
 const SIZE: &str = r"^[0-9]+ ?[kmgtKMGT]?[iI]?[bB]?$";
+const SIZE_OR_PERCENT: &str = r"^[0-9]+(%| ?[kmgtKMGT]?[iI]?[bB]?)$";
 /// The storage for string values.
 const DEVICE: &str = r"^(host|auto|cuda(:[0-9]+)?)$";
 /// A host without a port.
@@ -130,6 +131,11 @@ pub(crate) struct File {
     #[schemars(regex(pattern = SIZE), extend("minimum" = MIN_QUERY_BUFFER_BYTES, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "at least 1mb: a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
     pub(crate) client_query_buffer_limit: String,
+    /// Maximum memory for the buffers of all clients together, as a size such as 256mb or a percentage of `memory`. The
+    /// largest clients are disconnected first, and 0 disables the limit. Defaults to 25% of `memory`, but at least 1gb.
+    #[schemars(regex(pattern = SIZE_OR_PERCENT), extend("minimum" = 0, "x-value" = "SIZE", "x-change" = "reload",
+        "x-rule" = "0, a percentage up to 100%, a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]
+    pub(crate) maxmemory_clients: Option<String>,
     /// Region that the node runs in.
     #[schemars(regex(pattern = PLACE), extend("minimum" = 0, "x-value" = "NAME", "x-change" = "restart",
         "x-rule" = "empty, or 1 to 64 letters, digits, dots, underscores or hyphens"))]
@@ -260,6 +266,7 @@ impl Default for File {
             max_clients: 10_000,
             timeout: 0,
             client_query_buffer_limit: "1gb".to_owned(),
+            maxmemory_clients: None,
             region: String::new(),
             zone: String::new(),
             weight: 100,

@@ -27,6 +27,7 @@ pub(crate) use file::{Clients, File};
 pub(crate) use flags::Flags;
 pub(crate) use problem::{Origin, Problem, Problems};
 pub(crate) use resolved::{FILE_VARIABLE, Resolved, Setting, Sources, Variables};
+pub(crate) use rules::parse_client_memory_limit;
 
 use crate::server::ServerArgs;
 use clap::{Args, Subcommand};

@@ -12,7 +12,7 @@ use crate::server::{
 };
 use predis_cli_common::logging;
 use predis_kernels::Layout;
-use predis_node::config::MIN_QUERY_BUFFER_BYTES;
+use predis_node::config::{ClientMemoryLimit, MIN_QUERY_BUFFER_BYTES};
 use predis_types::{PartitionCount, limits::MAX_NAME_BYTES};
 use serde_json::Value;
 
@@ -64,9 +64,15 @@ fn text_fits(key: &str, text: &str) -> bool {
         "client_query_buffer_limit" => {
             parse_size(text).is_ok_and(|bytes| bytes >= MIN_QUERY_BUFFER_BYTES as u64)
         }
+        "maxmemory_clients" => parse_client_memory_limit(text).is_some(),
         "log" => !text.is_empty() && logging::filter(text).is_ok(),
         _ => !text.is_empty(),
     }
+}
+
+/// Parses `maxmemory_clients`, which is a size as in other settings, or anything that Redis accepts for it.
+pub(crate) fn parse_client_memory_limit(text: &str) -> Option<ClientMemoryLimit> {
+    parse_size(text).ok().map(ClientMemoryLimit::Bytes).or_else(|| text.parse().ok())
 }
 
 /// Checks the rules that involve several settings. `founds` is true if the node is about to bootstrap a cluster.

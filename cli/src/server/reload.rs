@@ -118,6 +118,10 @@ fn apply(changed: &Changed<'_>, resolved: &Resolved, tunables: &Tunables) -> boo
             tell(key, tunables.query_buffer_bytes(), bytes);
             tunables.set_query_buffer_bytes(bytes);
         }
+        "maxmemory_clients" => {
+            tell(key, changed.old.shown(), changed.new.shown());
+            tunables.set_client_memory_limit(settings::client_memory_limit(file));
+        }
         LOG => tell(key, changed.old.shown(), changed.new.shown()),
         _ => return false,
     }
@@ -136,8 +140,8 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     /// Other than the default in all that can change.
-    const ALL: &str =
-        "memory = '1gb'\nmax_clients = 5\ntimeout = 6\nclient_query_buffer_limit = '2mb'\nlog = 'debug'";
+    const ALL: &str = "memory = '1gb'\nmax_clients = 5\ntimeout = 6\nclient_query_buffer_limit = '2mb'\n\
+         maxmemory_clients = '10%'\nlog = 'debug'";
 
     fn resolved(text: &str) -> Resolved {
         Sources::default().resolve_with(&Document::parse("test.toml", text).unwrap()).unwrap()
@@ -152,7 +156,8 @@ mod tests {
     #[test]
     fn what_may_change_is_found_and_the_rest_is_refused_by_name() {
         assert_eq!(names("weight = 5", "weight = 5\ntimeout = 0"), Ok(vec![]));
-        let limits = ["memory", "max_clients", "timeout", "client_query_buffer_limit", "log"];
+        let limits =
+            ["memory", "max_clients", "timeout", "client_query_buffer_limit", "maxmemory_clients", "log"];
         assert_eq!(names("", ALL).unwrap(), limits);
         let refused = names("", "timeout = 6\nweight = 7\ncopies = 3\n[tls]\n").unwrap_err();
         assert_eq!(
@@ -177,6 +182,7 @@ mod tests {
         assert_eq!(tunables.memory_bytes(), Some(1 << 30));
         assert_eq!((tunables.max_clients(), tunables.timeout_s()), (5, 6));
         assert_eq!(tunables.query_buffer_bytes(), 2 << 20);
+        assert_eq!(tunables.client_memory_limit().bytes(Some(1 << 30)), Some((1 << 30) / 10));
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Converts validated settings into the [`NodeConfig`] that a node boots with.
 
 use super::{bind, container};
-use crate::config::{Clients, File};
+use crate::config::{Clients, File, parse_client_memory_limit};
 use predis_node::{
     Founding, NodeConfig, Profile, Start,
-    config::{Ack, Advertise, DEFAULT_QUERY_BUFFER_BYTES, TenantPlacement},
+    config::{Ack, Advertise, ClientMemoryLimit, DEFAULT_QUERY_BUFFER_BYTES, TenantPlacement},
     tls::{ClientCertificates, TlsConfig},
 };
 use predis_types::{PartitionCount, parse_size};
@@ -23,6 +23,11 @@ pub(super) fn memory_bytes(file: &File) -> Option<u64> {
 pub(super) fn query_buffer_bytes(file: &File) -> usize {
     let bytes = parse_size(&file.client_query_buffer_limit);
     bytes.map_or(DEFAULT_QUERY_BUFFER_BYTES, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+}
+
+/// Returns the limit on the buffers of all clients together.
+pub(super) fn client_memory_limit(file: &File) -> ClientMemoryLimit {
+    file.maxmemory_clients.as_deref().and_then(parse_client_memory_limit).unwrap_or_default()
 }
 
 /// The node that checked settings describe.
@@ -57,6 +62,7 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
         max_clients: file.max_clients as usize,
         timeout_s: u64::from(file.timeout),
         query_buffer_bytes: query_buffer_bytes(file),
+        client_memory_limit: client_memory_limit(file),
         exposed: !file.insecure && file.ports().any(|(_, addr)| bind::is_exposed(addr)),
         profile: profile(),
         standalone: None,

@@ -1,22 +1,37 @@
 //! Blocking commands, such as BLPOP and XREAD BLOCK, as the connection sees them. The engine does the waiting for data; this
 //! module adds the timeout, CLIENT UNBLOCK, disconnects and forwarding at the proxy.
+//!
+//! A node may have many thousands of blocked clients, so each must be small. The pipeline only [defers](Deferred) such a
+//! command, and it runs once the connection has let go of its requests and buffers. Futures are pinned where they are created,
+//! because an `async fn` that takes one by value stores it twice.
 
 use crate::{
     connection::Connection,
     error::Error,
     insight::{self, Executed},
+    pipeline::single,
     proxy,
     routing::{Location, should_forward},
     session::ListenerKind,
 };
+use bytes::Bytes;
 use predis_engine::{Caller, OwnedCommand, Rejection};
-use predis_resp::Reply;
-use std::{io, time::Duration};
+use predis_resp::{LONG_BYTES, Reply};
+use std::{io, pin::pin, time::Duration};
 use tokio::time::Instant;
 
-/// A blocking command that is being executed.
-struct Blocked {
+/// A command that may wait for long, and that the connection executes next, outside its pipeline.
+pub(crate) enum Deferred {
+    /// A command that waits for data.
+    OnKeys(Blocked),
+    /// WAIT, which waits for replicas.
+    Wait(OwnedCommand),
+}
+
+/// A command that waits for data in its keys.
+pub(crate) struct Blocked {
     command: OwnedCommand,
+    location: Location,
     caller: Caller,
     deadline: Instant,
     /// Whether the client gets push messages while it waits. A tracked read does not, because an invalidation could overtake the
@@ -24,37 +39,66 @@ struct Blocked {
     delivers_pushes: bool,
 }
 
-/// Executes a blocking command, waits for it for up to `timeout`, and buffers its reply.
-pub(crate) async fn execute(
+/// Defers a blocking command that waits for up to `timeout`.
+pub(crate) fn defer(
     connection: &mut Connection,
     command: OwnedCommand,
     location: Location,
     timeout: Duration,
-) -> io::Result<()> {
-    let spec = command.spec;
+) {
     let caller = connection.session.caller();
-    let delivers_pushes = caller.tracked_reader.is_none() || spec.may_write();
-    let mut blocked = Blocked { command, caller, deadline: Instant::now() + timeout, delivers_pushes };
+    let delivers_pushes = caller.tracked_reader.is_none() || command.spec.may_write();
+    let deadline = Instant::now() + timeout;
+    let blocked = Blocked { command: detach(command), location, caller, deadline, delivers_pushes };
+    connection.deferred = Some(Box::new(Deferred::OnKeys(blocked)));
+}
+
+/// Defers a WAIT.
+pub(crate) fn defer_wait(connection: &mut Connection, command: OwnedCommand) {
+    connection.deferred = Some(Box::new(Deferred::Wait(detach(command))));
+}
+
+/// Copies the small arguments of a command. They may be slices of the input buffer, which they would keep allocated.
+fn detach(mut command: OwnedCommand) -> OwnedCommand {
+    for arg in command.args.iter_mut().filter(|arg| arg.len() < LONG_BYTES) {
+        *arg = Bytes::copy_from_slice(arg);
+    }
+    command
+}
+
+/// Executes the connection's deferred command, if it has one, and buffers its reply.
+pub(crate) async fn execute_deferred(connection: &mut Connection) -> io::Result<()> {
+    let Some(mut deferred) = connection.deferred.take() else { return Ok(()) };
+    match &mut *deferred {
+        Deferred::OnKeys(blocked) => execute(connection, blocked).await,
+        Deferred::Wait(command) => Box::pin(single::execute_on_node(connection, command)).await,
+    }
+}
+
+/// Executes a blocking command, waits for it until its deadline, and buffers its reply.
+async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Result<()> {
+    let spec = blocked.command.spec;
     // CLIENT LIST and MONITOR show the command while it is blocked.
     connection.session.record_commands(spec.id, 0);
-    connection.session.clear_caching_override();
     insight::monitor(connection, spec, &blocked.command.args);
 
-    let local_result = match location.try_locally(connection, std::slice::from_ref(&blocked.command)) {
-        Ok(true) => blocked.wait_locally(connection, location).await?,
+    let local_result = match blocked.location.try_locally(connection, std::slice::from_ref(&blocked.command))
+    {
+        Ok(true) => Box::pin(blocked.wait_locally(connection)).await?,
         Ok(false) => None,
         Err(error) => Some(Err(error)),
     };
     let result = match local_result {
         Some(result) => result,
-        None => blocked.wait_upstream(connection).await?,
+        None => Box::pin(blocked.wait_upstream(connection)).await?,
     };
 
     // Time spent blocked does not count as the command's latency.
     connection.restart_timer();
     let args = &blocked.command.args;
     insight::measure(connection, 1, 0, |_| Some(Executed { spec, args, reply: &[] }));
-    connection.complete(spec, result.map(|reply| spec.shape(args.len(), reply, caller.protocol))).await
+    let result = result.map(|reply| spec.shape(args.len(), reply, blocked.caller.protocol));
+    Box::pin(connection.complete(spec, result)).await
 }
 
 impl Blocked {
@@ -62,27 +106,25 @@ impl Blocked {
     async fn wait_locally(
         &mut self,
         connection: &mut Connection,
-        location: Location,
     ) -> io::Result<Option<Result<Reply, Error>>> {
+        let location = self.location;
         let server = connection.server.clone();
         let session = connection.session.clone();
         let writes = self.command.spec.may_write();
         let mut reply_if_cancelled = Reply::NullArray;
-        let cancelled = async {
-            tokio::select! {
-                biased;
-                Ok(reply) = session.block() => reply_if_cancelled = reply,
-                () = tokio::time::sleep_until(self.deadline) => {}
-                () = session.wait_for_stop() => {}
-            }
+        let result = {
+            let cancelled = pin!(async {
+                tokio::select! {
+                    biased;
+                    Ok(reply) = session.block() => reply_if_cancelled = reply,
+                    () = tokio::time::sleep_until(self.deadline) => {}
+                    () = session.wait_for_stop() => {}
+                }
+            });
+            let executor = &server.context.engine.executor;
+            let block = pin!(executor.block(self.caller, location.partition, &mut self.command, cancelled));
+            connection.wait_while_connected(self.delivers_pushes, block).await?
         };
-        let block = server.context.engine.executor.block(
-            self.caller,
-            location.partition,
-            &mut self.command,
-            cancelled,
-        );
-        let result = connection.wait_while_connected(self.delivers_pushes, block).await?;
         session.record_writes(writes.then_some(location.partition).into_iter());
         Ok(match result {
             Ok(Some(reply)) => Some(Ok(reply)),
@@ -105,14 +147,14 @@ impl Blocked {
         };
         connection.record_forwarded_writes(std::slice::from_ref(&self.command));
         proxy::record_forwarded(&connection.server, &self.command, self.caller.tracked_reader);
-        let reply = async {
+        let reply = pin!(async {
             tokio::select! {
                 biased;
                 reply = upstream.block(&self.command, self.deadline) => Some(reply),
                 Ok(reply) = session.block() => Some(reply),
                 () = session.wait_for_stop() => None,
             }
-        };
+        });
         let reply = connection.wait_while_connected(self.delivers_pushes, reply).await?;
         Ok(Ok(reply.ok_or(io::ErrorKind::ConnectionAborted)?))
     }

@@ -7,6 +7,7 @@
 //! Each node also [announces](announce) its numbers of subscribers to the others, which keep them in [`remote`].
 
 mod announce;
+mod audience;
 mod remote;
 
 pub(crate) use announce::repair_announcements;
@@ -14,15 +15,18 @@ pub(crate) use announce::repair_announcements;
 use crate::cluster_bus::ClusterBus;
 use crate::error::Error;
 use crate::notifications::EventClasses;
-use crate::session::{ListenerKind, Session};
+use crate::pushes::SharedMemory;
+use crate::session::Session;
 use announce::{Announcer, SubscriberCount};
 use arc_swap::ArcSwap;
+use audience::{Audience, Message, Recipient};
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::Reply;
 use predis_shard::glob_matches;
 use predis_types::{TenantId, lock};
 use remote::RemoteSubscriptions;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::{
     Arc, Mutex,
@@ -56,7 +60,7 @@ impl SubscriptionKind {
         if message.is_sharded { SubscriptionKind::Sharded } else { SubscriptionKind::Channel }
     }
 
-    /// Builds a push whose first element is `word` with this kind's prefix, such as `message`, `pmessage` or `smessage`.
+    /// Builds a push whose first element is `word` with this kind's prefix, such as `subscribe` or `psubscribe`.
     fn build_push(self, word: &str, rest: impl IntoIterator<Item = Reply>) -> Reply {
         let prefix = ["", "p", "s"][self as usize];
         Reply::Push([Reply::bulk([prefix, word].concat())].into_iter().chain(rest).collect())
@@ -99,8 +103,9 @@ type SubscriptionTable<T> = BTreeMap<(TenantId, SubscriptionKind), BTreeMap<Byte
 /// The Pub/Sub state of one incarnation of a node.
 #[derive(Default)]
 pub struct Channels {
-    /// The subscribed sessions, by client id.
-    subscribers: Mutex<SubscriptionTable<BTreeMap<u64, Arc<Session>>>>,
+    subscribers: Mutex<SubscriptionTable<Audience>>,
+    /// Counts the messages and MONITOR lines that clients have yet to receive.
+    pub(crate) message_memory: SharedMemory,
     /// The value of `notify-keyspace-events` for each tenant that has one.
     pub(crate) notification_classes: ArcSwap<BTreeMap<TenantId, EventClasses>>,
     /// Whether any tenant has a value for `notify-keyspace-events`.
@@ -139,7 +144,7 @@ impl Channels {
             if is_new {
                 subscriptions.size_bytes += name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
                 let by_name = subscribers.entry((tenant, kind)).or_default();
-                let sessions = by_name.entry(name.clone()).or_default();
+                let sessions = &mut by_name.entry(name.clone()).or_default().sessions;
                 sessions.insert(session.id, session.clone());
                 changes.push(SubscriberCount {
                     tenant,
@@ -180,7 +185,7 @@ impl Channels {
                 && let Some(by_name) = subscribers.get_mut(&(tenant, kind))
             {
                 subscriptions.size_bytes -= name.len() + SUBSCRIPTION_OVERHEAD_BYTES;
-                let count = by_name.get_mut(&name).map_or(0, |sessions| {
+                let count = by_name.get_mut(&name).map_or(0, |Audience { sessions, .. }| {
                     sessions.remove(&session.id);
                     sessions.len() as u64
                 });
@@ -207,35 +212,30 @@ impl Channels {
     /// Delivers a published message to the subscribers on this node, and returns the number of deliveries. The arguments
     /// of `message` are the channel and the payload.
     pub(crate) fn deliver(&self, message: &Note) -> u64 {
-        let [channel, _] = &message.args[..] else { return 0 };
-        let subscribers = lock(&self.subscribers);
+        let [channel, payload] = &message.args[..] else { return 0 };
+        let mut subscribers = lock(&self.subscribers);
         let tenant = TenantId(message.tenant);
-        let kind = SubscriptionKind::of_message(message);
-        let exact_match = subscribers
-            .get(&(tenant, kind))
-            .and_then(|by_name| by_name.get(channel))
-            .map(|sessions| (kind, None, sessions));
         // Patterns do not apply to sharded channels.
-        let patterns = subscribers.get(&(tenant, SubscriptionKind::Pattern)).filter(|_| !message.is_sharded);
-        let pattern_matches = patterns
-            .into_iter()
-            .flatten()
-            .filter(|(pattern, _)| glob_matches(pattern, channel))
-            .map(|(pattern, sessions)| (SubscriptionKind::Pattern, Some(pattern), sessions));
-        // Keyspace notifications from other nodes go to proxy clients only. A cluster client subscribes on each node.
-        let is_proxy_only = message.topic() == Topic::Notify;
-        let mut deliveries = 0;
-        for (kind, pattern, sessions) in exact_match.into_iter().chain(pattern_matches) {
-            let push = kind
-                .build_push("message", pattern.into_iter().chain(&message.args).cloned().map(Reply::Bulk));
-            for session in sessions.values() {
-                if !is_proxy_only || session.listener == ListenerKind::Proxy {
-                    session.push_message(&push);
-                    deliveries += 1;
-                }
+        let last_kind =
+            if message.is_sharded { SubscriptionKind::Sharded } else { SubscriptionKind::Pattern };
+        let tables =
+            subscribers.range_mut((tenant, SubscriptionKind::of_message(message))..=(tenant, last_kind));
+        let mut recipients = SmallVec::<[Recipient<'_>; 4]>::new();
+        for (&(_, kind), by_name) in tables {
+            if kind == SubscriptionKind::Pattern {
+                let matches = by_name.iter_mut().filter(|(pattern, _)| glob_matches(pattern, channel));
+                recipients.extend(matches.map(|(pattern, audience)| Recipient {
+                    kind,
+                    pattern: Some(pattern),
+                    audience,
+                }));
+            } else if let Some(audience) = by_name.get_mut(channel) {
+                recipients.push(Recipient { kind, pattern: None, audience });
             }
         }
-        deliveries
+        // Keyspace notifications from other nodes go to proxy clients only. A cluster client subscribes on each node.
+        let is_proxy_only = message.topic() == Topic::Notify;
+        Message { channel, payload, is_proxy_only }.deliver(&mut recipients, &self.message_memory)
     }
 
     /// Returns the tenant's channels or patterns of one kind that have subscribers on this node.
@@ -245,7 +245,7 @@ impl Channels {
 
     /// Returns this node's reply to the cluster bus message of a PUBSUB subcommand.
     pub(crate) fn inspect(&self, query: &Note) -> NoteAnswer {
-        inspect(&lock(&self.subscribers), query, |sessions| sessions.len() as u64)
+        inspect(&lock(&self.subscribers), query, |audience| audience.sessions.len() as u64)
     }
 }
 

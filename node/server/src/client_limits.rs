@@ -3,9 +3,11 @@
 //! A client that exceeds a limit is disconnected. The limit on queued push messages is checked whenever one is queued; all
 //! others are checked by the server's housekeeping task, which keeps them off the path of requests.
 
+mod eviction;
+
+use crate::pushes::SharedMemory;
 use crate::session::Session;
 use crate::tunables::parse_memory_size;
-use std::cmp::Reverse;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -112,8 +114,12 @@ impl FromStr for OutputLimitsUpdate {
 }
 
 /// The value of `maxmemory-clients`: how much memory the buffers of all clients may take. 0 is no limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ClientMemoryLimit {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientMemoryLimit {
+    /// A quarter of `maxmemory`, but at least 1 GiB.
+    #[default]
+    Automatic,
+    /// A number of bytes.
     Bytes(u64),
     /// A percentage of `maxmemory`. Without `maxmemory`, there is no limit.
     Percent(u64),
@@ -123,13 +129,28 @@ impl ClientMemoryLimit {
     /// The smallest effective limit, as in Redis. It keeps a mistaken setting from locking out the client that corrects it.
     const MIN_BYTES: u64 = 128 * 1024;
 
+    /// The smallest automatic limit. It is the size of the largest request, and the default of `client-query-buffer-limit`.
+    const MIN_AUTOMATIC_BYTES: u64 = 1 << 30;
+
     /// Returns the limit in bytes, or `None` if there is none.
-    pub(crate) fn bytes(self, max_memory_bytes: Option<u64>) -> Option<u64> {
+    pub fn bytes(self, max_memory_bytes: Option<u64>) -> Option<u64> {
         let bytes = match self {
+            ClientMemoryLimit::Automatic => {
+                (max_memory_bytes.unwrap_or(0) / 4).max(ClientMemoryLimit::MIN_AUTOMATIC_BYTES)
+            }
             ClientMemoryLimit::Bytes(bytes) => bytes,
             ClientMemoryLimit::Percent(percent) => max_memory_bytes?.saturating_mul(percent) / 100,
         };
         (bytes > 0).then_some(bytes.max(ClientMemoryLimit::MIN_BYTES))
+    }
+
+    /// Returns the value as CONFIG GET shows it. Redis has no word for the automatic limit, so that is shown in bytes.
+    pub(crate) fn to_parameter(self, max_memory_bytes: Option<u64>) -> String {
+        match self {
+            ClientMemoryLimit::Automatic => self.bytes(max_memory_bytes).unwrap_or(0).to_string(),
+            ClientMemoryLimit::Bytes(bytes) => bytes.to_string(),
+            ClientMemoryLimit::Percent(percent) => format!("{percent}%"),
+        }
     }
 }
 
@@ -147,43 +168,53 @@ impl FromStr for ClientMemoryLimit {
     }
 }
 
-impl fmt::Display for ClientMemoryLimit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ClientMemoryLimit::Bytes(bytes) => write!(f, "{bytes}"),
-            ClientMemoryLimit::Percent(percent) => write!(f, "{percent}%"),
-        }
+/// A count that CONFIG RESETSTAT resets for INFO, but not for the metrics.
+#[derive(Default)]
+pub struct Disconnections {
+    total: AtomicU64,
+    total_at_reset: AtomicU64,
+}
+
+impl Disconnections {
+    /// Returns the count since the process started.
+    pub fn total(&self) -> u64 {
+        self.total.load(Relaxed)
+    }
+
+    /// Returns the count since the last CONFIG RESETSTAT.
+    pub(crate) fn since_reset(&self) -> u64 {
+        self.total().saturating_sub(self.total_at_reset.load(Relaxed))
+    }
+
+    fn increment(&self) {
+        self.total.fetch_add(1, Relaxed);
+    }
+
+    fn reset(&self) {
+        self.total_at_reset.store(self.total(), Relaxed);
     }
 }
 
 /// Disconnects the clients that exceed a limit, and counts them.
 #[derive(Default)]
 pub struct ClientLimits {
-    evicted_clients: AtomicU64,
-    output_limit_disconnections: AtomicU64,
+    /// The clients that were disconnected because of `maxmemory-clients`.
+    pub evicted: Disconnections,
+    /// The clients that were disconnected because of `client-output-buffer-limit`.
+    pub over_output_limit: Disconnections,
 }
 
 impl ClientLimits {
-    /// Returns the number of clients that were disconnected because of `maxmemory-clients`.
-    pub fn evicted_clients(&self) -> u64 {
-        self.evicted_clients.load(Relaxed)
-    }
-
-    /// Returns the number of clients that were disconnected because of `client-output-buffer-limit`.
-    pub fn output_limit_disconnections(&self) -> u64 {
-        self.output_limit_disconnections.load(Relaxed)
-    }
-
-    /// Sets both counts to 0 (CONFIG RESETSTAT).
+    /// Restarts the counts that INFO shows (CONFIG RESETSTAT).
     pub(crate) fn reset_counts(&self) {
-        self.evicted_clients.store(0, Relaxed);
-        self.output_limit_disconnections.store(0, Relaxed);
+        self.evicted.reset();
+        self.over_output_limit.reset();
     }
 
     /// Logs and counts a connection that has ended because its output exceeded a limit.
     pub(crate) fn record_output_overflow(&self, session: &Session) {
         tracing::warn!(client = %session.addr, "closed a client that exceeded its output buffer limit");
-        self.output_limit_disconnections.fetch_add(1, Relaxed);
+        self.over_output_limit.increment();
     }
 
     /// Disconnects the client if its output has reached the hard limit, or has been at the soft limit for too long.
@@ -198,28 +229,17 @@ impl ClientLimits {
         }
     }
 
-    /// Disconnects the largest clients until the buffers of the others fit into `limit_bytes`. Clients with CLIENT NO-EVICT are
-    /// neither counted nor disconnected.
-    pub(crate) fn evict_largest(&self, clients: &[&Arc<Session>], limit_bytes: u64) {
-        let mut sizes: Vec<(u64, &Session)> = clients
-            .iter()
-            .filter(|client| client.is_evictable() && !client.is_killed())
-            .map(|client| (client.buffered.query.load(Relaxed) + client.output_bytes(), &***client))
-            .collect();
-        let mut total_bytes: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
-        if total_bytes <= limit_bytes {
-            return;
-        }
-        sizes.sort_by_key(|(bytes, _)| Reverse(*bytes));
-        for (bytes, client) in sizes {
-            if total_bytes <= limit_bytes {
-                break;
-            }
-            tracing::warn!(client = %client.addr, bytes, "evicting a client because of maxmemory-clients");
-            self.evicted_clients.fetch_add(1, Relaxed);
-            client.kill();
-            total_bytes -= bytes;
-        }
+    /// Disconnects the largest clients until the buffers of the others fit into `limit_bytes`. Clients that are not
+    /// [evictable](Session::is_evictable) are neither counted nor disconnected.
+    pub(crate) fn evict_largest(&self, clients: &[&Arc<Session>], messages: &SharedMemory, limit_bytes: u64) {
+        let evictable = clients.iter().map(|client| &***client).filter(|client| client.is_evictable());
+        eviction::evict_until_within(evictable, messages, limit_bytes, |client, bytes| {
+            tracing::warn!(
+                client = %client.addr, bytes, maxmemory_clients = limit_bytes,
+                "evicting a client because of maxmemory-clients"
+            );
+            self.evicted.increment();
+        });
     }
 }
 
@@ -278,12 +298,23 @@ mod tests {
 
     #[test]
     fn the_largest_evictable_clients_go_first() {
-        let clients = [session(300), session(500), session(400), session(9000)];
+        let clients = [session(300), session(500), session(400), session(9000), session(9000)];
         clients[3].set_no_evict(true);
+        clients[4].is_from_proxy.store(true, Relaxed);
         let limits = ClientLimits::default();
-        limits.evict_largest(&clients.iter().collect::<Vec<_>>(), 700);
-        assert_eq!(clients.map(|client| client.is_killed()), [false, true, false, false]);
-        assert_eq!(limits.evicted_clients(), 1);
+        limits.evict_largest(&clients.iter().collect::<Vec<_>>(), &SharedMemory::default(), 700);
+        assert_eq!(clients.map(|client| client.is_killed()), [false, true, false, false, false]);
+        assert_eq!((limits.evicted.total(), limits.evicted.since_reset()), (1, 1));
+        limits.reset_counts();
+        assert_eq!((limits.evicted.total(), limits.evicted.since_reset()), (1, 0));
+    }
+
+    #[test]
+    fn the_automatic_limit_follows_a_large_budget() {
+        let limit = ClientMemoryLimit::default();
+        assert_eq!(limit.bytes(None), Some(1 << 30));
+        assert_eq!(limit.bytes(Some(16 << 20)), Some(1 << 30));
+        assert_eq!(limit.to_parameter(Some(64 << 30)), (16u64 << 30).to_string());
     }
 
     #[test]

@@ -8,9 +8,12 @@
 //! `client-query-buffer-limit`, because both sides would otherwise wait for each other forever.
 
 mod socket;
+mod waiting;
 
 use crate::{
-    Server, buffers,
+    Server,
+    blocking::{self, Deferred},
+    buffers,
     clients::Registration,
     collector::SamplingCountdown,
     commands::pubsub::subscription,
@@ -77,6 +80,8 @@ pub(crate) struct Connection {
     pub(crate) countdown: SamplingCountdown,
     /// Whether the current pipeline has subscribed to something.
     pub(crate) has_subscribed: bool,
+    /// The blocking command at which the current pipeline has stopped.
+    pub(crate) deferred: Option<Box<Deferred>>,
     /// When the last read completed, unless a command has been timed from that moment already.
     received_us: Option<u64>,
     /// Whether the node was still loading its keys at this connection's last request. It never becomes true again.
@@ -103,6 +108,8 @@ struct Progress {
     executed: usize,
     /// The protocol error that follows them in the input, if there is one.
     protocol_error: Option<ProtocolError>,
+    /// Whether a deferred command interrupted the pipeline, whose other requests are still in the input buffer.
+    is_interrupted: bool,
 }
 
 impl Connection {
@@ -119,6 +126,7 @@ impl Connection {
             transaction: TransactionState::default(),
             countdown: SamplingCountdown::new(registration.session.id),
             has_subscribed: false,
+            deferred: None,
             received_us: None,
             socket: Socket::new(stream),
             input: BytesMut::new(),
@@ -146,6 +154,7 @@ impl Connection {
         }
         self.server.context.tracking.disable(&self.session);
         self.server.context.channels.unsubscribe_all(&self.session);
+        self.session.discard_pushes();
         if let End::Graceful = end {
             Box::pin(linger(self.socket)).await;
         }
@@ -156,7 +165,17 @@ impl Connection {
         loop {
             let is_idle = self.input.is_empty() && self.decoder.is_between_commands();
             let progress = if is_idle { Ok(Progress::default()) } else { self.execute_input().await };
-            let Ok(Progress { executed, protocol_error }) = progress else { return End::Aborted };
+            let Ok(Progress { executed, protocol_error, is_interrupted }) = progress else {
+                return End::Aborted;
+            };
+            if self.deferred.is_some() {
+                if blocking::execute_deferred(self).await.is_err() {
+                    return End::Aborted;
+                }
+                if is_interrupted {
+                    continue;
+                }
+            }
             if executed == 0 && protocol_error.is_none() {
                 match self.read_request().await {
                     Some(()) => continue,
@@ -237,9 +256,13 @@ impl Connection {
         // The requests borrow from the buffer, so it is moved out of `self` while they execute.
         let mut input = std::mem::take(&mut self.input);
         let decoded = Requests::decode(&mut self.decoder, &input, max_requests);
-        let mut progress = Progress { executed: decoded.requests.len(), protocol_error: decoded.next.err() };
+        let mut progress = Progress {
+            executed: decoded.requests.len(),
+            protocol_error: decoded.next.err(),
+            is_interrupted: false,
+        };
         let next_is_owned = decoded.next == Ok(Read::Owned);
-        let consumed = decoded.consumed;
+        let mut consumed = decoded.consumed;
         if self.socket.watch.is_some() {
             self.unwatch_unless_pubsub(&decoded.requests, next_is_owned);
         }
@@ -247,7 +270,13 @@ impl Connection {
             Box::pin(self.server.subscriber_input.wait_until_executed()).await;
         }
         if progress.executed > 0 && !(self.is_loading && self.reject_while_loading(&decoded.requests)) {
-            pipeline::execute(self, &decoded.requests).await?;
+            let taken = pipeline::execute(self, &decoded.requests).await?;
+            if taken < progress.executed && self.deferred.is_some() {
+                // The requests after the deferred one are decoded again, so the decoder must forget what it saw beyond them.
+                consumed = decoded.requests.end_offset(taken - 1, &input);
+                self.decoder = RequestDecoder::new(Limits::default());
+                progress = Progress { executed: taken, protocol_error: None, is_interrupted: true };
+            }
         }
         drop(decoded);
 
@@ -271,6 +300,7 @@ impl Connection {
                     if !(self.is_loading && self.reject_while_loading(&requests)) {
                         Box::pin(pipeline::execute(self, &requests)).await?;
                     }
+                    self.session.buffered.arguments.store(0, Relaxed);
                     progress.executed = 1;
                 }
                 Ok(None) => {}
@@ -308,9 +338,11 @@ impl Connection {
     /// Waits for what the next request needs: more input, or the whole of a large argument. Returns `None` if the connection
     /// must end instead.
     async fn read_request(&mut self) -> Option<()> {
+        let input_bytes = self.input.len();
         let Some(len) = self.decoder.begin_large_argument(&mut self.input) else {
             return self.read(None).await;
         };
+        self.session.buffered.arguments.fetch_add((input_bytes - self.input.len()) as u64, Relaxed);
         // A large argument is read into an allocation of its own, which the shard can keep without a copy. The full length is
         // only reserved after a chunk has arrived, so that a header alone cannot claim much memory.
         let mut argument = Vec::with_capacity(len.min(READ_CHUNK_BYTES.max(self.input.len())));
@@ -331,6 +363,8 @@ impl Connection {
             self.read(None).await?;
         }
         self.input.advance(2);
+        self.session.buffered.query.store((self.input.len() + self.socket.ahead_bytes()) as u64, Relaxed);
+        self.session.buffered.arguments.fetch_add(len as u64, Relaxed);
         self.decoder.finish_large_argument(argument.into());
         Some(())
     }
@@ -385,51 +419,6 @@ impl Connection {
         stats.net_in.fetch_add(bytes as u64, Relaxed);
         stats.reads.fetch_add(u64::from(bytes > 0), Relaxed);
         now_us
-    }
-
-    /// Waits for a future that may never resolve, such as the reply to BLPOP. Earlier replies are flushed first, and push
-    /// messages are delivered meanwhile if `delivers_pushes` is set.
-    ///
-    /// Fails if the client disconnects or is killed. To notice a disconnect, the socket is read ahead; once a full chunk has
-    /// been buffered, the client is assumed to be still there.
-    pub(crate) async fn wait_while_connected<T>(
-        &mut self,
-        delivers_pushes: bool,
-        future: impl Future<Output = T>,
-    ) -> io::Result<T> {
-        let mut future = pin!(future);
-        let delivers_pushes = delivers_pushes && !self.discards_replies;
-        if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await {
-            return Ok(value);
-        }
-        let result = loop {
-            self.flush().await?;
-            self.session.suspend_idle_timer();
-            let Connection { session, socket, .. } = self;
-            let event = poll_fn(|cx| {
-                // Pushes are checked first. An operation sends its reply before its pushes, so if a push is seen here, the
-                // reply that belongs before it is seen below.
-                let has_push = delivers_pushes && session.poll_signal(cx) == Poll::Ready(Signal::Push);
-                match future.as_mut().poll(cx) {
-                    Poll::Ready(value) => Poll::Ready(Some(Ok(value))),
-                    _ if session.poll_killed(cx) => {
-                        Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())))
-                    }
-                    _ if !socket.read_ahead(READ_CHUNK_BYTES, cx) => {
-                        Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())))
-                    }
-                    _ if has_push => Poll::Ready(None),
-                    _ => Poll::Pending,
-                }
-            });
-            match event.await {
-                Some(result) => break result,
-                None => self.session.take_pushes(&mut self.output.bytes),
-            }
-        };
-        // Time spent blocked does not count as idle time.
-        self.record_read(0);
-        result
     }
 
     // Replies
@@ -525,8 +514,21 @@ impl Connection {
     /// Writes the buffered replies, followed by pending push messages. The order matters: an invalidation must not overtake the
     /// reply that it invalidates.
     async fn flush_with_pushes(&mut self) -> io::Result<()> {
-        self.session.take_pushes(&mut self.output.bytes);
-        self.flush().await
+        loop {
+            let has_more = self.session.take_pushes(&mut self.output);
+            self.flush().await?;
+            if !has_more {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Buffers the pending push messages, so that they precede the next reply. If they are many, all but the last are written.
+    pub(crate) async fn buffer_pushes(&mut self) -> io::Result<()> {
+        while self.session.take_pushes(&mut self.output) {
+            self.flush().await?;
+        }
+        Ok(())
     }
 
     /// Writes the buffered replies, however long the client takes to read them. Fails only if the connection is killed; after
@@ -535,7 +537,7 @@ impl Connection {
         if self.session.is_killed() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        if self.output.bytes.is_empty() {
+        if self.output.bytes.is_empty() && self.output.long.is_empty() {
             return Ok(());
         }
         let bytes = std::mem::take(&mut self.output.bytes);
@@ -545,6 +547,8 @@ impl Connection {
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
             self.discards_replies = true;
+            self.session.buffered.output.store(0, Relaxed);
+            self.session.buffered.set_shared_strings(&[]);
         }
         buffers::release(bytes);
         Ok(())
@@ -554,29 +558,43 @@ impl Connection {
     async fn write_replies(&mut self, encoded: &[u8], long: Vec<LargeString>) -> io::Result<()> {
         let total_bytes = encoded.len() + long.iter().map(|long| long.bytes.len()).sum::<usize>();
         self.session.buffered.output.store(total_bytes as u64, Relaxed);
-        let mut head = &encoded[..long.first().map_or(encoded.len(), |long| long.at)];
         if long.is_empty() {
-            self.write([head, &[], &[]]).await?;
-        }
-        // A large string goes out in one vectored write together with the encoded bytes around it.
-        for (index, LargeString { at, bytes }) in long.iter().enumerate() {
-            let tail = &encoded[*at..long.get(index + 1).map_or(encoded.len(), |next| next.at)];
-            let mut rest = &bytes[..];
-            while rest.len() > FLUSH_BYTES {
-                self.write([std::mem::take(&mut head), &rest[..FLUSH_BYTES], &[]]).await?;
-                rest = &rest[FLUSH_BYTES..];
-                yield_now().await;
-            }
-            self.write([std::mem::take(&mut head), rest, tail]).await?;
-            if index + 1 < long.len() {
-                yield_now().await;
-            }
+            self.write([encoded, &[], &[]]).await?;
+        } else {
+            Box::pin(self.write_with_large_strings(encoded, &long)).await?;
         }
         self.session.buffered.output.store(0, Relaxed);
         self.session.record_bytes_written(total_bytes);
         let stats = self.server.stats.stripe(self.session.id);
         stats.net_out.fetch_add(total_bytes as u64, Relaxed);
         stats.writes.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    /// Writes each large string in one vectored write together with the encoded bytes around it.
+    async fn write_with_large_strings(&mut self, encoded: &[u8], long: &[LargeString]) -> io::Result<()> {
+        self.session.buffered.set_shared_strings(long);
+        let mut head = &encoded[..long.first().map_or(encoded.len(), |long| long.at)];
+        let mut bytes_since_yield = 0;
+        for (index, LargeString { at, bytes }) in long.iter().enumerate() {
+            let tail = &encoded[*at..long.get(index + 1).map_or(encoded.len(), |next| next.at)];
+            let mut rest = &bytes[..];
+            loop {
+                if bytes_since_yield >= FLUSH_BYTES {
+                    bytes_since_yield = 0;
+                    yield_now().await;
+                }
+                let chunk;
+                (chunk, rest) = rest.split_at(rest.len().min(FLUSH_BYTES));
+                bytes_since_yield += chunk.len();
+                self.write([std::mem::take(&mut head), chunk, if rest.is_empty() { tail } else { &[] }])
+                    .await?;
+                if rest.is_empty() {
+                    break;
+                }
+            }
+        }
+        self.session.buffered.set_shared_strings(&[]);
         Ok(())
     }
 

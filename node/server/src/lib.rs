@@ -39,6 +39,7 @@ mod pause;
 mod pipeline;
 pub mod process;
 mod proxy;
+mod pushes;
 mod rates;
 mod routing;
 mod scripts;

@@ -34,10 +34,11 @@ use smallvec::SmallVec;
 use std::{io, ops::Range, sync::atomic::Ordering::Relaxed};
 use tokio::task::yield_now;
 
-/// Executes requests in order and buffers their replies. Stops after a request that closes the connection, such as QUIT.
-pub(crate) async fn execute(connection: &mut Connection, requests: &Requests<'_>) -> io::Result<()> {
+/// Executes requests in order, buffers their replies, and returns how many it took. Stops after a request that closes the
+/// connection, such as QUIT, and after one that is [deferred](crate::blocking::Deferred).
+pub(crate) async fn execute(connection: &mut Connection, requests: &Requests<'_>) -> io::Result<usize> {
     let mut next = 0;
-    while next < requests.len() && !connection.session.is_closing() {
+    while next < requests.len() && !connection.session.is_closing() && connection.deferred.is_none() {
         if single::is_restricted(connection) {
             next = Box::pin(single::execute_restricted(connection, requests, next)).await?;
             connection.session.is_paused.store(false, Relaxed);
@@ -45,7 +46,7 @@ pub(crate) async fn execute(connection: &mut Connection, requests: &Requests<'_>
             next = Pipeline::new(connection, requests, next..requests.len()).run().await?;
         }
     }
-    Ok(())
+    Ok(next)
 }
 
 /// The execution of a range of a connection's requests.
@@ -130,7 +131,7 @@ impl<'p> Pipeline<'p> {
     }
 
     /// Executes the requests batch by batch, and returns the index of the first one that was not executed. That is before the
-    /// end if the connection is closing or has become restricted, and may be at the proxy.
+    /// end if the connection is closing, has deferred a request or has become restricted, and may be at the proxy.
     async fn run(&mut self) -> io::Result<usize> {
         if self.connection.output.bytes.capacity() == 0 {
             self.connection.output.bytes = buffers::acquire();
@@ -199,6 +200,7 @@ impl<'p> Pipeline<'p> {
                         .await?;
                     self.next += 1;
                     if self.next == self.end
+                        || self.connection.deferred.is_some()
                         || self.connection.session.is_closing()
                         || single::is_restricted(self.connection)
                     {

@@ -335,14 +335,13 @@ impl Server {
     fn enforce_memory_limits(&self, clients: &[Arc<Session>], now_us: u64) {
         let tunables = &self.context.tunables;
         let output_limits = *lock(&tunables.output_limits);
-        let memory_limit = *lock(&tunables.client_memory_limit);
         let limited: Vec<&Arc<Session>> = clients
             .iter()
             .filter(|client| !self.is_internal(client) && !client.is_shared.load(Relaxed))
             .collect();
         limited.iter().for_each(|client| ClientLimits::enforce_output_limit(client, &output_limits, now_us));
-        if let Some(limit_bytes) = memory_limit.bytes(tunables.memory_bytes()) {
-            self.client_limits.evict_largest(&limited, limit_bytes);
+        if let Some(limit_bytes) = tunables.client_memory_limit().bytes(tunables.memory_bytes()) {
+            self.client_limits.evict_largest(&limited, &self.context.channels.message_memory, limit_bytes);
         }
     }
 

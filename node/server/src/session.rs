@@ -3,21 +3,26 @@
 //! A [`Session`] is shared. The connection's own task updates it, while other tasks read it (CLIENT LIST), queue push
 //! messages for it (Pub/Sub, CLIENT TRACKING) or end it (CLIENT KILL). This module does no socket I/O.
 
+mod buffer_usage;
 mod client_info;
 pub(crate) mod pending_writes;
+
+pub use buffer_usage::BufferUsage;
+pub(crate) use buffer_usage::{ClientMemory, SharedString};
 
 use crate::channels::Subscriptions;
 use crate::client_limits::OutputLimits;
 use crate::proxy::{Presented, Upstream};
+use crate::pushes::{PushQueue, Span};
 use crate::subscriber_input::InputWatch;
 use crate::tracking::TrackingMode;
 use arc_swap::{ArcSwapOption, Guard};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use pending_writes::PendingWrites;
 use predis_access::{ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
-use predis_engine::{Caller, ChangePosition};
+use predis_engine::{Caller, ChangePosition, ReplyBuffer};
 use predis_resp::{CommandId, Protocol, Reply, Role};
 use predis_types::{Database, PartitionId, Secret, TenantId, lock};
 use std::collections::BTreeMap;
@@ -74,17 +79,6 @@ pub(crate) struct Labels {
     pub(crate) lib_name: Bytes,
     /// The client library's version.
     pub(crate) lib_ver: Bytes,
-}
-
-/// The sizes of a connection's buffers, as of its last read or write.
-#[derive(Debug, Default)]
-pub struct BufferUsage {
-    /// The bytes that were read but not yet executed.
-    pub query: AtomicU64,
-    /// The unused capacity of the read buffer, in bytes.
-    pub(crate) query_free: AtomicU64,
-    /// The bytes of replies that the socket has not accepted yet.
-    pub output: AtomicU64,
 }
 
 /// The shared state of one client connection.
@@ -161,8 +155,8 @@ pub struct Session {
     pending_writes: Mutex<PendingWrites>,
 
     // Push messages.
-    /// The encoded push messages that have not been moved to the connection's output yet.
-    pushes: Mutex<BytesMut>,
+    /// The push messages that have not been moved to the connection's output yet.
+    pushes: Mutex<PushQueue>,
     /// Whether a push was queued since [`Signal::Push`] was last returned.
     has_new_push: AtomicBool,
     /// Whether a push was ever queued. Until then, writing replies does not need to lock `pushes`.
@@ -460,9 +454,10 @@ impl Session {
         self.no_evict.store(no_evict, Relaxed);
     }
 
-    /// Returns true if `maxmemory-clients` may disconnect the client.
+    /// Returns true if `maxmemory-clients` may disconnect the client. It never disconnects another node's proxy, which could
+    /// lose a popped element or a part of a transaction. That node limits its own clients.
     pub(crate) fn is_evictable(&self) -> bool {
-        !self.no_evict.load(Relaxed)
+        !self.no_evict.load(Relaxed) && !self.is_from_proxy.load(Relaxed)
     }
 
     /// Returns true if the client is subscribed and uses RESP2, in which replies cannot be distinguished from messages.
@@ -505,8 +500,8 @@ impl Session {
         self.tracking.store(None);
         self.clear_caching_override();
         // A subscriber's queue may also hold Pub/Sub messages, which must still be delivered.
-        if !self.is_subscriber.load(Relaxed) {
-            pushes.clear();
+        if !self.is_subscriber.load(Relaxed) && !pushes.is_delivering() {
+            *pushes = PushQueue::default();
         }
     }
 
@@ -553,32 +548,47 @@ impl Session {
     /// Queues a CLIENT TRACKING message. The message is dropped if the client uses RESP2, or no longer has `tracking_id`
     /// because it has turned tracking off, or off and on again.
     pub(crate) fn push_tracking_message(&self, tracking_id: u64, message: &Reply) {
+        // This is checked under the queue's lock, so that it cannot race with `end_tracking`.
         let is_wanted = || self.tracking_id() == Some(tracking_id) && self.protocol() == Protocol::Resp3;
-        self.push_if(is_wanted, message, MAX_PUSH_BYTES);
+        self.push_with(MAX_PUSH_BYTES, |pushes| {
+            if is_wanted() {
+                pushes.push_reply(message, Protocol::Resp3);
+            }
+        });
     }
 
-    /// Queues a line of MONITOR output.
-    pub(crate) fn push_monitor_line(&self, line: &Reply) {
-        self.push_if(|| true, line, MAX_PUSH_BYTES);
+    /// Queues an encoded line of MONITOR output.
+    pub(crate) fn push_monitor_line(&self, line: &Span) {
+        self.push_with(MAX_PUSH_BYTES, |pushes| pushes.push_spans(std::slice::from_ref(line)));
     }
 
-    /// Queues a Pub/Sub message, a subscription confirmation or a redirected invalidation.
+    /// Queues a subscription confirmation or a redirected invalidation.
     pub(crate) fn push_message(&self, message: &Reply) {
-        self.push_if(|| !self.is_killed(), message, self.max_pubsub_bytes.load(Relaxed));
+        self.push_with(self.max_pubsub_bytes.load(Relaxed), |pushes| {
+            pushes.push_reply(message, self.protocol())
+        });
     }
 
-    /// Queues `message` and wakes the connection's task, or kills the connection if the queue then exceeds `max_bytes`.
-    /// `is_wanted` is evaluated under the queue's lock, so that it cannot race with [`Session::end_tracking`].
-    fn push_if(&self, is_wanted: impl FnOnce() -> bool, message: &Reply, max_bytes: usize) {
+    /// Queues a Pub/Sub message that is encoded in the client's protocol.
+    pub(crate) fn push_shared_message(&self, message: &[Span]) {
+        self.push_with(self.max_pubsub_bytes.load(Relaxed), |pushes| pushes.push_spans(message));
+    }
+
+    /// Lets `push` add to the queue, and wakes the connection's task if it did. Kills the connection instead if more than
+    /// `max_bytes` are then waiting.
+    fn push_with(&self, max_bytes: usize, push: impl FnOnce(&mut PushQueue)) {
         let mut pushes = lock(&self.pushes);
-        if !is_wanted() {
+        let bytes_before = pushes.waiting_bytes();
+        if !self.is_killed() {
+            push(&mut pushes);
+        }
+        let waiting_bytes = pushes.waiting_bytes();
+        if waiting_bytes == bytes_before {
             return;
         }
-        message.encode(self.protocol(), &mut pushes);
         self.has_ever_pushed.store(true, Relaxed);
-        let is_over_limit = pushes.len() > max_bytes;
         drop(pushes);
-        if is_over_limit {
+        if waiting_bytes > max_bytes {
             self.kill_for_output_overflow();
         } else {
             self.has_new_push.store(true, Release);
@@ -586,19 +596,28 @@ impl Session {
         }
     }
 
-    /// Moves the queued push messages to the end of `out`.
-    pub(crate) fn take_pushes(&self, out: &mut BytesMut) {
-        if self.has_ever_pushed.load(Relaxed) {
-            out.extend_from_slice(&std::mem::take(&mut *lock(&self.pushes)));
-        }
+    /// Moves a piece of the queued pushes to `output`. Returns true if the caller must write it and take the next piece before
+    /// it buffers any reply. See [`PushQueue::take_piece`].
+    #[inline]
+    pub(crate) fn take_pushes(&self, output: &mut ReplyBuffer) -> bool {
+        self.has_ever_pushed.load(Relaxed) && lock(&self.pushes).take_piece(output)
+    }
+
+    /// Frees the queued pushes of a connection that was killed or has ended.
+    pub(crate) fn discard_pushes(&self) {
+        *lock(&self.pushes) = PushQueue::default();
     }
 
     // ---- Output limits ----
 
     /// Returns the size of the replies and push messages that the client has not received yet, in bytes.
     pub(crate) fn output_bytes(&self) -> u64 {
-        let queued = if self.has_ever_pushed.load(Relaxed) { lock(&self.pushes).len() } else { 0 };
-        self.buffered.output.load(Relaxed) + queued as u64
+        self.buffered.output.load(Relaxed) + self.queued_push_bytes()
+    }
+
+    /// Returns the size of the push messages that have not been moved to the connection's output yet.
+    fn queued_push_bytes(&self) -> u64 {
+        if self.has_ever_pushed.load(Relaxed) { lock(&self.pushes).size_bytes() as u64 } else { 0 }
     }
 
     /// Sets the limit on queued Pub/Sub messages, in bytes. 0 is no limit.

@@ -39,7 +39,7 @@ use predis_types::{
     PartitionId, TenantId, key_slot,
     limits::{MAX_ARGS, MAX_BULK_BYTES},
 };
-use std::{collections::BTreeMap, io};
+use std::{collections::BTreeMap, io, sync::atomic::Ordering::Relaxed};
 
 /// The maximum number of arguments in a transaction, counting one extra for each command. The limit bounds how long the partition
 /// is locked, and lets the proxy forward the transaction as a single request.
@@ -111,6 +111,7 @@ impl TransactionState {
 /// Closes the connection's transaction and unwatches all keys. Returns the state that was discarded.
 pub(crate) fn discard(connection: &mut Connection) -> TransactionState {
     connection.session.set_queued_count(None);
+    connection.session.buffered.transaction.store(0, Relaxed);
     std::mem::take(&mut connection.transaction)
 }
 
@@ -324,6 +325,7 @@ async fn push(
         let args = args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect();
         queue.commands.push(QueuedCommand { command: OwnedCommand { spec, args }, keys });
         connection.session.set_queued_count(Some(queue.commands.len()));
+        connection.session.buffered.transaction.store(queue.size_bytes as u64, Relaxed);
     }
     connection.output.push(&Reply::simple("QUEUED"), connection.session.protocol());
     connection.flush_if_full().await

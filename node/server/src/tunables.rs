@@ -3,7 +3,10 @@
 //! The program that runs the node changes them through `Node::tunables`, and clients change them with CONFIG SET. Those
 //! callers validate the values; this module only stores them.
 
-use crate::client_limits::{ClientMemoryLimit, OutputLimits};
+pub use crate::client_limits::ClientMemoryLimit;
+
+use crate::client_limits::OutputLimits;
+use predis_types::lock;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::watch;
@@ -24,8 +27,7 @@ pub struct Tunables {
     query_buffer_bytes: AtomicUsize,
     /// `client-output-buffer-limit`.
     pub(crate) output_limits: Mutex<OutputLimits>,
-    /// `maxmemory-clients`.
-    pub(crate) client_memory_limit: Mutex<ClientMemoryLimit>,
+    client_memory_limit: Mutex<ClientMemoryLimit>,
 }
 
 /// Redis's settings for the slow log and the latency monitor.
@@ -62,7 +64,7 @@ impl Tunables {
             timeout_s: AtomicU64::new(timeout_s),
             query_buffer_bytes: AtomicUsize::new(DEFAULT_QUERY_BUFFER_BYTES),
             output_limits: Mutex::default(),
-            client_memory_limit: Mutex::new(ClientMemoryLimit::Bytes(0)),
+            client_memory_limit: Mutex::default(),
         }
     }
 
@@ -109,6 +111,16 @@ impl Tunables {
     /// Sets the query buffer limit. A client that is already over the new limit is disconnected when it sends more.
     pub fn set_query_buffer_bytes(&self, bytes: usize) {
         self.query_buffer_bytes.store(bytes, Relaxed);
+    }
+
+    /// Returns `maxmemory-clients`, the limit on the buffers of all clients together.
+    pub fn client_memory_limit(&self) -> ClientMemoryLimit {
+        *lock(&self.client_memory_limit)
+    }
+
+    /// Sets `maxmemory-clients`. The largest clients are disconnected until the others are within it.
+    pub fn set_client_memory_limit(&self, limit: ClientMemoryLimit) {
+        *lock(&self.client_memory_limit) = limit;
     }
 }
 

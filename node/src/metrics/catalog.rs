@@ -190,6 +190,8 @@ catalog! {
         CLIENTS_CUT_OFF_TOTAL = Counter("predis_clients_cut_off_total", "connections", [])
             "Clients disconnected because they sent more than client_query_buffer_limit without reading \
              their replies.";
+        EVICTED_CLIENTS_TOTAL = Counter("predis_evicted_clients_total", "connections", [])
+            "Clients disconnected because the buffers of all clients together exceeded maxmemory_clients.";
         NETWORK_BYTES_TOTAL = Counter("predis_network_bytes_total", "bytes", ["direction"])
             "Bytes received from clients (in) and sent to clients (out).";
     }

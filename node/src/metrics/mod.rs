@@ -245,6 +245,7 @@ fn clients(page: &mut Page, running: &Running) {
         ],
     );
     page.family(&catalog::CLIENTS_CUT_OFF_TOTAL, &[(&[][..], stats.query_buffer_disconnections())]);
+    page.family(&catalog::EVICTED_CLIENTS_TOTAL, &[(&[][..], running.server.client_limits.evicted.total())]);
     page.family(&catalog::FORWARDED_COMMANDS_TOTAL, &[(&[][..], stats.forwarded())]);
     page.family(
         &catalog::NETWORK_BYTES_TOTAL,

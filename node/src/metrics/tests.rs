@@ -78,6 +78,7 @@ async fn a_node_with_a_device_exports_the_catalog() {
         max_clients: 100,
         timeout_s: 0,
         query_buffer_bytes: config::DEFAULT_QUERY_BUFFER_BYTES,
+        client_memory_limit: config::ClientMemoryLimit::Automatic,
         exposed: false,
         standalone: None,
         profile: Profile::lan(),

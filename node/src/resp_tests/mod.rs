@@ -6,6 +6,7 @@
 //! ```
 
 mod blocking;
+mod client_memory;
 mod clients;
 mod cluster;
 mod commands;

@@ -25,6 +25,7 @@ async fn founder(directory: &Path, founding: Founding) -> Node {
         max_clients: 100,
         timeout_s: 7,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
+        client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
         tls: None,
         proxy_listen: None,

@@ -40,6 +40,7 @@ impl Member {
             max_clients: 100,
             timeout_s: 0,
             query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
+            client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
             exposed: false,
             profile: Profile::lan(),
             standalone: None,

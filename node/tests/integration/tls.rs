@@ -106,6 +106,7 @@ fn config(directory: &Path, number: usize, start: Start) -> NodeConfig {
         max_clients: 100,
         timeout_s: 0,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
+        client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
         standalone: None,
         profile: Profile::lan(),

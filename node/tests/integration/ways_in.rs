@@ -163,6 +163,7 @@ async fn node(directory: &std::path::Path, proxy: &str) -> Node {
         max_clients: 100,
         timeout_s: 0,
         query_buffer_bytes: predis_node::config::DEFAULT_QUERY_BUFFER_BYTES,
+        client_memory_limit: predis_node::config::ClientMemoryLimit::Automatic,
         exposed: false,
         standalone: None,
         profile: Profile::lan(),

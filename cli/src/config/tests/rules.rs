@@ -36,6 +36,7 @@ fn a_bad_value_is_refused_with_field_value_rule_and_line() {
             ["client_query_buffer_limit: must be at least 1mb", "1023kb"],
         ),
         ("client_query_buffer_limit = 1024", ["client_query_buffer_limit: must be at least 1mb", "\"1024\""]),
+        ("maxmemory_clients = '101%'", ["maxmemory_clients: must be 0, a percentage up to 100%", "101%"]),
         ("max_clients = 0", ["max_clients: must be from 1 to 1000000", "0"]),
         ("max_clients = 1000001", ["max_clients: must be from 1 to 1000000", "1000001"]),
         ("timeout = -1", ["timeout: must be from 0 to 2147483647", "-1"]),

@@ -29,6 +29,7 @@ fn samples(field: &Field) -> [&'static str; 3] {
         "max_clients" => ["1", "1000000", "7"],
         "timeout" => ["0", "2147483647", "60"],
         "client_query_buffer_limit" | "device_memory" => ["1mb", "2097152", "8 GB"],
+        "maxmemory_clients" => ["0", "10%", "8 GB"],
         "weight" => ["1", "10000", "50"],
         "copies" => ["1", "5", "3"],
         "round_trip_ms" | "drain_timeout" => ["0", "500", "200"],

@@ -148,12 +148,12 @@ impl Channels {
         let subscribers = lock(&self.subscribers);
         let mut counts = Vec::new();
         for (&(tenant, kind), by_name) in &*subscribers {
-            for (name, sessions) in by_name {
+            for (name, audience) in by_name {
                 counts.push(SubscriberCount {
                     tenant,
                     kind,
                     name: name.clone(),
-                    count: sessions.len() as u64,
+                    count: audience.sessions.len() as u64,
                 });
             }
         }

@@ -25,7 +25,7 @@ mod script;
 mod server;
 mod tracking;
 mod users;
-mod wait;
+pub(super) mod wait;
 
 use super::{Server, error::Error, session::Session};
 use bytes::Bytes;

@@ -68,7 +68,7 @@ impl TunableChange {
             TunableChange::Timeout(seconds) => tunables.set_timeout_s(seconds),
             TunableChange::QueryBuffer(bytes) => tunables.set_query_buffer_bytes(bytes),
             TunableChange::OutputLimits(update) => lock(&tunables.output_limits).update(update),
-            TunableChange::ClientMemory(limit) => *lock(&tunables.client_memory_limit) = limit,
+            TunableChange::ClientMemory(limit) => tunables.set_client_memory_limit(limit),
         }
     }
 }
@@ -187,7 +187,10 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "maxmemory-clients",
-        get: |request| lock(&request.server.context.tunables.client_memory_limit).to_string(),
+        get: |request| {
+            let tunables = &request.server.context.tunables;
+            tunables.client_memory_limit().to_parameter(tunables.memory_bytes())
+        },
         parse: Some(|value| Ok(TunableChange::ClientMemory(value.parse()?).into())),
     },
     Parameter { name: "maxmemory-policy", get: policy_name, parse: Some(parse_policy) },

@@ -16,7 +16,7 @@ use std::{pin::pin, time::Duration};
 /// The reply is the number of replicas that have all of the connection's writes, taken as the minimum over the
 /// partitions that it wrote to. A partition is left out once an earlier WAIT has found its writes on every replica. A
 /// partition that has moved to another node counts as 0 replicas, in one reply only.
-pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
+pub(crate) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let integer_arg = |index: usize| parse_integer(&request.args[index]);
     let wanted = integer_arg(1).ok_or(Error::NotAnInteger)?;
     let timeout_ms = integer_arg(2).ok_or(Error::TimeoutNotAnInteger)?;

@@ -12,6 +12,9 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
+/// Input up to this size that is read ahead gets an allocation of its own size.
+const SMALL_INPUT_BYTES: usize = 1024;
+
 pub(super) struct Socket {
     pub(super) stream: BoxedStream,
     /// Is set while other connections wait for the input of this one.
@@ -78,6 +81,10 @@ impl Socket {
                 has_room.then(|| self.ahead.pop_back()).flatten().unwrap_or_else(buffers::acquire);
             let polled = self.poll_stream(&mut chunk, cx);
             if chunk.is_empty() {
+                buffers::release(chunk)
+            } else if self.ahead.is_empty() && chunk.len() <= SMALL_INPUT_BYTES {
+                // A blocked client that sends one more request must not keep a whole buffer.
+                self.ahead.push_back(BytesMut::from(&chunk[..]));
                 buffers::release(chunk)
             } else {
                 self.ahead.push_back(chunk)

@@ -10,12 +10,13 @@ mod spans;
 pub(super) use keys::sampling_gap;
 pub(super) use slow::SlowLog;
 
-use crate::{Server, connection::Connection, session::Session};
+use crate::{Server, connection::Connection, pushes::Log, session::Session};
 use bytes::Bytes;
 use predis_engine::TransactionEvent;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply, Role};
-use predis_types::lock;
+use predis_resp::{CommandId, CommandSpec, Flag, Protocol, Reply, Role};
+use predis_types::{TenantId, lock};
 use std::{
+    collections::BTreeMap,
     fmt::Display,
     sync::{
         Mutex, Weak,
@@ -37,9 +38,16 @@ pub struct Insight {
     pub keys: keys::KeySampler,
     /// The trace spans that have not been exported yet.
     pub spans: spans::Spans,
-    monitors: Mutex<Vec<Weak<Session>>>,
-    /// Whether `monitors` has an entry. Every batch checks this, so it is readable without the lock.
+    monitors: Mutex<Monitors>,
+    /// Whether any client is a monitor. Every batch checks this, so it is readable without the lock.
     is_monitored: AtomicBool,
+}
+
+/// The clients that have sent MONITOR, and the lines that they share.
+#[derive(Default)]
+struct Monitors {
+    sessions: Vec<Weak<Session>>,
+    logs: BTreeMap<TenantId, Log>,
 }
 
 /// A command that has been executed on this node.
@@ -51,11 +59,16 @@ pub(crate) struct Executed<'c, A> {
 }
 
 impl Insight {
+    /// Returns true if any client has sent MONITOR.
+    pub fn is_monitored(&self) -> bool {
+        self.is_monitored.load(Relaxed)
+    }
+
     /// Starts showing commands to a client that has sent MONITOR.
     pub(super) fn add_monitor(&self, session: Weak<Session>) {
         let mut monitors = lock(&self.monitors);
-        monitors.retain(|other| !other.ptr_eq(&session));
-        monitors.push(session);
+        monitors.sessions.retain(|other| !other.ptr_eq(&session));
+        monitors.sessions.push(session);
         self.is_monitored.store(true, Relaxed);
     }
 }
@@ -164,7 +177,9 @@ impl Server {
 
         let mut monitors = lock(&self.insight.monitors);
         let tenant = session.identity().as_ref().map(|identity| identity.tenant);
-        monitors.retain(|monitor| {
+        let Monitors { sessions, logs } = &mut *monitors;
+        let mut encoded = None;
+        sessions.retain(|monitor| {
             let Some(monitor) = monitor.upgrade().filter(|monitor| monitor.is_monitor.load(Relaxed)) else {
                 return false;
             };
@@ -174,11 +189,16 @@ impl Server {
                 .as_ref()
                 .is_some_and(|identity| Some(identity.tenant) == tenant && identity.role >= Role::Operator);
             if may_see && !spec.flags.contains(Flag::Admin) {
-                monitor.push_monitor_line(&line);
+                monitor.push_monitor_line(encoded.get_or_insert_with(|| {
+                    // A simple string is the same in both protocols.
+                    let memory = &self.context.channels.message_memory;
+                    let log = logs.entry(session.tenant()).or_default();
+                    log.append(Some(memory), |out| line.encode(Protocol::Resp2, out))
+                }));
             }
             true
         });
-        self.insight.is_monitored.store(!monitors.is_empty(), Relaxed);
+        self.insight.is_monitored.store(!sessions.is_empty(), Relaxed);
     }
 }
 

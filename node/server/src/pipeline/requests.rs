@@ -72,6 +72,12 @@ impl<'b> Requests<'b> {
         &self.args[self.bounds[index]..self.bounds[index + 1]]
     }
 
+    /// Returns the offset at which a request ends in `input`, from which it was decoded.
+    pub(crate) fn end_offset(&self, index: usize, input: &[u8]) -> usize {
+        let last_arg = self.args[self.bounds[index + 1] - 1];
+        last_arg.as_ptr_range().end.addr() - input.as_ptr().addr() + "\r\n".len()
+    }
+
     /// Iterates over the arguments of each request in a range.
     #[inline]
     pub(super) fn range(&self, indexes: Range<usize>) -> impl Iterator<Item = &[&'b [u8]]> {

@@ -77,6 +77,7 @@ pub(super) async fn execute_restricted(
     connection.flush().await?;
     let discarded_before = std::mem::replace(&mut connection.discards_replies, true);
     let next = Pipeline::new(connection, requests, index..index + 1).run().await?;
+    blocking::execute_deferred(connection).await?;
     connection.flush().await?;
     connection.discards_replies = discarded_before;
     Ok(next)
@@ -90,6 +91,9 @@ pub(crate) async fn execute_plan(
 ) -> io::Result<()> {
     let keeps_caching_override = plan.keeps_caching_override();
     match plan {
+        Plan::Node(spec) if spec.id == CommandId::Wait => {
+            blocking::defer_wait(connection, OwnedCommand { spec, args })
+        }
         Plan::Node(spec) => execute_on_node(connection, &OwnedCommand { spec, args }).await?,
         Plan::Unbatched(spec, slot) => {
             execute_unbatched(connection, OwnedCommand { spec, args }, slot).await?
@@ -107,7 +111,7 @@ pub(crate) async fn execute_plan(
     Ok(())
 }
 
-/// Executes a blocking command, or else runs a script or a similar command as a transaction of one.
+/// Defers a blocking command, or else runs a script or a similar command as a transaction of one.
 async fn execute_unbatched(
     connection: &mut Connection,
     command: OwnedCommand,
@@ -117,7 +121,8 @@ async fn execute_unbatched(
     let location =
         slot.map_or_else(|| Location::for_keyless(connection), |slot| Location::of_slot(connection, slot));
     if let Ok(Some(timeout)) = spec.timeout_of(&command.args) {
-        return Box::pin(blocking::execute(connection, command, location, timeout)).await;
+        blocking::defer(connection, command, location, timeout);
+        return Ok(());
     }
     let unit = Unit { location, watched: Vec::new(), commands: vec![command], node_commands: Vec::new() };
     transaction::execute_unit(connection, spec, unit).await
@@ -139,9 +144,16 @@ pub(crate) async fn execute_on_node(connection: &mut Connection, command: &Owned
     // `None` means that the command has no reply of its own.
     let result = match spec.id {
         CommandId::ClientReply => set_reply_mode(connection, &args[2]),
-        id if subscription(id).is_some() => change_subscriptions(connection, command).map(|()| None),
+        id if subscription(id).is_some() => {
+            let result = change_subscriptions(connection, command);
+            connection.buffer_pushes().await?;
+            result.map(|()| None)
+        }
         // These can take arbitrarily long, so they end when the client disconnects.
-        CommandId::Wait | CommandId::Debug => {
+        CommandId::Wait => {
+            connection.wait_while_connected(false, Box::pin(commands::wait::run(&request))).await?.map(Some)
+        }
+        CommandId::Debug => {
             connection.wait_while_connected(false, Box::pin(commands::run(&request))).await?.map(Some)
         }
         _ => Box::pin(commands::run(&request)).await.map(Some),
@@ -186,7 +198,7 @@ fn set_reply_mode(connection: &mut Connection, mode: &[u8]) -> Result<Option<Rep
 /// Executes SUBSCRIBE, UNSUBSCRIBE or one of their variants. The confirmations go through the push queue, which keeps them in
 /// order with the messages of their channels.
 fn change_subscriptions(connection: &mut Connection, command: &OwnedCommand) -> Result<(), Error> {
-    let Connection { server, session, output, has_subscribed, .. } = connection;
+    let Connection { server, session, has_subscribed, .. } = connection;
     let channels = &server.context.channels;
     let names = &command.args[1..];
     match subscription(command.spec.id) {
@@ -199,6 +211,5 @@ fn change_subscriptions(connection: &mut Connection, command: &OwnedCommand) -> 
         }
         None => {}
     }
-    session.take_pushes(&mut output.bytes);
     Ok(())
 }

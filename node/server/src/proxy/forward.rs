@@ -61,7 +61,7 @@ enum Outcome {
 }
 
 /// Executes a range of requests and buffers their replies. Returns the index of the first request that was not executed, which
-/// is before the end if the connection is closing or has become restricted.
+/// is before the end if the connection is closing, has deferred a request or has become restricted.
 pub(crate) async fn execute_pipeline(
     connection: &mut Connection,
     requests: &Requests<'_>,
@@ -91,7 +91,10 @@ pub(crate) async fn execute_pipeline(
         execute_segment(connection, std::mem::take(&mut segment)).await?;
         let plan = apply_quota(plan, &connection.session, connection.started_us);
         Box::pin(single::execute_plan(connection, plan, args)).await?;
-        if connection.session.is_closing() || single::is_restricted(connection) {
+        if connection.session.is_closing()
+            || connection.deferred.is_some()
+            || single::is_restricted(connection)
+        {
             return Ok(index + 1);
         }
     }

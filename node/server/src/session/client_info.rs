@@ -24,15 +24,18 @@ impl Session {
         text.clear();
 
         let age = seconds(now_us.saturating_sub(self.created_us));
-        let memory = query + free + output + size_of::<Session>() as u64;
+        let arguments = self.buffered.arguments.load(Relaxed);
+        let transaction = self.buffered.transaction.load(Relaxed);
+        let pushes = self.queued_push_bytes();
+        let memory = self.memory().total_bytes() + free + size_of::<Session>() as u64;
         let SubscriptionCounts { channels: sub, patterns: psub, sharded: ssub } =
             lock(&self.subscriptions).counts();
         let db = self.database().number();
         let result = write!(
             text,
             " age={age} idle={} flags={} db={db} sub={sub} psub={psub} ssub={ssub} multi={} qbuf={query} qbuf-free={free} \
-             argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={memory} events=r cmd={} \
-             user={} redir={} resp={} tot-net-in={} tot-net-out={} tot-cmds={} lib-name=",
+             argv-mem={arguments} multi-mem={transaction} rbs=0 rbp=0 obl={output} oll=0 omem={pushes} tot-mem={memory} \
+             events=r cmd={} user={} redir={} resp={} tot-net-in={} tot-net-out={} tot-cmds={} lib-name=",
             seconds(self.idle_us(now_us)),
             self.flags(),
             self.queued_plus_one.load(Relaxed).cast_signed() - 1,

@@ -26,7 +26,7 @@ async fn a_client_is_closed_at_the_output_limit_of_its_class() {
     let disk = disk();
     let limits = ["client-output-buffer-limit normal 2mb 0 0", "client-output-buffer-limit pubsub 200kb 0 0"];
     let instance = Launch::new(&limits).run(&disk).await;
-    let disconnections = || instance.server().client_limits.output_limit_disconnections();
+    let disconnections = || instance.server().client_limits.over_output_limit.total();
     let mut below = stalled_reader(&instance, 1).await;
     let mut above = stalled_reader(&instance, 3).await;
     eventually("a client is closed", async || disconnections() == 1).await;
@@ -48,7 +48,7 @@ async fn the_largest_client_is_evicted_when_all_take_too_much_memory() {
     let instance = Launch::new(&["maxmemory 100mb", "maxmemory-clients 4%"]).run(&disk).await;
     let mut smaller = stalled_reader(&instance, 2).await;
     let mut larger = stalled_reader(&instance, 3).await;
-    eventually("a client is evicted", async || instance.server().client_limits.evicted_clients() == 1).await;
+    eventually("a client is evicted", async || instance.server().client_limits.evicted.total() == 1).await;
     assert!(larger.is_closed().await);
     assert_eq!(text_of(&smaller.reply().await).len(), 2 << 20);
     instance.stop().await;

@@ -107,6 +107,7 @@ impl Launch {
             max_clients: 100,
             timeout_s: 0,
             query_buffer_bytes: DEFAULT_QUERY_BUFFER_BYTES,
+            client_memory_limit: crate::config::ClientMemoryLimit::Automatic,
             exposed: false,
             standalone: Some(self.config),
             profile: Profile::lan(),

@@ -21,7 +21,7 @@ async fn config_get_shows_the_defaults_of_redis_and_set_rejects_what_redis_rejec
         ("cluster-enabled", "no"),
         ("dir", "/data"),
         ("maxmemory", "0"),
-        ("maxmemory-clients", "0"),
+        ("maxmemory-clients", "1073741824"),
         ("maxmemory-policy", "noeviction"),
         ("port", "6379"),
         ("predis-admin-addr", instance.node.addresses().grpc.as_str()),

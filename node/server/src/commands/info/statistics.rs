@@ -44,8 +44,8 @@ fn node_totals(request: &Request<'_>, fields: &mut Fields) {
     fields.put("rejected_connections", stats.connections_rejected());
     fields.put("client_query_buffer_limit_disconnections", stats.query_buffer_disconnections());
     let limits = &request.server.client_limits;
-    fields.put("client_output_buffer_limit_disconnections", limits.output_limit_disconnections());
-    fields.put("evicted_clients", limits.evicted_clients());
+    fields.put("client_output_buffer_limit_disconnections", limits.over_output_limit.since_reset());
+    fields.put("evicted_clients", limits.evicted.since_reset());
     fields.put("migrate_cached_sockets", 0);
     let tracking = request.server.context.tracking.totals();
     fields.put("tracking_total_keys", tracking.keys);

@@ -1,0 +1,67 @@
+//! A connection that waits for something other than its socket, such as data for BLPOP or the end of CLIENT PAUSE.
+
+use super::{Connection, READ_CHUNK_BYTES};
+use crate::{buffers, session::Signal};
+use bytes::BytesMut;
+use std::{future::poll_fn, io, pin::pin, sync::atomic::Ordering::Relaxed, task::Poll};
+
+impl Connection {
+    /// Waits for a future that may never resolve, such as the reply to BLPOP. Earlier replies are flushed first, and push
+    /// messages are delivered meanwhile if `delivers_pushes` is set.
+    ///
+    /// Fails if the client disconnects or is killed. To notice a disconnect, the socket is read ahead; once a full chunk has
+    /// been buffered, the client is assumed to be still there.
+    pub(crate) async fn wait_while_connected<T>(
+        &mut self,
+        delivers_pushes: bool,
+        future: impl Future<Output = T>,
+    ) -> io::Result<T> {
+        let mut future = pin!(future);
+        let delivers_pushes = delivers_pushes && !self.discards_replies;
+        if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await {
+            return Ok(value);
+        }
+        // Writing is boxed, so that its state takes no memory during the wait.
+        Box::pin(self.flush()).await?;
+        let result = loop {
+            self.release_buffers();
+            self.session.suspend_idle_timer();
+            let Connection { session, socket, .. } = self;
+            let event = poll_fn(|cx| {
+                // Pushes are checked first. An operation sends its reply before its pushes, so if a push is seen here, the
+                // reply that belongs before it is seen below.
+                let has_push = delivers_pushes && session.poll_signal(cx) == Poll::Ready(Signal::Push);
+                match future.as_mut().poll(cx) {
+                    Poll::Ready(value) => Poll::Ready(Some(Ok(value))),
+                    _ if session.poll_killed(cx) => {
+                        Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())))
+                    }
+                    _ if !socket.read_ahead(READ_CHUNK_BYTES, cx) => {
+                        Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())))
+                    }
+                    _ if has_push => Poll::Ready(None),
+                    _ => Poll::Pending,
+                }
+            });
+            if let Some(result) = event.await {
+                break result;
+            }
+            Box::pin(self.flush_with_pushes()).await?;
+        };
+        // Time spent blocked does not count as idle time.
+        self.record_read(0);
+        result
+    }
+
+    /// Returns the buffers to the pool. Replies must have been flushed. A few later requests move to an allocation of their size.
+    fn release_buffers(&mut self) {
+        buffers::release(std::mem::take(&mut self.output.bytes));
+        if self.input.len() < buffers::BUFFER_BYTES / 2 {
+            let rest = BytesMut::from(&self.input[..]);
+            buffers::release(std::mem::replace(&mut self.input, rest));
+        }
+        let buffered = &self.session.buffered;
+        buffered.query.store((self.input.len() + self.socket.ahead_bytes()) as u64, Relaxed);
+        buffered.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
+    }
+}
