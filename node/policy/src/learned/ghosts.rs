@@ -13,8 +13,9 @@ use crate::pool::Pool;
 
 const WAYS: usize = 14;
 
-/// There is one line for this many entries, so ghosts take eight bytes for each entry.
-const ENTRIES_PER_LINE: usize = 8;
+/// There is one line for this many entries, so ghosts take 11 bytes for each entry. With one line for eight, a large
+/// cache loses up to 0.4 percentage points of hits.
+const ENTRIES_PER_LINE: usize = 6;
 
 /// The number of additional lines. A partition with few entries may well have twice as many later.
 const SPARE_LINES: usize = 2;
@@ -207,29 +208,29 @@ mod tests {
     }
 
     #[test]
-    fn eight_bytes_for_each_entry_remember_the_latest_evictions() {
+    fn eleven_bytes_for_each_entry_remember_the_latest_evictions() {
         const ENTRIES: u64 = 20_000;
         let (pool, mut ghosts) = ghosts_for(ENTRIES as usize);
         (0..10 * ENTRIES).for_each(|hash| ghosts.insert(&pool, hash, Past::first(hash), hash));
-        assert_eq!(size_of_val(&*ghosts.lines), 8 * ENTRIES as usize + 64 * SPARE_LINES);
+        assert!(size_of_val(&*ghosts.lines) <= 11 * ENTRIES as usize);
         let mut known =
             |from, to| (from * ENTRIES..to * ENTRIES).filter(|hash| ghosts.take(*hash).is_some()).count();
         assert!(known(0, 5) < 50);
         assert!(known(9, 10) > 19_700);
-        assert!(known(8, 9) > 12_000);
+        assert!(known(8, 9) > 16_000);
     }
 
     #[test]
     fn the_table_follows_the_budget_and_the_number_of_entries() {
-        let (pool, mut ghosts) = ghosts_for(8_000);
-        pool.charge(0, 8_000, 8_000);
-        for (budget, lines) in [(8_000, 1_000), (7_500, 1_000), (2_000, 250)] {
+        let (pool, mut ghosts) = ghosts_for(6_000);
+        pool.charge(0, 6_000, 6_000);
+        for (budget, lines) in [(6_000, 1_000), (5_500, 1_000), (1_500, 250)] {
             pool.set_budget(budget);
             ghosts.insert(&pool, budget, Past::first(0), 0);
             assert_eq!(ghosts.lines.len(), lines + SPARE_LINES, "{budget}");
         }
-        pool.set_budget(8_000);
-        ghosts.set_entries(8_000);
+        pool.set_budget(6_000);
+        ghosts.set_entries(6_000);
         ghosts.insert(&pool, 1, Past::first(0), 0);
         assert_eq!(ghosts.lines.len(), 1_000 + SPARE_LINES);
     }
