@@ -1,8 +1,13 @@
 //! The global allocator, and a task that returns its free memory to the operating system. On its own, mimalloc does
-//! that only while it is serving new allocations.
+//! that only while it is serving new allocations, and the heap for medium sizes never does.
 
+mod free_list;
+#[allow(unsafe_code, reason = "an allocator hands out raw memory")]
+mod heap;
+
+pub(crate) use heap::deny_huge_pages_to_first_segments;
+use heap::{Heap, Owners};
 use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set};
-use mimalloc::MiMalloc;
 use predis_node::Status;
 use predis_types::lock;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
@@ -19,7 +24,11 @@ use tokio::{runtime::Handle, task::JoinSet, time::sleep};
 
 /// Keys, and what is told of them, are many small pieces that come and go on all threads.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Heap = Heap::new(&OWNERS);
+static OWNERS: Owners = Owners::new();
+
+/// The number of steps of [`Heap::release`] after which other tasks get a turn.
+const RELEASE_STEPS_PER_YIELD: usize = 16;
 
 /// How often all workers were asked to collect.
 static ASKED: AtomicU64 = AtomicU64::new(0);
@@ -48,14 +57,20 @@ pub(crate) fn begin_small() -> bool {
     *BEGAN_SMALL
 }
 
-/// Gives memory back whenever keys have shrunk, and allows huge pages once they grow.
+/// Enables the heap for medium sizes, gives memory back whenever keys have shrunk, and allows huge pages once they grow.
 pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
+    ALLOCATOR.enable();
+    // Starting has left much garbage.
+    collect_everywhere().await;
     // From how many bytes of keys on huge pages are allowed again.
     let mut huge_from = began_small.then_some(HUGE_FROM_BYTES);
     // What keys took at most since memory was last collected, and since it was last defragmented.
     let (mut most, mut fullest) = (0, 0);
     loop {
         sleep(LOOK).await;
+        if ALLOCATOR.has_surplus() {
+            release_heap().await;
+        }
         let mut used = status.used_bytes();
         if huge_from.take_if(|from| used >= *from).is_some() {
             allow_huge_pages(true);
@@ -134,6 +149,15 @@ async fn collect_everywhere() {
         std::thread::sleep(Duration::from_micros(200));
     });
     tasks.collect::<JoinSet<()>>().join_all().await;
+    release_heap().await;
+}
+
+/// Returns the free pages of the heap for medium sizes to the operating system.
+async fn release_heap() {
+    let mut steps = ALLOCATOR.release();
+    while steps.nth(RELEASE_STEPS_PER_YIELD - 1).is_some() {
+        tokio::task::yield_now().await;
+    }
 }
 
 /// Gives back this thread's free pages, if that was asked for since it last did.

@@ -18,11 +18,15 @@ use crate::machine::{CacheLines, prefetch_address};
 use crate::min_tree::MinTree;
 use crate::record::{self, Parts, Record, UNIT_BYTES};
 
-/// The size of a block.
+/// The largest size of a narrow block that records share.
 const BLOCK_BYTES: usize = 16 * 1024;
 
-/// A block grows up to here as it is used before it has its whole size: most keyspaces of a small tenant need no more.
+/// The smallest size of a block. A keyspace that has less than this allocates its block step by step.
 const SMALL_BYTES: usize = 4 * 1024;
+
+/// A new block is about this many times smaller than its keyspace. A node has hundreds of keyspaces, each with a block that
+/// is only partly filled.
+const BLOCKS_PER_KEYSPACE: usize = 16;
 
 /// A longer record has a block of its own.
 const SHARED_BYTES: usize = BLOCK_BYTES / 4;
@@ -40,7 +44,7 @@ const NARROW_BLOCKS: usize = MAX_BLOCKS / 2;
 const WIDE_BYTES: usize = 1 << 20;
 const WIDE_RECORDS: usize = 1 << OFFSET_BITS;
 
-/// Dead records may take this part of what all take, besides a quarter of a block.
+/// Dead records may take this part of what all take, besides a quarter of the open block.
 const DEAD_SHARE: u64 = 10;
 
 /// How many blocks are looked at for the one with most dead records.
@@ -83,16 +87,6 @@ impl Place {
     }
 }
 
-/// Makes room for so many bytes more, most often for all that the block will ever have: what is not used is not touched.
-fn grow(block: &mut Vec<u8>, size_bytes: usize) {
-    let end = block.len() + size_bytes;
-    if end <= SMALL_BYTES {
-        block.reserve(size_bytes);
-    } else {
-        block.reserve_exact(if size_bytes <= SHARED_BYTES { BLOCK_BYTES } else { end } - block.len());
-    }
-}
-
 /// A block whose records are addressed by their index.
 #[derive(Default)]
 struct WideBlock {
@@ -125,6 +119,8 @@ pub(crate) struct Arena {
     expiry_by_block: MinTree,
     /// The block that is being filled.
     open: usize,
+    /// The size up to which the open block is filled, if it is narrow.
+    open_bytes: usize,
     /// Numbers of narrow blocks without memory.
     vacant: Vec<u32>,
     /// Numbers of wide blocks without memory.
@@ -153,6 +149,7 @@ impl Arena {
             dead_by_block: Vec::new(),
             expiry_by_block: MinTree::default(),
             open: 0,
+            open_bytes: SMALL_BYTES,
             vacant: Vec::new(),
             vacant_wide: Vec::new(),
             used_bytes: 0,
@@ -271,7 +268,7 @@ impl Arena {
     #[inline]
     fn block_for(&mut self, size_bytes: usize) -> usize {
         let open = self.blocks.get(self.open).map_or(BLOCK_BYTES, Vec::len);
-        if size_bytes <= SHARED_BYTES && open + size_bytes <= BLOCK_BYTES {
+        if size_bytes <= SHARED_BYTES && open + size_bytes <= self.open_bytes {
             return self.open;
         }
         self.other_block_for(size_bytes)
@@ -295,6 +292,7 @@ impl Arena {
         let shared_bytes = if self.is_wide(number) { WIDE_BYTES / 4 } else { SHARED_BYTES };
         if size_bytes <= shared_bytes {
             let full = std::mem::replace(&mut self.open, number);
+            self.open_bytes = self.next_block_bytes(size_bytes);
             if self.is_wide(full) {
                 // Small records use up the table long before the bytes.
                 self.block_mut(full).shrink_to_fit();
@@ -302,6 +300,30 @@ impl Arena {
             self.free_if_dead(full);
         }
         number
+    }
+
+    /// Returns the size of a new narrow block whose first record has `record_bytes`.
+    fn next_block_bytes(&self, record_bytes: usize) -> usize {
+        // With room for several records, little is lost at the end of the block.
+        let wanted_bytes = (self.used_bytes as usize / BLOCKS_PER_KEYSPACE).max(4 * record_bytes);
+        let block_bytes = wanted_bytes.clamp(SMALL_BYTES, BLOCK_BYTES).next_power_of_two();
+        // If records have the same size, nothing is lost.
+        if record_bytes == self.last_bytes { block_bytes - block_bytes % record_bytes } else { block_bytes }
+    }
+
+    /// Makes room for a record of `record_bytes` in a narrow block.
+    #[cold]
+    fn grow(&mut self, number: usize, record_bytes: usize) {
+        let block = &mut self.blocks[number];
+        let needed_bytes = block.len() + record_bytes;
+        let capacity = if number != self.open {
+            needed_bytes
+        } else if (self.used_bytes as usize) < SMALL_BYTES {
+            needed_bytes.max(2 * block.len()).min(self.open_bytes)
+        } else {
+            self.open_bytes
+        };
+        block.reserve_exact(capacity - block.len());
     }
 
     /// Adds an empty block and returns its number.
@@ -327,12 +349,12 @@ impl Arena {
     pub(crate) fn add(&mut self, parts: &Parts<'_>) -> Place {
         let size_bytes = parts.size_bytes();
         let number = self.block_for(size_bytes);
+        if self.blocks.get(number).is_some_and(|block| block.capacity() - block.len() < size_bytes) {
+            self.grow(number, size_bytes);
+        }
         let at = match self.blocks.get_mut(number) {
             Some(block) => {
                 let begin = block.len();
-                if block.capacity() - begin < size_bytes {
-                    grow(block, size_bytes);
-                }
                 block.resize(begin + size_bytes, 0);
                 parts.write(&mut block[begin..]);
                 Place::new(number, begin / UNIT_BYTES)
@@ -419,7 +441,7 @@ impl Arena {
     /// Whether dead records take more than they may.
     #[inline]
     pub(crate) fn is_wasteful(&self) -> bool {
-        self.dead_bytes * DEAD_SHARE > self.used_bytes + DEAD_SHARE * BLOCK_BYTES as u64 / 4
+        self.dead_bytes * DEAD_SHARE > self.used_bytes + DEAD_SHARE * self.open_bytes as u64 / 4
     }
 
     /// Copies what lives in one block to the end, so that the block is free; `moved` is told of each.

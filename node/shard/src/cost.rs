@@ -14,9 +14,16 @@ const INDEX_BYTES: u64 = 8;
 /// What eviction takes for an entry once the budget is used up: who is next, and who left a short while ago.
 const EVICTION_BYTES: u64 = 13;
 
-/// For so many bytes one more is taken: by dead records that are still there, by blocks that are not full, and by what the
-/// allocator holds between values that lie apart.
+/// For so many bytes one more is taken: by dead records that are still there, and by blocks that are not full.
 const SLACK_SHARE: u64 = 10;
+
+/// A node packs values up to this size next to each other, each in a multiple of [`PACKED_UNIT_BYTES`]. See
+/// `cli/src/allocator/heap.rs`.
+const MAX_PACKED_BYTES: u64 = 1 << 20;
+const PACKED_UNIT_BYTES: u64 = 64;
+
+/// For so many bytes of packed values, one more is taken by the gaps between them.
+const GAP_SHARE: u64 = 32;
 
 /// What a value takes that lies apart, besides its bytes: its number in the record, its place in the list, a count of
 /// who shares it, and what the allocator adds.
@@ -40,15 +47,22 @@ pub enum Cost {
     Object,
 }
 
-/// What an allocation of so many bytes takes: allocators have four sizes between a power of two and the next.
-fn allocation_bytes(size_bytes: usize) -> u64 {
-    let size_bytes = size_bytes as u64;
-    size_bytes.next_multiple_of((size_bytes.next_power_of_two() / 8).max(1))
+/// Returns the memory that an out-of-line value of `size_bytes` takes.
+fn out_of_line_bytes(size_bytes: u64) -> u64 {
+    if size_bytes <= MAX_PACKED_BYTES {
+        return size_bytes.next_multiple_of(PACKED_UNIT_BYTES) + size_bytes / GAP_SHARE + APART_BYTES;
+    }
+    // The allocator has four sizes between a power of two and the next.
+    with_slack(size_bytes.next_multiple_of(size_bytes.next_power_of_two() / 8) + APART_BYTES)
+}
+
+fn with_slack(size_bytes: u64) -> u64 {
+    size_bytes * (SLACK_SHARE + 1) / SLACK_SHARE
 }
 
 fn memory(record_bytes: usize, apart_bytes: usize) -> u64 {
-    let apart = if apart_bytes == 0 { 0 } else { allocation_bytes(apart_bytes) + APART_BYTES };
-    (record_bytes as u64 + apart) * (SLACK_SHARE + 1) / SLACK_SHARE + INDEX_BYTES + EVICTION_BYTES
+    let apart = if apart_bytes == 0 { 0 } else { out_of_line_bytes(apart_bytes as u64) };
+    with_slack(record_bytes as u64) + apart + INDEX_BYTES + EVICTION_BYTES
 }
 
 /// What an entry takes that is a record of so many bytes and no more.
@@ -121,5 +135,13 @@ mod tests {
         assert!(Cost::Memory.of(3, INLINE_BYTES + 1, true) > INLINE_BYTES as u64 + APART_BYTES);
         assert_eq!(Cost::Value.of(3, 10, true), 10);
         assert_eq!(Cost::Object.of(3, 10, true), 1);
+    }
+
+    #[test]
+    fn a_packed_value_costs_little_more_than_its_length() {
+        for value_bytes in (INLINE_BYTES + 1..=MAX_PACKED_BYTES as usize).step_by(61) {
+            let overhead = Cost::Memory.of(16, value_bytes, false) as usize - value_bytes;
+            assert!((128..=240 + value_bytes / 32).contains(&overhead), "{overhead} for {value_bytes}");
+        }
     }
 }

@@ -96,3 +96,23 @@ fn blocks_beyond_the_real_boundary_hold_far_more_than_15_gib() {
     assert_eq!(places.iter().filter(|at| at.block() == full_block).count(), WIDE_RECORDS);
     assert!(arena.block(full_block).len() * arena.wide.len() > 200 << 30);
 }
+
+#[test]
+fn little_is_allocated_beyond_the_records_of_any_size_and_number() {
+    for payload_bytes in [8, 64, 512, 1_500, 3_000, 3_500] {
+        let mut arena = Arena::default();
+        for key in 0.. {
+            add(&mut arena, key, payload_bytes, None);
+            let used_bytes = arena.used_bytes as usize;
+            let open_bytes = (used_bytes / 8).max(8 * payload_bytes).clamp(SMALL_BYTES, BLOCK_BYTES);
+            let unused_bytes = arena.allocated_bytes() - used_bytes;
+            assert!(
+                unused_bytes <= open_bytes + payload_bytes + 512 + used_bytes / 32,
+                "{unused_bytes} bytes beside {key} records of {payload_bytes}"
+            );
+            if used_bytes > 1 << 20 {
+                break;
+            }
+        }
+    }
+}
