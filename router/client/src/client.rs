@@ -296,8 +296,9 @@ impl Client {
                     _ => core.call(place, &call, limit).await,
                 }
             }
-            Plan::Pieces(spec) => pieces::call(core, spec, args, &routing.view, limit).await,
-            Plan::AllKeys(id) => AllKeys::new(core, &routing.view, limit).call(id, args).await,
+            // These are boxed, so that the future of a plain call does not have their size.
+            Plan::Pieces(spec) => Box::pin(pieces::call(core, spec, args, &routing.view, limit)).await,
+            Plan::AllKeys(id) => Box::pin(AllKeys::new(core, &routing.view, limit).call(id, args)).await,
             Plan::Refused(reply) => Ok(reply),
         }
     }

@@ -236,14 +236,15 @@ impl Core {
         };
         let answer = sent.map_err(|_| Failed::Unsent(lost()))?;
         trail.sent = true;
-        let answer = async {
+        // Pinned here, so that this future stores it once. A proxy has one for each blocked client.
+        let answer = pin!(async {
             tokio::select! {
                 biased;
                 answer = answer => answer.ok(),
                 () = self.deposed(upstream, place), if blocks => None,
                 () = self.unreachable(upstream, overdue), if is_unbounded && !trail.runs_long => None,
             }
-        };
+        });
         let answer = if is_unbounded { deadline.suspend(answer).await } else { answer.await };
         let answer = answer.unwrap_or(Err(Broken { sent: true, end: End::GaveUp }));
         trail.sent = false;

@@ -245,7 +245,7 @@ impl Upstream {
         let limit = self.reach.settings.connect_limit;
         let unreachable = |reason| Setback::Unreachable { addr: self.addr.clone(), reason };
         let opened = timeout(limit, self.dial(mode)).await;
-        let link = opened.unwrap_or_else(|_| {
+        let mut link = opened.unwrap_or_else(|_| {
             Err(NoConnection::Setback(unreachable(format!("not connected within {limit:?}"))))
         })?;
         let queue = Arc::new(Queue::new(self.reach.settings.max_in_flight));
@@ -256,7 +256,8 @@ impl Upstream {
         let source = near.as_ref().map(|_| Arc::new(Source::new(Instant::now())));
         let (heard, origin) = (near.clone(), source.clone());
         let driver = tokio::spawn(async move {
-            let unanswered = drive(link, &driven, silence_limit, heard.as_deref()).await;
+            let unanswered = drive(&mut link, &driven, silence_limit, heard.as_deref()).await;
+            drop(link);
             if let Some(source) = origin {
                 source.end();
             }

@@ -93,7 +93,7 @@ impl Upstream {
     pub(crate) async fn block(&self, call: &OwnedCommand, deadline: Instant) -> Reply {
         let mut args = call.args.clone();
         if call.spec.id == CommandId::Xread
-            && let Err(error) = self.pin_stream_ids(call, &mut args).await
+            && let Err(error) = Box::pin(self.pin_stream_ids(call, &mut args)).await
         {
             return to_reply(Err(error));
         }

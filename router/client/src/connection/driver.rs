@@ -11,10 +11,13 @@ use tokio::{
     time::{Instant, interval},
 };
 
-use crate::{near::Near, net::BoxedStream};
+use crate::{near::Near, net::BoxedStream, upstream::Mode};
 
 /// Room made for each read, in bytes.
 const READ_BYTES: usize = 16 * 1024;
+
+/// The size of the buffer in which an exclusive connection waits for a reply. Each blocked caller has such a connection.
+const WAITING_BYTES: usize = 256;
 
 /// How a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,17 +30,22 @@ pub(crate) enum End {
 
 /// Serves the queue over a connection until one of them ends; the queue is closed then. Whether calls were waiting.
 /// What the node says of its own accord is for the near cache, if there is one.
-pub(crate) async fn drive(link: Link, queue: &Queue, silence_limit: Duration, near: Option<&Near>) -> bool {
-    let (reader, writer) = split(link.stream);
+pub(crate) async fn drive(
+    link: &mut Link,
+    queue: &Queue,
+    silence_limit: Duration,
+    near: Option<&Near>,
+) -> bool {
+    let (reader, writer) = split(&mut link.stream);
     let end = tokio::select! {
-        end = read(reader, link.decoder, link.input, queue, near) => end,
+        end = read(reader, &mut link.decoder, &mut link.input, link.mode, queue, near) => end,
         end = write(writer, queue) => end,
         end = listen(queue, silence_limit) => end,
     };
     queue.close(end)
 }
 
-async fn write(mut writer: WriteHalf<BoxedStream>, queue: &Queue) -> End {
+async fn write(mut writer: WriteHalf<&mut BoxedStream>, queue: &Queue) -> End {
     let mut sending = BytesMut::new();
     loop {
         queue.filled().await;
@@ -57,7 +65,7 @@ async fn write(mut writer: WriteHalf<BoxedStream>, queue: &Queue) -> End {
     }
 }
 
-async fn write_all(writer: &mut WriteHalf<BoxedStream>, bytes: &[u8], queue: &Queue) -> io::Result<()> {
+async fn write_all(writer: &mut WriteHalf<&mut BoxedStream>, bytes: &[u8], queue: &Queue) -> io::Result<()> {
     let mut written = 0;
     while written < bytes.len() {
         match writer.write(&bytes[written..]).await? {
@@ -72,17 +80,19 @@ async fn write_all(writer: &mut WriteHalf<BoxedStream>, bytes: &[u8], queue: &Qu
 }
 
 async fn read(
-    mut reader: ReadHalf<BoxedStream>,
-    mut decoder: ReplyDecoder,
-    mut input: BytesMut,
+    mut reader: ReadHalf<&mut BoxedStream>,
+    decoder: &mut ReplyDecoder,
+    input: &mut BytesMut,
+    mode: Mode,
     queue: &Queue,
     near: Option<&Near>,
 ) -> End {
     let mut replies = Vec::new();
+    let mut is_between_replies = true;
     loop {
         let is_long = decoder.awaited_bytes() >= LONG_BYTES && input.len() >= decoder.awaited_bytes();
         loop {
-            match decoder.decode(&mut input) {
+            match decoder.decode(input) {
                 // Answers nobody: a message of the node's own.
                 Ok(Some(Reply::Push(message))) => {
                     if let Some(near) = near {
@@ -99,8 +109,9 @@ async fn read(
         }
         if is_long {
             // The connection shall not keep the memory of a long string.
-            input = BytesMut::from(&input[..]);
+            *input = BytesMut::from(&input[..]);
         }
+        is_between_replies |= !replies.is_empty();
         if queue.heard(&mut replies).is_err() {
             tracing::warn!("a node sent a reply without a pending request");
             return End::GaveUp;
@@ -109,12 +120,14 @@ async fn read(
         if missing >= LONG_BYTES {
             tokio::task::yield_now().await;
         }
-        if input.capacity() - input.len() < missing || missing == 0 {
+        if mode == Mode::Exclusive && is_between_replies && input.is_empty() {
+            *input = BytesMut::with_capacity(WAITING_BYTES);
+        } else if input.capacity() - input.len() < missing || missing == 0 {
             input.reserve(missing + READ_BYTES);
         }
-        match reader.read_buf(&mut input).await {
+        match reader.read_buf(input).await {
             Ok(0) | Err(_) => return End::Gone,
-            Ok(_) => {}
+            Ok(_) => is_between_replies = false,
         }
     }
 }

@@ -28,6 +28,7 @@ pub(crate) struct Link {
     pub(crate) stream: BoxedStream,
     pub(crate) decoder: ReplyDecoder,
     pub(crate) input: BytesMut,
+    pub(crate) mode: Mode,
 }
 
 /// Why a node refused.
@@ -81,7 +82,7 @@ pub(crate) async fn shake_hands(
             });
         }
     }
-    Ok(Link { stream, decoder, input })
+    Ok(Link { stream, decoder, input, mode: greeting.mode })
 }
 
 impl Greeting {

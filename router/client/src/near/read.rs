@@ -37,7 +37,7 @@ pub(crate) async fn read(
             .ok_or(CallError::Unexpected(call.spec.name));
     }
     let ticket = near.store.ticket(key);
-    match timeout_at(deadline, ask(core, near, partition, epoch, call)).await {
+    match timeout_at(deadline, Box::pin(ask(core, near, partition, epoch, call))).await {
         Ok(Some((reply, copy))) => {
             if let Some(copy) = copy {
                 ticket.keep(copy);
@@ -46,7 +46,7 @@ pub(crate) async fn read(
         }
         Ok(None) => {
             drop(ticket);
-            core.call(place, call, deadline.saturating_duration_since(Instant::now())).await
+            Box::pin(core.call(place, call, deadline.saturating_duration_since(Instant::now()))).await
         }
         Err(_) => Err(CallError::Deadline { limit, last: None }),
     }
