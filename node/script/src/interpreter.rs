@@ -1,12 +1,13 @@
 //! One Lua state in its sandbox (`sandbox.lua`), with the scripts and libraries that it has compiled.
 
-use crate::convert::{self, line_of, message_of};
-use crate::port::{Job, Port, Step};
+use crate::errors::{line_of, message_of};
+use crate::port::{Job, Port, Program, Step};
 use crate::source::{self, Flags, Script};
+use crate::stack::{Ending, Runner};
 use crate::{MEMORY_BYTES, libraries};
-use bytes::Bytes;
 use mlua::{
-    BString, Error, Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, VmState, chunk::ChunkMode,
+    BString, Error, Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, Value, VmState,
+    chunk::ChunkMode,
 };
 use predis_resp::{Protocol, Reply};
 use std::{collections::BTreeMap, rc::Rc};
@@ -18,17 +19,24 @@ const INSTRUCTIONS: u32 = 500;
 const KEPT_BYTES: usize = 16 << 20;
 const KEPT_SCRIPTS: usize = 1_000;
 
-type Registered = Vec<(source::Function, Function)>;
+/// The functions of a library, each with its compiled code.
+type Registered = Vec<(source::Function, RegistryKey)>;
 
 pub(crate) struct Interpreter {
     port: Rc<Port>,
-    /// What `sandbox.lua` returns.
+    runner: Runner,
+    /// The function of `sandbox.lua` that returns what the last script raised, and its line number.
+    take_failure: Function,
+    compiled: Compiled,
+}
+
+/// The scripts and libraries that a Lua state has compiled, by the digest of their text.
+struct Compiled {
+    /// The globals of scripts, and the function that loads a library, from `sandbox.lua`.
     environment: Table,
-    run: Function,
     register: Function,
-    /// By the name of their text.
-    scripts: BTreeMap<String, Function>,
-    libraries: BTreeMap<String, Registered>,
+    scripts: BTreeMap<String, Rc<RegistryKey>>,
+    libraries: BTreeMap<String, Rc<Registered>>,
     lua: Lua,
 }
 
@@ -60,46 +68,43 @@ impl Interpreter {
                 .map_or_else(|words| (None, Some(words)), |loaded| (Some(loaded), None)))
         };
         native.set("load", lua.create_function(load)?)?;
-        let (environment, run, register) =
+        let (environment, run, take_failure, register) =
             lua.load(include_str!("sandbox.lua")).set_name("=sandbox").call(native)?;
+        let runner = Runner::new(&lua, run)?;
         let paused = port.clone();
         lua.set_global_hook(HookTriggers::new().every_nth_instruction(INSTRUCTIONS), move |_, _| {
             paused.ask(Step::Pause).map(|_| VmState::Continue)
         })?;
         lua.set_memory_limit(MEMORY_BYTES)?;
-        Ok(Interpreter {
-            port,
-            environment,
-            run,
-            register,
-            scripts: BTreeMap::new(),
-            libraries: BTreeMap::new(),
-            lua,
-        })
+        let compiled =
+            Compiled { environment, register, scripts: BTreeMap::new(), libraries: BTreeMap::new(), lua };
+        Ok(Interpreter { port, runner, take_failure, compiled })
     }
 
     /// One that was killed may have been in the middle of the sandbox's own code.
     pub(crate) fn is_worth_keeping(&self) -> bool {
+        let Compiled { scripts, libraries, lua, .. } = &self.compiled;
         self.port.killed.get().is_none()
-            && self.lua.used_memory() < KEPT_BYTES
-            && self.scripts.len() + self.libraries.len() < KEPT_SCRIPTS
+            && lua.used_memory() < KEPT_BYTES
+            && scripts.len() + libraries.len() < KEPT_SCRIPTS
     }
 
     pub(crate) fn carry_out(&mut self, job: Job) -> Step {
         let step = match job {
-            Job::Compile(script) => self.script(&script).map(|_| Step::Done(Reply::bulk(script.sha.clone()))),
+            Job::Compile(script) => self.compiled.script(&script).map(|_| Step::Done(Reply::ok())),
             Job::Register(script) => self
+                .compiled
                 .library(&script)
                 .map(|all| Step::Registered(all.iter().map(|(facts, _)| facts.clone()).collect())),
-            Job::Run { script, function, args, keys, seed, json_settings } => {
+            Job::Run { program, seed } => {
                 self.port.random.set(seed);
                 self.port.protocol.set(Protocol::Resp2);
                 // The job works on a copy, so that scripts on other partitions cannot change its settings midway.
-                let inherited = json_settings.get();
+                let inherited = program.json_settings.get();
                 self.port.json_settings.set(inherited);
-                let result = self.run(&script, function, args.split_at(keys.min(args.len())));
+                let result = self.run(&program);
                 if self.port.json_settings.get() != inherited {
-                    json_settings.set(self.port.json_settings.get());
+                    program.json_settings.set(self.port.json_settings.get());
                 }
                 result.map(Step::Done)
             }
@@ -111,33 +116,58 @@ impl Interpreter {
             .unwrap_or_else(|line| Step::Done(Reply::error(line)))
     }
 
-    fn script(&mut self, script: &Script) -> Result<Function, String> {
+    fn run(&mut self, program: &Program) -> Result<Reply, String> {
+        let Program { script, function, .. } = program;
+        let to_line = |error: Error| format!("ERR {}", message_of(&error));
+        // The arguments come first, because loading a library may pause.
+        let arguments = self.runner.receive_arguments(&self.port).map_err(to_line)?;
+        let library = function.map(|_| self.compiled.library(script)).transpose()?;
+        let function = library.as_ref().zip(*function).map(|(library, index)| library.get(index));
+        let function = function.map(|found| found.ok_or("ERR Function not found")).transpose()?;
+        let ending = match function {
+            Some((_, compiled)) => arguments.call(&self.port, compiled, true),
+            None => arguments.call(&self.port, &*self.compiled.script(script)?, false),
+        };
+        if let Ending::Returned(reply) = ending.map_err(to_line)? {
+            return Ok(reply);
+        }
+
+        let (raised, line_number): (Value, Option<usize>) = self.take_failure.call(()).map_err(to_line)?;
+        let line = line_of(&raised);
+        Err(match (line_number, function) {
+            (None, _) => line,
+            (Some(number), Some((function, _))) => {
+                format!("{line} script: {}, on @user_function:{number}.", function.name)
+            }
+            (Some(number), None) => format!("{line} script: {}, on @user_script:{number}.", script.sha),
+        })
+    }
+}
+
+impl Compiled {
+    fn script(&mut self, script: &Script) -> Result<Rc<RegistryKey>, String> {
         if let Some(known) = self.scripts.get(&script.sha) {
             return Ok(known.clone());
         }
         let compiled =
             compile(&self.lua, source::shebang(&script.text).1, "@user_script", self.environment.clone());
-        let compiled =
-            compiled.map_err(|words| format!("ERR Error compiling script (new function): {words}"))?;
-        Ok(self.scripts.entry(script.sha.clone()).or_insert(compiled).clone())
+        let compiled = compiled
+            .and_then(|function| self.lua.create_registry_value(function).map_err(|error| message_of(&error)))
+            .map_err(|words| format!("ERR Error compiling script (new function): {words}"))?;
+        Ok(self.scripts.entry(script.sha.clone()).or_insert(Rc::new(compiled)).clone())
     }
 
-    fn library(&mut self, script: &Script) -> Result<&Registered, String> {
-        if !self.libraries.contains_key(&script.sha) {
-            let compiled = compile(
-                &self.lua,
-                source::shebang(&script.text).1,
-                "@user_function",
-                self.environment.clone(),
-            );
-            let registered =
-                self.registered(compiled.map_err(|words| format!("ERR Error compiling function: {words}"))?);
-            let registered = registered
-                .map_err(|error| format!("ERR Error registering functions: ERR {}", message_of(&error)))?;
-            registered.first().ok_or("ERR No functions registered")?;
-            self.libraries.insert(script.sha.clone(), registered);
+    fn library(&mut self, script: &Script) -> Result<Rc<Registered>, String> {
+        if let Some(known) = self.libraries.get(&script.sha) {
+            return Ok(known.clone());
         }
-        Ok(&self.libraries[&script.sha])
+        let compiled =
+            compile(&self.lua, source::shebang(&script.text).1, "@user_function", self.environment.clone());
+        let registered = self
+            .registered(compiled.map_err(|words| format!("ERR Error compiling function: {words}"))?)
+            .map_err(|error| format!("ERR Error registering functions: ERR {}", message_of(&error)))?;
+        registered.first().ok_or("ERR No functions registered")?;
+        Ok(self.libraries.entry(script.sha.clone()).or_insert(Rc::new(registered)).clone())
     }
 
     /// By name, so that every machine has them in one order.
@@ -157,47 +187,11 @@ impl Interpreter {
                 description: one.raw_get("description")?,
                 flags: flags.ok_or_else(|| Error::runtime("unknown flag given"))?,
             };
-            if all.insert(facts.name.to_lowercase(), (facts, one.raw_get("callback")?)).is_some() {
+            let callback = self.lua.create_registry_value(one.raw_get::<Function>("callback")?)?;
+            if all.insert(facts.name.to_lowercase(), (facts, callback)).is_some() {
                 return Err(Error::runtime("Function already exists in the library"));
             }
         }
         Ok(all.into_values().collect())
-    }
-
-    fn run(
-        &mut self,
-        script: &Script,
-        function: Option<usize>,
-        (keys, args): (&[Bytes], &[Bytes]),
-    ) -> Result<Reply, String> {
-        let compiled = match function {
-            Some(at) => self.library(script)?.get(at).ok_or("ERR Function not found")?.1.clone(),
-            None => self.script(script)?,
-        };
-        let strings = |all: &[Bytes]| {
-            self.lua.create_sequence_from(all.iter().map(|bytes| mlua::LuaString::wrap(&bytes[..])))
-        };
-        let ran = || {
-            self.run.call::<(bool, Value, Option<usize>)>((
-                compiled,
-                strings(keys)?,
-                strings(args)?,
-                function.is_some(),
-            ))
-        };
-        match ran().unwrap_or_else(|error| (false, Value::Error(error.into()), None)) {
-            (true, value, _) => {
-                convert::to_reply(&self.port, &value).map_err(|error| format!("ERR {}", message_of(&error)))
-            }
-            (false, error, None) => Err(line_of(&error)),
-            (false, error, Some(number)) => Err(match function {
-                Some(at) => format!(
-                    "{} script: {}, on @user_function:{number}.",
-                    line_of(&error),
-                    self.library(script)?[at].0.name
-                ),
-                None => format!("{} script: {}, on @user_script:{number}.", line_of(&error), script.sha),
-            }),
-        }
     }
 }

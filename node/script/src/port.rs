@@ -1,8 +1,8 @@
 //! What goes into a machine and what comes out, and the door between its stack and its driver's.
 
 use crate::libraries::{JsonSettings, SharedJsonSettings};
-use crate::source::{Function, Script};
-use bytes::Bytes;
+use crate::source::{Flags, Function, Script};
+use crate::stack::{Answer, ArgumentSlot, CallFrame};
 use corosensei::Yielder;
 use predis_resp::{Protocol, Reply};
 use std::{cell::Cell, ptr::NonNull, rc::Rc, sync::Arc};
@@ -10,51 +10,51 @@ use std::{cell::Cell, ptr::NonNull, rc::Rc, sync::Arc};
 /// After so many steps of a library's own work a machine pauses.
 const STEPS: usize = 1024;
 
+/// The script or function that an EVAL or FCALL command runs.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// The script, or the library that contains the function.
+    pub script: Arc<Script>,
+    /// The index of the function in the library, or `None` for a script.
+    pub function: Option<usize>,
+    /// The flags that the script or function declares, or `None` for a script without a `#!` line.
+    pub flags: Option<Flags>,
+    /// The settings of `cjson`. If the program changes them, they are written back when it ends.
+    pub json_settings: SharedJsonSettings,
+}
+
 /// What a machine is to do.
-#[derive(Debug)]
-pub enum Job {
-    /// Answer a script's name, if it compiles.
+pub(crate) enum Job {
+    /// Compile a script.
     Compile(Arc<Script>),
     /// Have a library register its functions.
     Register(Arc<Script>),
-    /// Run a script, or a function of a library.
-    Run {
-        /// The script, or the library.
-        script: Arc<Script>,
-        /// The function's place among those of its library.
-        function: Option<usize>,
-        /// Its keys, then its other arguments.
-        args: Vec<Bytes>,
-        /// How many are keys.
-        keys: usize,
-        /// Of `math.random`.
-        seed: u64,
-        /// The settings of `cjson`. If the job changes them, they are written back when it ends.
-        json_settings: SharedJsonSettings,
-    },
+    /// Run a program, with this seed for `math.random`.
+    Run { program: Program, seed: u64 },
 }
 
-/// What a machine is told.
-#[derive(Debug)]
+/// How a machine is resumed in the middle of a job.
+#[derive(Clone, Copy, Debug)]
 pub enum Input {
-    /// When it is new or done.
-    Start(Job),
-    /// After a call or a question.
-    Reply(Reply),
-    /// After a pause.
+    /// After a pause, or after a call whose reply has been set.
     GoOn,
-    /// At any step: it ends with this error line, and calls nothing more.
+    /// After [`Step::Clock`].
+    Time {
+        /// The time of a monotonic clock.
+        seconds: f64,
+    },
+    /// At any step: the job ends with this error line, and calls nothing more.
     Kill(&'static str),
 }
 
 /// Why a machine has returned.
 #[derive(Debug, PartialEq)]
 pub enum Step {
-    /// It wants a command carried out, and the reply in the shape of this protocol.
-    Call(Vec<Bytes>, Protocol),
-    /// It asks whether its user may call a command.
-    MayCall(Vec<Bytes>),
-    /// It asks for the time of a monotonic clock, in seconds, as a [`Reply::Double`].
+    /// It wants the command executed that [`crate::Machine::call`] returns.
+    Call,
+    /// It asks whether its user may call the command that [`crate::Machine::call`] returns.
+    MayCall,
+    /// It asks for the time.
     Clock,
     /// It has computed for a while.
     Pause,
@@ -64,9 +64,25 @@ pub enum Step {
     Registered(Vec<Function>),
 }
 
+/// What the driver's stack passes to the machine's.
+pub(crate) enum Resumption {
+    Start(Job),
+    Input(Input),
+    /// The driver has pushed the job's arguments, or the reply to a call.
+    Pushed(Answer),
+}
+
+/// What the machine's stack passes to the driver's.
+pub(crate) enum Suspension {
+    Step(Step),
+    /// The job needs its keys and arguments.
+    Arguments(ArgumentSlot),
+    Call(CallFrame),
+}
+
 /// The way out for code on a machine's stack, and what holds for the job at hand.
 pub(crate) struct Port {
-    yielder: NonNull<Yielder<Input, Step>>,
+    yielder: NonNull<Yielder<Resumption, Suspension>>,
     steps: Cell<usize>,
     pub(crate) killed: Cell<Option<&'static str>>,
     pub(crate) protocol: Cell<Protocol>,
@@ -79,7 +95,7 @@ pub(crate) struct Port {
 impl Port {
     /// # Safety
     /// It must be used on the yielder's own stack only.
-    pub(crate) unsafe fn new(yielder: &Yielder<Input, Step>) -> Port {
+    pub(crate) unsafe fn new(yielder: &Yielder<Resumption, Suspension>) -> Port {
         Port {
             yielder: yielder.into(),
             steps: Cell::new(0),
@@ -90,16 +106,47 @@ impl Port {
         }
     }
 
-    /// Returns to the driver; its reply. Fails from when the job is killed.
-    pub(crate) fn ask(&self, step: Step) -> mlua::Result<Reply> {
+    /// Returns to the driver, unless the job has been killed. Returns `None` if it has been, before or meanwhile.
+    #[inline]
+    fn suspend(&self, suspension: Suspension) -> Option<Resumption> {
+        if self.killed.get().is_some() {
+            return None;
+        }
         // SAFETY: the yielder lives as long as its stack, on which this runs.
-        match self.killed.get().map_or_else(|| unsafe { self.yielder.as_ref() }.suspend(step), Input::Kill) {
-            Input::Kill(line) => {
+        match unsafe { self.yielder.as_ref() }.suspend(suspension) {
+            Resumption::Input(Input::Kill(line)) => {
                 self.killed.set(Some(line));
-                Err(mlua::Error::runtime(line))
+                None
             }
-            Input::Reply(reply) => Ok(reply),
-            Input::Start(_) | Input::GoOn => Ok(Reply::Null),
+            resumption => Some(resumption),
+        }
+    }
+
+    /// Returns a step to the driver, and then its input. Fails once the job has been killed.
+    pub(crate) fn ask(&self, step: Step) -> mlua::Result<Input> {
+        match self.suspend(Suspension::Step(step)) {
+            Some(Resumption::Input(input)) => Ok(input),
+            Some(_) => Ok(Input::GoOn),
+            None => Err(mlua::Error::runtime(self.killed.get().unwrap_or_default())),
+        }
+    }
+
+    /// Has the driver execute a call. Returns `None` once the job has been killed.
+    #[inline]
+    pub(crate) fn call(&self, frame: CallFrame) -> Option<Answer> {
+        self.wait_for_push(Suspension::Call(frame))
+    }
+
+    /// Has the driver push the job's keys and arguments. Returns `None` once the job has been killed.
+    pub(crate) fn receive_arguments(&self, slot: ArgumentSlot) -> Option<Answer> {
+        self.wait_for_push(Suspension::Arguments(slot))
+    }
+
+    #[inline]
+    fn wait_for_push(&self, suspension: Suspension) -> Option<Answer> {
+        match self.suspend(suspension)? {
+            Resumption::Pushed(answer) => Some(answer),
+            _ => Some(Answer::Missing),
         }
     }
 

@@ -302,7 +302,7 @@ end
 
 -- Running
 
-local line
+local failure, line
 
 local function note_line(thrown)
     line = native.line_number()
@@ -319,7 +319,14 @@ local function run(compiled, keys, args, is_function)
     line = nil
     local ok, value = xpcall(body, note_line)
     globals.KEYS, globals.ARGV = nil, nil
-    return ok, value, line
+    if not ok then failure = value end
+    return ok, value
 end
 
-return environment, run, register
+local function take_failure()
+    local thrown = failure
+    failure = nil
+    return thrown, line
+end
+
+return environment, run, take_failure, register

@@ -1,20 +1,19 @@
 //! Scripts against a driver that echoes their calls.
 
+mod conversion;
 mod libraries;
 
-use crate::{Input, Job, Machine, Script, SharedJsonSettings, Step};
-use predis_resp::Reply;
+use crate::{Input, Machine, Program, Script, SharedJsonSettings, Step};
+use predis_resp::{Aggregate, Reply};
 use predis_types::{Rng, SplitMix64};
 
-fn start(text: &str, json_settings: &SharedJsonSettings) -> Input {
-    Input::Start(Job::Run {
-        script: Script::new(text.as_bytes()).unwrap().into(),
-        function: None,
-        args: vec!["k".into(), "v".into()],
-        keys: 1,
-        seed: 1,
-        json_settings: json_settings.clone(),
-    })
+fn program(text: &str, json_settings: &SharedJsonSettings) -> Program {
+    let script = Script::new(text.as_bytes()).unwrap().into();
+    Program { script, function: None, flags: None, json_settings: json_settings.clone() }
+}
+
+fn start(machine: &mut Machine, text: &str, json_settings: &SharedJsonSettings) -> Step {
+    machine.start(program(text, json_settings), &[b"k"], &[b"v"], 1)
 }
 
 /// The reply as text; a script is killed after 2000 pauses.
@@ -24,15 +23,24 @@ fn run(machine: &mut Machine, text: &str) -> String {
 
 /// Like [`run`], with the `cjson` settings that earlier scripts have left.
 fn run_with(machine: &mut Machine, text: &str, json_settings: &SharedJsonSettings) -> String {
-    let (mut input, mut pauses) = (start(text, json_settings), 0..2_000);
+    let mut step = start(machine, text, json_settings);
+    let mut pauses = 0..2_000;
     loop {
-        input = match machine.resume(input) {
-            Step::Call(args, _) if args[0] == "fail" => Input::Reply(Reply::error("NOPE no")),
-            Step::Call(args, _) => Input::Reply(Reply::Array(args.into_iter().map(Reply::Bulk).collect())),
+        let input = match step {
+            Step::Call => {
+                let mut call = machine.call().unwrap();
+                if call.args[0] == b"fail" {
+                    call.reply.set(&Reply::error("NOPE no"));
+                } else {
+                    call.reply.set_strings(Aggregate::Array, &call.args);
+                }
+                Input::GoOn
+            }
             Step::Done(Reply::Bulk(text)) => return String::from_utf8_lossy(&text).into(),
             Step::Done(reply) => return format!("{reply:?}"),
             _ => pauses.next().map_or(Input::Kill("ERR killed"), |_| Input::GoOn),
         };
+        step = machine.resume(input);
     }
 }
 
@@ -105,10 +113,14 @@ fn nothing_escapes_being_killed() {
 #[test]
 fn a_script_goes_on_in_another_thread_and_may_be_dropped_half_way() {
     let mut machine = Machine::new().unwrap();
-    let input = start("redis.call(select(2, pcall(redis.call, 'a')))", &SharedJsonSettings::default());
-    assert!(matches!(machine.resume(input), Step::Call(..)));
-    let step = std::thread::spawn(move || machine.resume(Input::Reply(Reply::error("b")))).join().unwrap();
-    assert!(matches!(step, Step::Call(args, _) if args == ["b"]));
+    let text = "redis.call(select(2, pcall(redis.call, 'a')))";
+    assert_eq!(start(&mut machine, text, &SharedJsonSettings::default()), Step::Call);
+    let finish = move || {
+        machine.call().unwrap().reply.set(&Reply::error("b"));
+        assert_eq!(machine.resume(Input::GoOn), Step::Call);
+        assert_eq!(machine.call().unwrap().args[..], [b"b"]);
+    };
+    std::thread::spawn(finish).join().unwrap();
 }
 
 #[test]

@@ -22,7 +22,8 @@ use predis_types::{Slot, key_slot};
 pub(crate) enum Plan {
     /// A plain command on the keys of one slot, which can be part of a batch.
     Keys(&'static CommandSpec, Slot),
-    /// A command that runs on a partition but cannot be batched, because it may block or runs a script. It may have no keys.
+    /// A command that runs on a partition and may have to wait first, because it blocks or runs a script. It may have no keys.
+    /// A batch takes only the scripts among these that have keys and are cached.
     Unbatched(&'static CommandSpec, Option<Slot>),
     /// A command that this node executes without locking a particular partition, such as PING or INFO.
     Node(&'static CommandSpec),
@@ -54,8 +55,8 @@ impl Plan {
     }
 }
 
-/// Plans a request for a batch. Returns its command and slot if it is a plain command on keys, and otherwise the plan that
-/// [`plan`] makes.
+/// Plans a request for a batch. Returns its command and slot if it is a plain command on keys or a script with keys, and
+/// otherwise the plan that [`plan`] makes.
 #[inline(always)]
 pub(crate) fn plan_on_keys(
     listener: ListenerKind,
@@ -67,6 +68,7 @@ pub(crate) fn plan_on_keys(
     }
     match plan(listener, identity, args) {
         Plan::Keys(spec, slot) => Ok((spec, slot)),
+        Plan::Unbatched(spec, Some(slot)) if spec.runs_script() => Ok((spec, slot)),
         other => Err(Box::new(other)),
     }
 }

@@ -111,9 +111,9 @@ async fn any_writes(server: &Server, tenant: TenantId, commands: Vec<&OwnedComma
         }
         let is_read_only_script = command.spec.runs_script()
             && server
-                .find_code(tenant, command)
+                .find_program(tenant, command)
                 .await
-                .is_ok_and(|code| code.flags.is_some_and(|flags| !flags.writes()));
+                .is_ok_and(|program| program.flags.is_some_and(|flags| !flags.writes()));
         if !is_read_only_script {
             return true;
         }

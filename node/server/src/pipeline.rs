@@ -11,6 +11,7 @@
 
 pub(crate) mod ordered;
 mod requests;
+mod script;
 pub(crate) mod single;
 
 pub(crate) use requests::Requests;
@@ -23,6 +24,7 @@ use crate::{
     error::Error,
     insight::{self, Executed},
     proxy,
+    routing::Location,
     session::ListenerKind,
     transaction,
 };
@@ -100,6 +102,8 @@ enum BatchEnd {
     Wait(PartitionId),
     /// The next request is not a plain command on keys. At the proxy, it may also be one that another node serves.
     Other(Plan),
+    /// The next request is a script that has started and paused.
+    Paused(Box<script::PausedScript>),
 }
 
 /// What became of one command of a batch.
@@ -158,7 +162,11 @@ impl<'p> Pipeline<'p> {
 
             // The batch buffers its replies at once. They may leave only if the lease still holds and, under quorum, every
             // write that they observed is committed.
-            let FinishedBatch { reason, barrier } = self.execute_batch(now_us);
+            let FinishedBatch { mut reason, mut barrier } = self.execute_batch(now_us);
+            if let BatchEnd::Paused(script) = reason {
+                Box::pin(self.finish_script(script, &mut barrier)).await;
+                reason = BatchEnd::Full;
+            }
             let ran_long = barrier.ran_long;
             let release = self.wait_for(barrier).await;
 
@@ -179,7 +187,7 @@ impl<'p> Pipeline<'p> {
             match reason {
                 BatchEnd::Done => return Ok(self.next),
                 _ if ordered::is_halted(self.connection) => return Ok(self.next),
-                BatchEnd::Full => {
+                BatchEnd::Full | BatchEnd::Paused(_) => {
                     self.connection.flush_if_full().await?;
                     yield_now().await;
                 }
@@ -248,9 +256,18 @@ impl<'p> Pipeline<'p> {
             let planned =
                 requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
                     let (spec, slot) = dispatch::plan_on_keys(listener, identity, args)?;
-                    let partition =
-                        local_partition(&batch, slot).ok_or_else(|| Box::new(Plan::Keys(spec, slot)))?;
-                    let hash = batch.hash_of(spec, args);
+                    let partition = local_partition(&batch, slot).ok_or_else(|| {
+                        Box::new(if spec.runs_script() {
+                            Plan::Unbatched(spec, Some(slot))
+                        } else {
+                            Plan::Keys(spec, slot)
+                        })
+                    })?;
+                    let hash = if spec.runs_script() {
+                        batch.hash(args[script::FIRST_KEY])
+                    } else {
+                        batch.hash_of(spec, args)
+                    };
                     if prefetches {
                         batch.prefetch_index(partition, hash);
                     }
@@ -262,10 +279,17 @@ impl<'p> Pipeline<'p> {
             }
 
             for command in &group[..] {
-                if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
+                let outcome = if command.spec.runs_script() {
+                    match self.execute_script(&mut batch, command, identity, now_us) {
+                        Ok(outcome) => outcome,
+                        Err(reason) => break 'batch reason,
+                    }
+                } else if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
                     break 'batch BatchEnd::OverQuota(command.spec, error);
-                }
-                match self.execute_command(&mut batch, command, is_readonly) {
+                } else {
+                    self.execute_command(&mut batch, command, is_readonly)
+                };
+                match outcome {
                     CommandOutcome::Replied => self.next += 1,
                     CommandOutcome::Halted => {
                         self.next += 1;
@@ -309,14 +333,30 @@ impl<'p> Pipeline<'p> {
         };
         let start = connection.output.bytes.len();
         let result = batch.execute(&command, &mut connection.output);
-        let must_retry = |rejection: Rejection| {
-            rejection == Rejection::Wait
-                || session.listener == ListenerKind::Proxy && !rejection.was_executed()
-        };
-        if result.is_err_and(must_retry) {
+        if result.is_err_and(|rejection| self.must_retry(rejection)) {
             return CommandOutcome::Deferred;
         }
-        session.clear_caching_override();
+        self.complete_command(spec, Location { slot, partition }, start, result)
+    }
+
+    /// Returns true if a command with this rejection gets no error, but is retried or forwarded.
+    fn must_retry(&self, rejection: Rejection) -> bool {
+        rejection == Rejection::Wait
+            || self.connection.session.listener == ListenerKind::Proxy && !rejection.was_executed()
+    }
+
+    /// Adds a command to the batch's replies. Its reply begins at byte `start` of the output, where a rejection is written.
+    #[inline(always)]
+    fn complete_command(
+        &mut self,
+        spec: &'static CommandSpec,
+        location: Location,
+        start: usize,
+        result: Result<(), Rejection>,
+    ) -> CommandOutcome {
+        let Location { slot, partition } = location;
+        let connection = &mut *self.connection;
+        connection.session.clear_caching_override();
         if let Err(rejection) = result {
             let error =
                 Error::from_rejection(rejection, slot, partition, &connection.server.context.topology.load());
@@ -377,13 +417,13 @@ impl<'p> Pipeline<'p> {
         insight::observe(connection, buffered.len(), nanos_each * count / 1000, command);
         connection.trace = None;
         connection.countdown.advance(buffered.len(), &connection.server.collector, |index| {
-            if let Some(executed) = command(index) {
+            if let Some(executed) = command(index).filter(|executed| !executed.spec.runs_script()) {
                 connection.server.record_access_event(connection.session.tenant(), executed, nanos_each);
             }
         });
 
         connection.session.record_commands(last.spec.id, count);
-        let writes = executed().filter(|reply| reply.spec.flags.contains(Flag::Write));
+        let writes = executed().filter(|reply| reply.spec.may_write());
         connection.session.record_writes(writes.map(|reply| reply.partition));
         // A run of the same command is counted with one update of the shared counters.
         let is_alike =
@@ -409,11 +449,7 @@ impl<'p> Pipeline<'p> {
             };
             if reply.executed && is_suppressed {
                 // A write's outcome is unknown. A read is safe to repeat, and clients retry after CLUSTERDOWN by themselves.
-                let error = if reply.spec.flags.contains(Flag::Write) {
-                    Error::Unacknowledged
-                } else {
-                    Error::ClusterDown
-                };
+                let error = if reply.spec.may_write() { Error::Unacknowledged } else { Error::ClusterDown };
                 self.connection.buffer_rejection(Some(reply.spec), error);
             } else {
                 self.connection.output.append(encoded);

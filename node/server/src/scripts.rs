@@ -5,15 +5,18 @@
 
 mod cache;
 mod distribution;
+mod host;
 mod node_commands;
+
+pub(crate) use host::ClientHost;
 
 use crate::Server;
 use crate::session::Session;
 use cache::ScriptCache;
-use predis_engine::{OwnedCommand, Program};
+use predis_engine::OwnedCommand;
 use predis_meta::ClusterState;
-use predis_resp::{CommandId, parse_integer};
-use predis_script::{Flags, Library, Machine, Script, SharedJsonSettings, sha1};
+use predis_resp::{CommandId, CommandSpec, parse_integer};
+use predis_script::{Library, Machine, Program, Script, SharedJsonSettings, sha1};
 use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -46,14 +49,39 @@ pub(crate) struct Scripts {
     libraries: Mutex<BTreeMap<TenantId, VersionedLibraries>>,
 }
 
-/// The code that a command of the EVAL or FCALL family names.
-pub(crate) struct Code {
-    /// The script, or the library that contains the function.
-    script: Arc<Script>,
-    /// The index of the function in the library, or `None` for a script.
-    function: Option<usize>,
-    /// The declared flags, or `None` for a script without a `#!` line.
-    pub(crate) flags: Option<Flags>,
+impl TenantScripts {
+    fn program_of(&self, script: Arc<Script>) -> Program {
+        Program {
+            flags: script.flags,
+            script,
+            function: None,
+            json_settings: self.script_json_settings.clone(),
+        }
+    }
+}
+
+/// Returns a hexadecimal SHA-1 digest in lower case, or `None` if the argument has the wrong length.
+fn lower_case_digest(sha: &[u8]) -> Option<[u8; SHA_DIGITS]> {
+    let mut digits = <[u8; SHA_DIGITS]>::try_from(sha).ok()?;
+    digits.make_ascii_lowercase();
+    Some(digits)
+}
+
+/// Checks the number of keys of a command of the EVAL or FCALL family, and that a read-only command does not name a program
+/// whose flags allow writes. The errors are Redis's.
+fn check_call<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], program: &Program) -> Result<(), &'static str> {
+    match parse_integer(args[2].as_ref()) {
+        None if program.function.is_some() => Err("ERR Bad number of keys provided"),
+        None => Err("ERR value is not an integer or out of range"),
+        Some(..0) => Err("ERR Number of keys can't be negative"),
+        Some(key_count) if key_count as usize > args.len() - 3 => {
+            Err("ERR Number of keys can't be greater than number of args")
+        }
+        _ if !spec.may_write() && program.flags.is_some_and(|flags| flags.writes()) => {
+            Err("ERR Can not execute a script with write flag using *_ro command.")
+        }
+        _ => Ok(()),
+    }
 }
 
 impl Scripts {
@@ -67,9 +95,30 @@ impl Scripts {
 
     /// Returns the tenant's cached script with this hexadecimal SHA-1 digest, which may be in upper or lower case.
     fn get(&self, tenant: TenantId, sha: &[u8]) -> Option<Arc<Script>> {
-        let digits = <[u8; SHA_DIGITS]>::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase());
+        let digits = lower_case_digest(sha)?;
+        self.with_cache(tenant, |cache| cache.get(std::str::from_utf8(&digits).ok()?))
+    }
+
+    /// Like [`Scripts::get`], but returns the script ready to run.
+    fn cached_script(&self, tenant: TenantId, sha: &[u8]) -> Option<Program> {
+        let digits = lower_case_digest(sha)?;
         let sha = std::str::from_utf8(&digits).ok()?;
-        self.with_cache(tenant, |cache| cache.get(sha))
+        self.with_tenant(tenant, |scripts| scripts.cache.get(sha).map(|script| scripts.program_of(script)))
+    }
+
+    /// Returns the function with this name, ignoring case, among a tenant's libraries.
+    fn find_function(&self, tenant: TenantId, libraries: &[Arc<Library>], name: &[u8]) -> Option<Program> {
+        libraries.iter().find_map(|library| {
+            let functions = &library.functions;
+            let index =
+                functions.iter().position(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))?;
+            Some(Program {
+                script: library.script.clone(),
+                function: Some(index),
+                flags: Some(functions[index].flags),
+                json_settings: self.with_tenant(tenant, |scripts| scripts.function_json_settings.clone()),
+            })
+        })
     }
 
     /// Empties the tenant's script cache on this node, and resets the `cjson` settings of its scripts.
@@ -149,21 +198,6 @@ impl Server {
         current
     }
 
-    /// Returns the tenant's library function with this name, ignoring case.
-    fn find_function(&self, tenant: TenantId, name: &[u8]) -> Option<Code> {
-        let (_, libraries) = self.libraries(tenant, &self.context.meta.published().state);
-        libraries.iter().find_map(|library| {
-            let functions = &library.functions;
-            let index =
-                functions.iter().position(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))?;
-            Some(Code {
-                script: library.script.clone(),
-                function: Some(index),
-                flags: Some(functions[index].flags),
-            })
-        })
-    }
-
     /// Caches the scripts of EVAL commands that the proxy forwards. After EVAL, a client expects EVALSHA to work for as long as
     /// its connection lasts, even if the executing node dies. Any error in a script is reported by the node that runs it.
     pub(crate) fn cache_forwarded_scripts(&self, tenant: TenantId, commands: &[OwnedCommand]) {
@@ -174,63 +208,58 @@ impl Server {
         }
     }
 
-    /// Returns the script or function that a client's command of the EVAL or FCALL family runs.
-    ///
-    /// # Errors
-    /// As [`Server::find_code`].
-    pub(crate) async fn program_for(
-        self: &Arc<Self>,
-        session: &Arc<Session>,
-        command: &OwnedCommand,
-    ) -> Result<Program, String> {
-        let tenant = session.tenant();
-        let Code { script, function, flags } = self.find_code(tenant, command).await?;
-        let json_settings = self.scripts.with_tenant(tenant, |scripts| match function {
-            Some(_) => scripts.function_json_settings.clone(),
-            None => scripts.script_json_settings.clone(),
-        });
-        let server = self.clone();
-        let session = session.clone();
-        Ok(Program {
-            script,
-            function,
-            flags,
-            json_settings,
-            execute_on_node: Arc::new(move |call| {
-                Box::pin(node_commands::execute(server.clone(), session.clone(), call))
-            }),
-        })
+    /// Returns the program that a command of the EVAL or FCALL family runs, if that takes neither compiling nor waiting.
+    /// Otherwise, and for any error, [`Server::find_program`] decides.
+    pub(crate) fn cached_program(
+        &self,
+        tenant: TenantId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Option<Program> {
+        let name = args[1];
+        let program = match spec.id {
+            CommandId::Evalsha | CommandId::EvalshaRo => self.scripts.cached_script(tenant, name)?,
+            CommandId::Eval | CommandId::EvalRo if name.len() > MAX_SCRIPT_BYTES => return None,
+            CommandId::Eval | CommandId::EvalRo => {
+                self.scripts.cached_script(tenant, sha1(name).as_bytes())?
+            }
+            _ => {
+                let version = self.context.meta.published().state.libraries(tenant)?.version;
+                let (cached_version, libraries) = lock(&self.scripts.libraries).get(&tenant)?.clone();
+                if cached_version != version {
+                    return None;
+                }
+                self.scripts.find_function(tenant, &libraries, name)?
+            }
+        };
+        check_call(spec, args, &program).is_ok().then_some(program)
     }
 
-    /// Finds the code that a command of the EVAL or FCALL family names, and checks the command's number of keys.
+    /// Returns the program that a command of the EVAL or FCALL family runs. A script is compiled, or fetched from another node,
+    /// if it has to be.
     ///
     /// # Errors
     /// Fails if the program is unknown or invalid, if `numkeys` is invalid, or if a read-only command names a program
     /// whose flags allow writes.
-    pub(crate) async fn find_code(&self, tenant: TenantId, command: &OwnedCommand) -> Result<Code, String> {
+    pub(crate) async fn find_program(
+        &self,
+        tenant: TenantId,
+        command: &OwnedCommand,
+    ) -> Result<Program, String> {
         let OwnedCommand { spec, args } = command;
-        let from_script = |script: Arc<Script>| Code { flags: script.flags, script, function: None };
-        let code = match spec.id {
-            CommandId::Eval | CommandId::EvalRo => from_script(self.load_script(tenant, &args[1])?),
+        let program_of = |script| self.scripts.with_tenant(tenant, |scripts| scripts.program_of(script));
+        let program = match spec.id {
+            CommandId::Eval | CommandId::EvalRo => program_of(self.load_script(tenant, &args[1])?),
             CommandId::Evalsha | CommandId::EvalshaRo => {
                 let script = self.find_script(tenant, &args[1]).await;
-                from_script(script.ok_or("NOSCRIPT No matching script. Please use EVAL.")?)
+                program_of(script.ok_or("NOSCRIPT No matching script. Please use EVAL.")?)
             }
-            _ => self.find_function(tenant, &args[1]).ok_or("ERR Function not found")?,
+            _ => {
+                let (_, libraries) = self.libraries(tenant, &self.context.meta.published().state);
+                self.scripts.find_function(tenant, &libraries, &args[1]).ok_or("ERR Function not found")?
+            }
         };
-        // These are Redis's error texts.
-        let error = match parse_integer(&args[2]) {
-            None if code.function.is_some() => "ERR Bad number of keys provided",
-            None => "ERR value is not an integer or out of range",
-            Some(..0) => "ERR Number of keys can't be negative",
-            Some(key_count) if key_count as usize > args.len() - 3 => {
-                "ERR Number of keys can't be greater than number of args"
-            }
-            _ if !spec.may_write() && code.flags.is_some_and(|flags| flags.writes()) => {
-                "ERR Can not execute a script with write flag using *_ro command."
-            }
-            _ => return Ok(code),
-        };
-        Err(error.into())
+        check_call(spec, args, &program)?;
+        Ok(program)
     }
 }

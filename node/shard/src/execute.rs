@@ -2,10 +2,13 @@
 
 use predis_resp::{CommandId, Reply};
 
+use crate::context::Context;
+use crate::effect::Journal;
 use crate::error::CommandError;
 use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
-use crate::responder::Responder;
+use crate::responder::{ReplySink, Responder, SinkResponder};
+use crate::shard::Shard;
 use crate::store::Store;
 use crate::table;
 use crate::types::Kind;
@@ -24,6 +27,22 @@ pub(crate) fn reply(store: &mut Store<'_>, request: &Request<'_>) -> Reply {
     match execute(store, request, &mut reply) {
         Ok(()) => reply,
         Err(error) => error.into(),
+    }
+}
+
+impl Shard {
+    /// Executes `request`, and lends its reply to `sink`.
+    pub fn execute_to_sink(
+        &mut self,
+        cx: &Context<'_>,
+        request: &Request<'_>,
+        effects: &mut dyn Journal,
+        sink: &mut dyn ReplySink,
+    ) {
+        let mut responder = SinkResponder { sink, is_in_array: false };
+        if let Err(error) = self.with_store(cx, effects, |store| execute(store, request, &mut responder)) {
+            responder.sink.reply(error.into());
+        }
     }
 }
 

@@ -76,6 +76,7 @@ pub use prefetch_directory::PrefetchDirectory;
 pub use reclaim::Reclaimer;
 pub use reply_writer::{Gap, LargeString, ReplyWriter};
 pub use request::Request;
+pub use responder::ReplySink;
 pub use shard::{Evicted, Shard};
 pub use stats::{Counters, DatabaseStats, Stats};
 pub use tier::{DeviceFailed, Resident, Space, Tier};

@@ -1,4 +1,4 @@
-//! Where a command's reply goes: into a client's output buffer, or into a value that a script can inspect.
+//! Where a command's reply goes: into a client's output buffer, into a value, or into a script's interpreter.
 
 use bytes::Bytes;
 use predis_resp::{Aggregate, Reply, encode_array_len, encode_bulk, encode_ok};
@@ -108,6 +108,62 @@ impl Responder for Reply {
         match self {
             Reply::Array(elements) => elements.push(string),
             _ => *self = string,
+        }
+    }
+}
+
+/// Receives the reply of one command without taking ownership of the keyspace's strings. A script's interpreter copies them
+/// straight into values of its own. A command that fails after it has begun a reply sends its error as a second, final reply.
+pub trait ReplySink {
+    /// Receives a whole reply, in its RESP3 shape.
+    fn reply(&mut self, reply: Reply);
+
+    /// Receives a bulk string as the whole reply.
+    fn string(&mut self, string: &[u8]);
+
+    /// Receives an array, a set or a map of bulk strings as the whole reply. A map's keys and values alternate.
+    fn strings(&mut self, kind: Aggregate, strings: &[&[u8]]);
+
+    /// Begins an array reply. [`ReplySink::element`] is then called `len` times.
+    fn begin_array(&mut self, len: usize);
+
+    /// Receives a bulk string, or nil, as the next element of the array.
+    fn element(&mut self, string: Option<&[u8]>);
+}
+
+/// Passes a reply on to a [`ReplySink`].
+pub(crate) struct SinkResponder<'s> {
+    pub(crate) sink: &'s mut dyn ReplySink,
+    pub(crate) is_in_array: bool,
+}
+
+impl Responder for SinkResponder<'_> {
+    const DEFERS_DEVICE_READS: bool = false;
+
+    fn send(&mut self, _: &Request<'_>, reply: ReplyRef<'_>) {
+        match reply {
+            ReplyRef::Owned(reply) => self.sink.reply(reply),
+            ReplyRef::Ok => self.send_ok(),
+            ReplyRef::String(Some(string)) => self.sink.string(string),
+            ReplyRef::String(None) => self.sink.reply(Reply::Null),
+            ReplyRef::Strings(aggregate, strings) => self.sink.strings(aggregate, &strings),
+        }
+    }
+
+    fn send_ok(&mut self) {
+        self.sink.reply(Reply::ok());
+    }
+
+    fn begin_array(&mut self, len: usize) {
+        self.is_in_array = true;
+        self.sink.begin_array(len);
+    }
+
+    fn send_entry(&mut self, entry: Option<Entry<'_>>) {
+        match entry.map(|entry| entry.value()) {
+            string if self.is_in_array => self.sink.element(string),
+            Some(string) => self.sink.string(string),
+            None => self.sink.reply(Reply::Null),
         }
     }
 }

@@ -246,3 +246,61 @@ async fn a_new_server_takes_over_the_loaded_scripts_of_each_tenant() {
     assert_eq!(restored[&TenantId(1)], ["return(1)"]);
     assert_eq!(restored.values().flatten().count(), 1);
 }
+
+/// Sends requests in one write, so that they are executed as one pipeline.
+async fn send_pipeline(client: &mut Client, lines: &[&str]) {
+    let mut out = BytesMut::new();
+    lines.iter().for_each(|line| encode_command(&line.split(' ').collect::<Vec<_>>(), &mut out));
+    client.raw(&out).await;
+}
+#[tokio::test]
+async fn pipelined_scripts_keep_their_order_through_pauses_and_errors() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    let incr = client.text("SCRIPT LOAD return(redis.call('incr',KEYS[1]))").await;
+    let pausing = client
+        .text(
+            "SCRIPT LOAD redis.call('incr',KEYS[1])redis.call('lastsave')return(redis.call('incr',KEYS[1]))",
+        )
+        .await;
+    let library =
+        "#!lua\tname=lib\nredis.register_function('up',function(keys)return(redis.call('incr',keys[1]))end)";
+    client.call(&format!("FUNCTION LOAD {library}")).await;
+    let requests = [
+        ("INCR k".to_owned(), "Integer(1)"),
+        (format!("EVALSHA {} 1 k", incr.to_uppercase()), "Integer(2)"),
+        (format!("EVALSHA {pausing} 1 k"), "Integer(4)"),
+        ("INCR k".to_owned(), "Integer(5)"),
+        (format!("EVALSHA {} 1 k", "0".repeat(40)), "NOSCRIPT"),
+        (format!("EVALSHA_RO {incr} 1 k"), "read-only scripts"),
+        (format!("EVALSHA {incr} 2 k"), "greater than number of args"),
+        ("FCALL_RO up 1 k".to_owned(), "*_ro command"),
+        ("FCALL up 1 k".to_owned(), "Integer(6)"),
+        ("EVAL return(redis.call('incrby',KEYS[1],ARGV[1])) 1 k 2".to_owned(), "Integer(8)"),
+        ("EVAL return(redis.call('incrby',KEYS[1],ARGV[1])) 1 k 3".to_owned(), "Integer(11)"),
+        (format!("EVALSHA {pausing} 1 k"), "Integer(13)"),
+    ];
+    let lines: Vec<&str> = requests.iter().map(|(line, _)| &line[..]).collect();
+    send_pipeline(&mut client, &lines).await;
+    for (line, expected) in &requests {
+        let reply = format!("{:?}", client.reply().await);
+        assert!(reply.contains(expected), "{line}: {reply}");
+    }
+    let info = client.text("INFO commandstats").await;
+    for line in ["cmdstat_evalsha:calls=5,", "cmdstat_eval:calls=2,", "cmdstat_incr:calls=8,"] {
+        assert!(info.contains(line), "{line}: {info}");
+    }
+}
+
+#[tokio::test]
+async fn a_monitor_sees_a_cached_script_before_its_calls() {
+    let rig = Rig::new().await;
+    let mut monitor = rig.client();
+    let mut client = rig.client();
+    let sha = client.text("SCRIPT LOAD redis.call('del',KEYS[1])").await;
+    monitor.call("MONITOR").await;
+    send_pipeline(&mut client, &["GET k", &format!("EVALSHA {sha} 1 k")]).await;
+    for expected in ["\"GET\"", "\"EVALSHA\"", "lua] \"del\""] {
+        assert!(text_of(&monitor.reply().await).contains(expected), "{expected}");
+    }
+}

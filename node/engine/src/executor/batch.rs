@@ -8,8 +8,10 @@
 //! replies have been made, so a node that was paused in between sends none of them.
 
 mod long_running;
+mod script;
 
 pub(super) use long_running::SuspendGuard;
+pub use script::SuspendedScript;
 
 use super::{
     Executor,

@@ -23,7 +23,7 @@ mod script;
 mod transaction;
 
 pub use barrier::{Release, ReplyBarrier, Suppressed};
-pub use batch::{Batch, PREFETCH_GROUP};
+pub use batch::{Batch, PREFETCH_GROUP, SuspendedScript};
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
 pub use locking::TransactionLocks;
@@ -31,7 +31,7 @@ pub use lookup::{LookupRequest, LookupResult};
 pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
 pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
-pub use script::{KillCounts, Program, SCRIPT_LIMIT_US, TransactionEvent};
+pub use script::{KillCounts, SCRIPT_LIMIT_US, ScriptCall, TransactionEvent, TransactionHost};
 pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 
 use crate::{

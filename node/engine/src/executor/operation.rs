@@ -112,7 +112,7 @@ impl Operation<'_> {
     /// Calls `execute` with the request rewritten for the caller's database, registers the keys for client tracking, and emits
     /// keyspace notifications. Returns an error reply, without calling `execute`, if the cluster cannot allow the command.
     #[inline(never)]
-    fn with_hooks<R>(
+    pub(super) fn with_hooks<R>(
         &mut self,
         caller: &Caller,
         request: &Request<'_>,

@@ -6,14 +6,14 @@
 
 use super::{
     Executor, keyless,
-    operation::{Operation, borrowed},
+    operation::Operation,
     request::{OUT_OF_MEMORY, OwnedCommand},
 };
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
-use predis_resp::{CommandId, CommandSpec, Flag, Reply, lookup};
-use predis_script::{Flags, Input, Job, Machine, Script, SharedJsonSettings, Step};
-use predis_shard::{Request, Shard};
+use predis_resp::{Aggregate, CommandId, CommandSpec, Flag, Reply, lookup};
+use predis_script::{Call, Flags, Input, Machine, Program, ReplySlot, Step};
+use predis_shard::{ReplySink, Request, Shard};
 use predis_types::{
     PartitionId, Slot, TenantId, key_slot,
     limits::MAX_BULK_BYTES,
@@ -26,7 +26,7 @@ use std::{
 };
 
 /// How long a script keeps its thread and the partition's lock before it pauses, in microseconds.
-const TIME_SLICE_US: u64 = 1_000;
+pub(super) const TIME_SLICE_US: u64 = 1_000;
 
 /// A script is terminated after this time, in microseconds, even if it has written.
 pub const SCRIPT_LIMIT_US: u64 = 30_000_000;
@@ -44,32 +44,25 @@ pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from
 const CROSS_SLOT: &str = "ERR Script attempted to access keys that do not hash to the same slot as its KEYS. \
                           Give the keys a common {tag} prefix, or use a colocated tenant.";
 
-/// Executes a command about the node, such as INFO, for the client that runs a script. No lock is held meanwhile, but the
-/// script's partition stays reserved, so the command must not wait until that partition is served.
-type NodeCommandHandler =
-    Arc<dyn Fn(OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>> + Send + Sync>;
+/// The index of a script's first key. The keys and arguments follow the command's name, the script and the number of keys.
+const FIRST_KEY: usize = 3;
 
-/// The script or function that an EVAL or FCALL command runs, and what it needs from the server.
-#[derive(Clone)]
-pub struct Program {
-    /// The script, or the library that contains the function.
-    pub script: Arc<Script>,
-    /// The index of the function in the library, or `None` for a script.
-    pub function: Option<usize>,
-    /// The flags that the script or function declares, or `None` for a script without a `#!` line.
-    pub flags: Option<Flags>,
-    /// The settings of `cjson`, which the program inherits from the tenant's earlier programs and may change.
-    pub json_settings: SharedJsonSettings,
-    /// Executes the commands that the program calls and the engine does not know.
-    pub execute_on_node: NodeCommandHandler,
+/// What the server does for the client that runs a transaction or a script.
+pub trait TransactionHost: Sync {
+    /// Records an event for MONITOR and statistics. A partition may be locked, so it must not block.
+    fn observe(&self, event: TransactionEvent<'_>);
+
+    /// Executes a command about the node, such as INFO, that a script has called. No lock is held meanwhile, but the script's
+    /// partition stays reserved, so the command must not wait until that partition is served.
+    fn execute_on_node(&self, command: OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>>;
 }
 
-impl Program {
-    /// Returns true if the program declares flags, but neither `no-writes` nor `allow-oom`. Such a program is rejected before
-    /// it starts if memory is full.
-    pub(super) fn needs_free_memory(&self) -> bool {
-        self.flags.is_some_and(|flags| flags.writes() && !flags.allows_oom())
-    }
+/// A command that a script has called.
+pub struct ScriptCall<'a> {
+    /// The command's row in the command table.
+    pub spec: &'static CommandSpec,
+    /// The arguments, beginning with the command's name. They are borrowed from the script's VM.
+    pub args: &'a [&'a [u8]],
 }
 
 /// An event during a transaction or script, reported for MONITOR and statistics.
@@ -79,7 +72,7 @@ pub enum TransactionEvent<'a> {
     /// A command that a script called has been executed.
     CallExecuted {
         /// The command and its arguments.
-        call: &'a OwnedCommand,
+        call: &'a ScriptCall<'a>,
         /// Whether the reply was an error.
         has_failed: bool,
         /// The time since the script's previous call or pause, in microseconds.
@@ -93,9 +86,6 @@ pub enum TransactionEvent<'a> {
     ErrorCaught(&'a str),
 }
 
-/// The callback that receives a transaction's events.
-pub(super) type Observer<'a> = &'a (dyn Fn(TransactionEvent<'_>) + Sync);
-
 /// The result of [`Executor::kill_scripts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KillCounts {
@@ -108,36 +98,60 @@ pub struct KillCounts {
 }
 
 /// Returns the error for a call that matches no command. Scripts may not call any subcommand of CLUSTER, even an unknown one.
-fn unknown_command_error(args: &[Bytes]) -> Reply {
+fn unknown_command_error(args: &[&[u8]]) -> Reply {
     let is_cluster = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"CLUSTER"));
     Reply::error(if is_cluster { NOT_ALLOWED } else { "ERR Unknown Redis command called from script" })
 }
 
-/// How a call that has passed its checks is executed.
-enum Dispatch {
-    /// The engine has executed it, with this reply.
-    Executed(Reply),
-    /// The server has to execute it.
-    OnNode,
+fn to_owned(args: &[&[u8]]) -> Vec<Bytes> {
+    args.iter().copied().map(Bytes::copy_from_slice).collect()
 }
 
-/// A call for which a script has paused.
-enum PendingCall {
-    /// The call is expected to run long, so it runs without the lock.
-    Long(Step),
-    /// The server executes the call during the pause.
-    OnNode(OwnedCommand),
+/// How far a script has got.
+pub(super) enum Progress {
+    /// It has finished.
+    Done {
+        reply: Reply,
+        /// When the clock was last read, in microseconds of the node's monotonic clock.
+        at_us: u64,
+    },
+    /// Its time slice has ended, or its next call is expected to run long or is for the server.
+    Paused(Box<PausedScript>),
+}
+
+/// A script that has paused. Await [`PausedScript::wait`] before you resume it.
+pub(super) struct PausedScript {
+    script: RunningScript,
+    next: Continuation,
+    /// The state that other clients need for BUSY and SCRIPT KILL.
+    pub(super) shared: Arc<LongScript>,
+}
+
+/// What a script does first after a pause.
+enum Continuation {
+    /// Its VM is resumed with this input.
+    Resume(Input),
+    /// Its call is executed without the lock, because it is expected to run long.
+    LongCall,
+    /// The server executes this call during the pause.
+    NodeCall(OwnedCommand),
 }
 
 /// A script that has started and not yet finished.
-pub(super) struct RunningScript<'a> {
+struct RunningScript {
     vm: Machine,
-    /// The input with which the VM is resumed next.
-    next_input: Input,
-    /// The EVAL or FCALL command that started the script.
-    command: &'a OwnedCommand,
+    calls: Calls,
+    /// When the current time slice ends, in microseconds of the node's monotonic clock.
+    slice_end_us: u64,
+}
+
+/// What the calls of one script depend on.
+struct Calls {
+    /// The command of the EVAL or FCALL family that started the script.
+    command: CommandId,
     caller: Caller,
-    /// The slot of the declared keys. Unless the tenant is colocated, every key that the script uses must be in this slot.
+    /// The slot of the declared keys, in which every key that the script uses must be. It is `None` if there are no keys, and for
+    /// a colocated tenant, whose scripts may use any key.
     slot: Option<Slot>,
     /// False for the read-only variants of EVAL and FCALL, and for a program with the `no-writes` flag.
     may_write: bool,
@@ -146,12 +160,61 @@ pub(super) struct RunningScript<'a> {
     has_written: bool,
     /// The latest error that a call returned. It is not reported as caught yet, because it may become the script's reply.
     last_error: Option<String>,
-    /// When the script started, in microseconds of the node's monotonic clock.
-    started_us: u64,
-    /// The state that is shared with other clients for BUSY and SCRIPT KILL. It is created when the script first pauses.
-    shared: Option<Arc<LongScript>>,
-    pending_call: Option<PendingCall>,
-    execute_on_node: NodeCommandHandler,
+    /// When the clock was last read, in microseconds of the node's monotonic clock. One reading after each step both times
+    /// a call and checks the time slice.
+    now_us: u64,
+}
+
+/// How a call that has passed its checks is executed.
+enum Dispatch {
+    /// The engine has executed it, and has given the script the reply.
+    Executed,
+    /// It is expected to run long, so it has not been executed.
+    Long,
+    /// The server has to execute it.
+    OnNode,
+}
+
+/// Gives a script the reply to its call.
+struct CallReply<'m> {
+    slot: ReplySlot<'m>,
+    /// The command and its number of arguments, which decide the reply's shape.
+    spec: &'static CommandSpec,
+    arg_count: usize,
+    /// The reply, if it is an error.
+    error: Option<String>,
+}
+
+impl CallReply<'_> {
+    /// Sets a reply that already has its shape.
+    fn set(&mut self, reply: Reply) {
+        self.slot.set(&reply);
+        if let Reply::Error(line) = reply {
+            self.error = Some(line.into_owned());
+        }
+    }
+}
+
+impl ReplySink for CallReply<'_> {
+    fn reply(&mut self, reply: Reply) {
+        self.set(self.spec.shape(self.arg_count, reply, self.slot.protocol()));
+    }
+
+    fn string(&mut self, string: &[u8]) {
+        self.slot.set_string(string);
+    }
+
+    fn strings(&mut self, kind: Aggregate, strings: &[&[u8]]) {
+        self.slot.set_strings(kind, strings);
+    }
+
+    fn begin_array(&mut self, len: usize) {
+        self.slot.begin_array(len);
+    }
+
+    fn element(&mut self, string: Option<&[u8]>) {
+        self.slot.append(string);
+    }
 }
 
 impl Executor {
@@ -227,42 +290,248 @@ impl Operation<'_> {
     pub(super) fn write_limit_error(&self) -> Option<Reply> {
         (self.effects.size_bytes() > MAX_BULK_BYTES).then(|| Reply::error(SIZE_LIMIT_EXCEEDED))
     }
-}
 
-impl<'a> RunningScript<'a> {
-    /// Prepares a VM to run `program` with the keys and arguments of `command`. Returns an error reply if no VM can be created.
-    pub(super) fn start(
-        operation: &mut Operation<'_>,
+    /// Returns false if the program must be rejected before it starts, because memory is full. That concerns programs that
+    /// declare flags, but neither `no-writes` nor `allow-oom`.
+    pub(super) fn admits_program(&self, program: &Program) -> bool {
+        let needs_memory = program.flags.is_some_and(|flags| flags.writes() && !flags.allows_oom());
+        !(needs_memory && self.executor.memory.is_full(self.cx.tenant))
+    }
+
+    /// Starts `program` with the keys and arguments of `request`, and runs it until it finishes or pauses. `locked_us` is the
+    /// time at which a transaction locked the partition, so that its scripts share one time slice, or `None` for a script that
+    /// has its own.
+    pub(super) fn start_script(
+        &mut self,
         caller: Caller,
-        command: &'a OwnedCommand,
-        program: &Program,
-    ) -> Result<RunningScript<'a>, Reply> {
-        let Program { script, function, flags, json_settings, execute_on_node } = program.clone();
-        // The keys and arguments follow the command's name, the script and the number of keys.
-        let keys = command.spec.keys_of(&command.args).len();
-        Ok(RunningScript {
-            vm: operation.executor.acquire_vm(caller.tenant).map_err(Reply::error)?,
-            next_input: Input::Start(Job::Run {
-                script,
-                function,
-                args: command.args[3..].to_vec(),
-                keys,
-                seed: operation.cx.rng,
-                json_settings,
-            }),
-            command,
+        request: &Request<'_>,
+        program: Program,
+        locked_us: Option<u64>,
+        host: &dyn TransactionHost,
+    ) -> Progress {
+        let spec = request.command;
+        let started_us = self.executor.partitions.clock.mono_us();
+        let mut vm = match self.executor.acquire_vm(caller.tenant) {
+            Ok(vm) => vm,
+            Err(line) => return Progress::Done { reply: Reply::error(line), at_us: started_us },
+        };
+        // A replica may be assigned while a script is paused, so the effects are encoded even if there is none now.
+        self.effects.draft.get_or_insert_default();
+        let (keys, args) = request.args[FIRST_KEY..].split_at(spec.keys_of(request.args).len());
+        let calls = Calls {
+            command: spec.id,
             caller,
-            slot: (keys > 0).then(|| key_slot(&command.args[3])),
-            may_write: command.spec.may_write() && flags.is_none_or(Flags::writes),
-            // A program with flags was checked before the transaction began, and a transaction that has written must finish.
-            first_write_needs_memory: flags.is_none() && !operation.effects.has_written(),
+            slot: keys.first().filter(|_| !caller.is_colocated).map(|key| key_slot(key)),
+            may_write: spec.may_write() && program.flags.is_none_or(Flags::writes),
+            // A program with flags was checked before the operation began, and a transaction that has written must finish.
+            first_write_needs_memory: program.flags.is_none() && !self.effects.has_written(),
             has_written: false,
             last_error: None,
-            started_us: operation.executor.partitions.clock.mono_us(),
-            shared: None,
-            pending_call: None,
-            execute_on_node,
-        })
+            now_us: started_us,
+        };
+        let step = vm.start(program, keys, args, self.cx.rng);
+        let share = || {
+            Arc::new(LongScript {
+                tenant: caller.tenant,
+                args: if request.owned.is_empty() { to_owned(request.args) } else { request.owned.to_vec() },
+                since_us: started_us,
+                is_function: matches!(spec.id, CommandId::Fcall | CommandId::FcallRo),
+                has_written: false.into(),
+                is_killed: false.into(),
+            })
+        };
+        let slice_end_us = locked_us.unwrap_or(started_us) + TIME_SLICE_US;
+        RunningScript { vm, calls, slice_end_us }.run(self, step, false, host, share)
+    }
+}
+
+impl PausedScript {
+    /// Returns true if the script has paused before a long call, and must be resumed without the partition's lock.
+    pub(super) fn has_long_call(&self) -> bool {
+        matches!(self.next, Continuation::LongCall)
+    }
+
+    /// Spends the pause: executes the node command that the script has called, if any, and lets other tasks run. The caller must
+    /// not hold a partition's lock.
+    pub(super) async fn wait(&mut self, executor: &Executor, host: &dyn TransactionHost) {
+        if let Continuation::NodeCall(command) = &self.next {
+            let spec = command.spec;
+            let RunningScript { vm, calls, .. } = &mut self.script;
+            calls.now_us = executor.partitions.clock.mono_us();
+            let result = host.execute_on_node(command.clone()).await;
+            if let Some(Call { args, reply: slot }) = vm.call() {
+                let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
+                reply.set(result);
+                calls.record_execution(executor, &ScriptCall { spec, args: &args }, reply.error, host);
+            }
+            self.next = Continuation::Resume(Input::GoOn);
+        }
+        tokio::task::yield_now().await;
+    }
+
+    /// Runs the script until it finishes or pauses again. `locked_us` is the time at which the partition was locked.
+    pub(super) fn resume(
+        self,
+        operation: &mut Operation<'_>,
+        locked_us: u64,
+        host: &dyn TransactionHost,
+    ) -> Progress {
+        let PausedScript { mut script, next, shared } = self;
+        // A pending call is discarded if the script was killed during the pause.
+        let next = if shared.is_killed.load(Relaxed) {
+            Continuation::Resume(Input::Kill("ERR Script killed by user with SCRIPT KILL..."))
+        } else if locked_us > shared.since_us + SCRIPT_LIMIT_US {
+            let line = "ERR a script may run for 30 seconds at most; what it has written stays";
+            Continuation::Resume(Input::Kill(line))
+        } else {
+            next
+        };
+        script.calls.now_us = locked_us;
+        script.slice_end_us = locked_us + TIME_SLICE_US;
+        let (step, is_long_call) = match next {
+            Continuation::Resume(input) => (script.vm.resume(input), false),
+            Continuation::LongCall => (Step::Call, true),
+            Continuation::NodeCall(_) => (Step::Call, false),
+        };
+        script.run(operation, step, is_long_call, host, || shared)
+    }
+}
+
+impl RunningScript {
+    /// Serves the VM's steps, beginning with `step`, for one time slice. `is_long_call` says that this step is a call for which
+    /// the lock has been released. `share` returns the script's shared state, and is only called if the script pauses.
+    fn run(
+        mut self,
+        operation: &mut Operation<'_>,
+        mut step: Step,
+        mut is_long_call: bool,
+        host: &dyn TransactionHost,
+        share: impl FnOnce() -> Arc<LongScript>,
+    ) -> Progress {
+        let executor = operation.executor;
+        let next = loop {
+            let mut input = Input::GoOn;
+            match (step, self.vm.call()) {
+                (Step::Done(reply), _) => break Ok(reply),
+                (Step::Call, Some(call)) => {
+                    if let Some(next) = self.calls.serve(operation, call, is_long_call, host) {
+                        break Err(next);
+                    }
+                    is_long_call = false;
+                }
+                (Step::MayCall, Some(mut call)) => {
+                    call.reply.set(&match lookup(&call.args) {
+                        Ok(spec) => Reply::Boolean(spec.role <= self.calls.caller.role),
+                        Err(_) => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
+                    });
+                    self.calls.read_clock(executor);
+                }
+                (step, _) => {
+                    self.calls.read_clock(executor);
+                    if step == Step::Clock {
+                        input = Input::Time { seconds: self.calls.now_us as f64 / 1e6 };
+                    }
+                }
+            }
+            if self.calls.now_us > self.slice_end_us {
+                break Err(Continuation::Resume(input));
+            }
+            step = self.vm.resume(input);
+        };
+        match next {
+            Ok(reply) => self.finish(executor, reply, host),
+            Err(next) => {
+                let shared = share();
+                shared.has_written.store(self.calls.has_written, Relaxed);
+                Progress::Paused(Box::new(PausedScript { script: self, next, shared }))
+            }
+        }
+    }
+
+    /// Ends a script that has returned or failed with `reply`, and returns its VM to the pool.
+    fn finish(self, executor: &Executor, reply: Reply, host: &dyn TransactionHost) -> Progress {
+        let RunningScript { vm, calls, .. } = self;
+        // An error that the script returns is counted as its reply, so it must not be counted as caught too.
+        let is_caught = |error: &String| !matches!(&reply, Reply::Error(line) if line.starts_with(error));
+        if let Some(error) = calls.last_error.filter(is_caught) {
+            host.observe(TransactionEvent::ErrorCaught(&error));
+        }
+        executor.release_vm(calls.caller.tenant, vm);
+        Progress::Done { reply, at_us: calls.now_us }
+    }
+}
+
+impl Calls {
+    /// Reads the clock, and returns the microseconds since the previous reading.
+    fn read_clock(&mut self, executor: &Executor) -> u64 {
+        let before_us = std::mem::replace(&mut self.now_us, executor.partitions.clock.mono_us());
+        self.now_us - before_us
+    }
+
+    /// Executes or rejects a call, and gives the script the reply. Returns the continuation if the script has to pause instead.
+    fn serve(
+        &mut self,
+        operation: &mut Operation<'_>,
+        call: Call<'_>,
+        is_long_call: bool,
+        host: &dyn TransactionHost,
+    ) -> Option<Continuation> {
+        let Call { args, reply: mut slot } = call;
+        self.caller.protocol = slot.protocol();
+        let rejection = match lookup(&args) {
+            Ok(spec) => {
+                let mut reply = CallReply { slot, spec, arg_count: args.len(), error: None };
+                match self.execute(operation, &args, &mut reply, is_long_call, host) {
+                    Ok(Dispatch::Executed) => {
+                        self.record_execution(
+                            operation.executor,
+                            &ScriptCall { spec, args: &args },
+                            reply.error,
+                            host,
+                        );
+                        return None;
+                    }
+                    Ok(Dispatch::Long) => return Some(Continuation::LongCall),
+                    Ok(Dispatch::OnNode) => {
+                        return Some(Continuation::NodeCall(OwnedCommand { spec, args: to_owned(&args) }));
+                    }
+                    Err(rejection) => {
+                        host.observe(TransactionEvent::CallRejected(spec.id));
+                        slot = reply.slot;
+                        rejection
+                    }
+                }
+            }
+            Err(_) => unknown_command_error(&args),
+        };
+        slot.set(&rejection);
+        if let Reply::Error(line) = rejection {
+            self.record_error(line.into_owned(), host);
+        }
+        self.read_clock(operation.executor);
+        None
+    }
+
+    /// Reports a call that has been executed, with its reply if that is an error.
+    fn record_execution(
+        &mut self,
+        executor: &Executor,
+        call: &ScriptCall<'_>,
+        error: Option<String>,
+        host: &dyn TransactionHost,
+    ) {
+        let took_us = self.read_clock(executor);
+        host.observe(TransactionEvent::CallExecuted { call, has_failed: error.is_some(), took_us });
+        if let Some(error) = error {
+            self.record_error(error, host);
+        }
+    }
+
+    fn record_error(&mut self, error: String, host: &dyn TransactionHost) {
+        // The script has continued after the previous error, so it has caught that error.
+        if let Some(previous) = self.last_error.replace(error) {
+            host.observe(TransactionEvent::ErrorCaught(&previous));
+        }
     }
 
     /// Returns true if the memory budget allows a write. Every write after the first is allowed, so that a script does not
@@ -278,165 +547,19 @@ impl<'a> RunningScript<'a> {
         }
     }
 
-    /// Returns true if the script has paused before a long call, and must be resumed without the partition's lock.
-    pub(super) fn has_long_call(&self) -> bool {
-        matches!(self.pending_call, Some(PendingCall::Long(_)))
-    }
-
-    /// Spends a pause: executes the node command that the script has called, if any, and lets other tasks run. The caller must
-    /// not hold a partition's lock.
-    pub(super) async fn pause(&mut self, executor: &Executor, observer: Observer<'_>) {
-        let is_on_node = |call: &mut PendingCall| matches!(call, PendingCall::OnNode(_));
-        if let Some(PendingCall::OnNode(call)) = self.pending_call.take_if(is_on_node) {
-            let started_us = executor.partitions.clock.mono_us();
-            let reply = (self.execute_on_node)(call.clone()).await;
-            observer(TransactionEvent::CallExecuted {
-                call: &call,
-                has_failed: reply.is_error(),
-                took_us: executor.partitions.clock.mono_us() - started_us,
-            });
-            self.next_input = self.pass_reply(reply, observer);
-        }
-        tokio::task::yield_now().await;
-    }
-
-    /// Returns the input that gives the script the reply to its call.
-    fn pass_reply(&mut self, reply: Reply, observer: Observer<'_>) -> Input {
-        // The script has continued after the previous error, so it has caught that error.
-        if let Reply::Error(line) = &reply
-            && let Some(previous) = self.last_error.replace(line.to_string())
-        {
-            observer(TransactionEvent::ErrorCaught(&previous));
-        }
-        Input::Reply(reply)
-    }
-
-    /// Runs the script until it finishes, and returns its reply. `locked_us` is the time at which the partition was locked.
-    ///
-    /// Returns `Err` with the script's shared state if the script pauses instead, because its time slice has ended, or its next
-    /// call is expected to run long or is for the server. Await [`RunningScript::pause`] before resuming it.
-    pub(super) fn resume(
+    /// Checks a command that the script has called, and executes it unless the script has to pause for it. Returns `Err` with an
+    /// error reply if the command was rejected.
+    fn execute(
         &mut self,
         operation: &mut Operation<'_>,
-        locked_us: u64,
-        observer: Observer<'_>,
-    ) -> Result<Reply, Arc<LongScript>> {
-        if self.shared.as_ref().is_some_and(|shared| shared.is_killed.load(Relaxed)) {
-            self.next_input = Input::Kill("ERR Script killed by user with SCRIPT KILL...");
-        } else if locked_us > self.started_us + SCRIPT_LIMIT_US {
-            self.next_input =
-                Input::Kill("ERR a script may run for 30 seconds at most; what it has written stays");
-        }
-
-        let mut now_us = locked_us;
-        while now_us <= locked_us + TIME_SLICE_US {
-            let Some(step) = self.next_step(operation) else { break };
-            // The command that was called, if any, and whether it failed. The latter is `None` if the command was rejected.
-            let mut called = None;
-            self.next_input = match step {
-                Step::Done(reply) => {
-                    // An error that the script returns is counted as its reply, so it must not be counted as caught too.
-                    let is_caught =
-                        |error: &String| !matches!(&reply, Reply::Error(line) if line.starts_with(error));
-                    if let Some(error) = self.last_error.take().filter(is_caught) {
-                        observer(TransactionEvent::ErrorCaught(&error));
-                    }
-                    return Ok(reply);
-                }
-                Step::Call(args, protocol) => {
-                    self.caller.protocol = protocol;
-                    let reply = match lookup(&args) {
-                        Ok(spec) => {
-                            let call = OwnedCommand { spec, args };
-                            let (has_failed, reply) =
-                                match self.execute_call(operation, spec, &call.args, observer) {
-                                    Ok(Dispatch::Executed(reply)) => (Some(reply.is_error()), reply),
-                                    Ok(Dispatch::OnNode) => {
-                                        self.pending_call = Some(PendingCall::OnNode(call));
-                                        break;
-                                    }
-                                    Err(rejection) => (None, rejection),
-                                };
-                            called = Some((call, has_failed));
-                            reply
-                        }
-                        Err(_) => unknown_command_error(&args),
-                    };
-                    self.pass_reply(reply, observer)
-                }
-                Step::MayCall(args) => Input::Reply(match lookup(&args) {
-                    Ok(spec) => Reply::Boolean(spec.role <= self.caller.role),
-                    Err(_) => Reply::error("ERR Invalid command passed to redis.acl_check_cmd()"),
-                }),
-                Step::Clock => Input::Reply(Reply::Double(now_us as f64 / 1e6)),
-                _ => Input::GoOn,
-            };
-            // One reading of the clock both times the call and checks the time slice.
-            let before_us = std::mem::replace(&mut now_us, operation.executor.partitions.clock.mono_us());
-            match &called {
-                Some((call, Some(has_failed))) => observer(TransactionEvent::CallExecuted {
-                    call,
-                    has_failed: *has_failed,
-                    took_us: now_us - before_us,
-                }),
-                Some((call, None)) => observer(TransactionEvent::CallRejected(call.spec.id)),
-                None => {}
-            }
-        }
-
-        // While the script is paused, other clients need to see how long it has run and whether it can still be killed.
-        let shared = self.shared.get_or_insert_with(|| {
-            Arc::new(LongScript {
-                tenant: self.caller.tenant,
-                args: self.command.args.clone(),
-                since_us: self.started_us,
-                is_function: matches!(self.command.spec.id, CommandId::Fcall | CommandId::FcallRo),
-                has_written: false.into(),
-                is_killed: false.into(),
-            })
-        });
-        shared.has_written.store(self.has_written, Relaxed);
-        Err(shared.clone())
-    }
-
-    /// Runs the VM until it makes its next request. Returns `None` if that is a long call, which is saved until the script is
-    /// resumed without the lock.
-    fn next_step(&mut self, operation: &Operation<'_>) -> Option<Step> {
-        let input = std::mem::replace(&mut self.next_input, Input::GoOn);
-        // A saved call is discarded if the script was killed during the pause.
-        if let Some(PendingCall::Long(call)) = self.pending_call.take()
-            && !matches!(input, Input::Kill(_))
-        {
-            return Some(call);
-        }
-        let step = self.vm.resume(input);
-        if let Step::Call(args, _) = &step
-            && let Ok(spec) = lookup(args)
-            && spec.check_arity(args.len()).is_ok()
-            && operation.shard.runs_long(operation.cx.tenant, &operation.shard.request(spec, &borrowed(args)))
-        {
-            self.pending_call = Some(PendingCall::Long(step));
-            return None;
-        }
-        Some(step)
-    }
-
-    /// Returns the VM of a finished script to the pool.
-    pub(super) fn finish(self, executor: &Executor) {
-        executor.release_vm(self.caller.tenant, self.vm);
-    }
-
-    /// Checks a command that the script has called, and executes it unless the server has to. Returns `Err` with an error
-    /// reply if the command was rejected.
-    fn execute_call(
-        &mut self,
-        operation: &mut Operation<'_>,
-        spec: &'static CommandSpec,
-        args: &[Bytes],
-        observer: Observer<'_>,
+        args: &[&[u8]],
+        reply: &mut CallReply<'_>,
+        is_long_call: bool,
+        host: &dyn TransactionHost,
     ) -> Result<Dispatch, Reply> {
         let ensure =
-            |condition: bool, error: &'static str| condition.then_some(()).ok_or(Reply::error(error));
+            |condition: bool, error: &'static str| if condition { Ok(()) } else { Err(Reply::error(error)) };
+        let spec = reply.spec;
         let writes = spec.flags.contains(Flag::Write);
         ensure(
             spec.check_arity(args.len()).is_ok(),
@@ -463,17 +586,21 @@ impl<'a> RunningScript<'a> {
                 return Ok(Dispatch::OnNode);
             }
             self.has_written |= writes;
-            let (Ok(reply) | Err(reply)) = operation.execute_keyless(&mut self.caller, spec.id, args);
-            return Ok(Dispatch::Executed(reply));
+            let (Ok(result) | Err(result)) =
+                operation.execute_keyless(&mut self.caller, spec.id, &to_owned(args));
+            reply.set(result);
+            return Ok(Dispatch::Executed);
         }
 
         // A key in another slot could belong to another partition, which is not locked.
-        let args = borrowed(args);
-        let request = operation.shard.request(spec, &args);
+        let request = operation.shard.request(spec, args);
         let is_local = self.caller.is_colocated || request.keys().all(|key| Some(key_slot(key)) == self.slot);
         if !is_local {
-            observer(TransactionEvent::CrossSlot(self.command.spec.id));
+            host.observe(TransactionEvent::CrossSlot(self.command));
             return Err(Reply::error(CROSS_SLOT));
+        }
+        if !is_long_call && operation.shard.runs_long(operation.cx.tenant, &request) {
+            return Ok(Dispatch::Long);
         }
         if writes {
             operation.write_limit_error().filter(|_| self.has_written).map_or(Ok(()), Err)?;
@@ -485,7 +612,12 @@ impl<'a> RunningScript<'a> {
             )?;
             self.has_written = true;
         }
-        let reply = operation.execute_to_value(&self.caller, &request);
-        Ok(Dispatch::Executed(spec.shape(args.len(), reply, self.caller.protocol)))
+        let execute = |operation: &mut Operation<'_>, request: &Request<'_>| {
+            operation.shard.execute_to_sink(&operation.cx, request, operation.effects, reply)
+        };
+        if let Err(error) = operation.with_hooks(&self.caller, &request, execute) {
+            reply.set(error);
+        }
+        Ok(Dispatch::Executed)
     }
 }

@@ -7,11 +7,12 @@ use super::{
     Executor, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
     batch::{Outcome, SuspendGuard},
     operation::{Operation, borrowed},
-    script::{Observer, Program, RunningScript, SIZE_LIMIT_EXCEEDED, TransactionEvent},
+    script::{PausedScript, Progress, SIZE_LIMIT_EXCEEDED, TransactionEvent, TransactionHost},
 };
 use crate::partitions::{Caller, LongScript, SlotScope};
 use bytes::Bytes;
 use predis_resp::{CommandSpec, Reply};
+use predis_script::Program;
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
     Epoch, PartitionId, mix64,
@@ -38,8 +39,8 @@ pub struct Transaction<'a> {
     pub watched: &'a [(Bytes, WatchVersion)],
     /// The commands, in order.
     pub commands: &'a [TransactionCommand<'a>],
-    /// Called for each command that is executed, for MONITOR and statistics. It must not block.
-    pub observer: Observer<'a>,
+    /// Observes the commands, and executes those that only the server can.
+    pub host: &'a dyn TransactionHost,
 }
 
 impl Transaction<'_> {
@@ -77,8 +78,8 @@ struct Execution<'a> {
     steps: Steps,
     /// The replies so far. `starts` has one offset for each command that has begun.
     replies: TransactionReplies,
-    /// The script that is running.
-    script: Option<RunningScript<'a>>,
+    /// The script that has paused.
+    script: Option<Box<PausedScript>>,
     /// Whether the commands together are expected to run long.
     runs_long: bool,
 }
@@ -143,7 +144,7 @@ impl Executor {
         let was_executed = loop {
             batch.locked_in = locked_in;
             let is_unlocked =
-                execution.runs_long || execution.script.as_ref().is_some_and(RunningScript::has_long_call);
+                execution.runs_long || execution.script.as_deref().is_some_and(PausedScript::has_long_call);
             let advance = |operation: &mut Operation<'_>| execution.advance(operation);
             let result = if is_unlocked {
                 batch.run_unlocked(partition, writes, scope, advance, size_bytes)
@@ -153,7 +154,7 @@ impl Executor {
             match result {
                 _ if batch.is_paused() => {
                     if let Some(script) = &mut execution.script {
-                        script.pause(self, transaction.observer).await;
+                        script.wait(self, transaction.host).await;
                     }
                 }
                 // The commands turned out to be long, so the next attempt runs without the lock.
@@ -231,8 +232,7 @@ impl Execution<'_> {
         let mut programs = commands.iter().filter_map(|command| command.program.as_ref()?.as_ref().ok());
         let is_admitted = requests.iter().all(|request| operation.admits(request))
             && operation.shard.admits_together(&operation.cx, &requests, operation.effects)
-            && !(programs.any(Program::needs_free_memory)
-                && operation.executor.memory.is_full(operation.cx.tenant));
+            && programs.all(|program| operation.admits_program(program));
         is_admitted.then_some(true).ok_or(Rejection::OutOfMemory)
     }
 
@@ -240,19 +240,20 @@ impl Execution<'_> {
     fn execute_remaining(&mut self, operation: &mut Operation<'_>) -> Result<(), Arc<LongScript>> {
         let locked_us = operation.executor.partitions.clock.mono_us();
         let TransactionReplies { buffer, starts } = &mut self.replies;
+        let host = self.transaction.host;
+        let mut progress = self.script.take().map(|script| script.resume(operation, locked_us, host));
         loop {
-            if let Some(script) = &mut self.script {
-                script
-                    .resume(operation, locked_us, self.transaction.observer)?
-                    .encode(self.caller.protocol, &mut buffer.bytes);
-                self.script.take().into_iter().for_each(|script| script.finish(operation.executor));
+            match progress.take() {
+                Some(Progress::Done { reply, .. }) => reply.encode(self.caller.protocol, &mut buffer.bytes),
+                Some(Progress::Paused(script)) => return Err(self.script.insert(script).shared.clone()),
+                None => {}
             }
             let Some(TransactionCommand { call, program }) = self.transaction.commands.get(starts.len())
             else {
                 return Ok(());
             };
             starts.push(buffer.bytes.len());
-            (self.transaction.observer)(TransactionEvent::CommandStarted(call));
+            host.observe(TransactionEvent::CommandStarted(call));
             // Each command gets its own seed, so that two SPOPs in one transaction draw independently.
             operation.cx.rng = mix64(operation.cx.rng);
             let too_much_written = operation
@@ -264,9 +265,18 @@ impl Execution<'_> {
                     Some(Reply::error(SIZE_LIMIT_EXCEEDED))
                 }
                 _ if too_much_written.is_some() => too_much_written,
-                Some(Ok(program)) => RunningScript::start(operation, self.caller, call, program)
-                    .map(|script| self.script = Some(script))
-                    .err(),
+                Some(Ok(program)) => {
+                    let args = borrowed(&call.args);
+                    let request = Request { owned: &call.args, ..operation.shard.request(call.spec, &args) };
+                    progress = Some(operation.start_script(
+                        self.caller,
+                        &request,
+                        program.clone(),
+                        Some(locked_us),
+                        host,
+                    ));
+                    None
+                }
                 Some(Err(error)) => Some(error.clone()),
                 None if Shard::executes(call.spec.id) => {
                     let args = borrowed(&call.args);

@@ -17,6 +17,7 @@ mod ownership;
 mod replica_reads;
 mod replication;
 mod requests;
+mod scripts;
 mod slot_locks;
 mod switchover;
 mod tenancy;

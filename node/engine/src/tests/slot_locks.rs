@@ -30,7 +30,7 @@ impl Part {
             partition: PARTITION,
             watched: &self.watched,
             commands: &commands,
-            observer: &|_| {},
+            host: &super::transaction::EchoHost,
         }])
     }
 

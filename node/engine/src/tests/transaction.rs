@@ -1,10 +1,24 @@
 //! Commands that are carried out as one.
 
 use super::*;
-use crate::{Transaction, TransactionCommand, WatchVersion};
+use crate::{Transaction, TransactionCommand, TransactionEvent, TransactionHost, WatchVersion};
 use predis_types::{Clock, Sequence};
 
 const PARTITION: PartitionId = PartitionId(0);
+
+/// Ignores events, and replies to a command about the node with the command's name.
+pub(super) struct EchoHost;
+
+impl TransactionHost for EchoHost {
+    fn observe(&self, _: TransactionEvent<'_>) {}
+
+    fn execute_on_node(
+        &self,
+        command: OwnedCommand,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Reply> + Send>> {
+        Box::pin(std::future::ready(Reply::text(command.spec.name)))
+    }
+}
 
 /// Carries out lines as one.
 fn transact(rig: &Rig, watched: &[(&str, WatchVersion)], lines: &[&str]) -> Came {
@@ -14,7 +28,7 @@ fn transact(rig: &Rig, watched: &[(&str, WatchVersion)], lines: &[&str]) -> Came
     let watched: Vec<(Bytes, WatchVersion)> =
         watched.iter().map(|(key, version)| (Bytes::copy_from_slice(key.as_bytes()), *version)).collect();
     let transaction =
-        Transaction { observer: &|_| {}, partition: PARTITION, watched: &watched, commands: &tasks };
+        Transaction { host: &EchoHost, partition: PARTITION, watched: &watched, commands: &tasks };
     let done =
         finished(rig.engine.executor.execute_transaction(Caller::new(TENANT, Protocol::Resp3), &transaction));
     Came::from(done.map(|replies| {

@@ -11,11 +11,10 @@ mod structs;
 pub(crate) use json::JsonSettings;
 pub use json::SharedJsonSettings;
 
-use crate::convert::message_of;
-use crate::port::{Port, Step};
-use crate::{MEMORY_BYTES, REDIS_VERSION};
+use crate::errors::message_of;
+use crate::port::{Input, Port, Step};
+use crate::{MAX_ALLOCATION_BYTES, REDIS_VERSION};
 use mlua::{Error, FromLuaMulti, IntoLua, IntoLuaMulti, Lua, LuaString, Result, Table, Value};
-use predis_resp::Reply;
 use std::rc::Rc;
 
 /// How many values a function may return: Lua's stack takes no more.
@@ -50,7 +49,7 @@ fn ensure(holds: bool, rule: &str) -> Result<()> {
 
 /// Refuses so many bytes before they are allocated.
 fn ensure_room(bytes: usize) -> Result<()> {
-    ensure(bytes <= MEMORY_BYTES / 2, "not enough memory")
+    ensure(bytes <= MAX_ALLOCATION_BYTES, "not enough memory")
 }
 
 /// How many keys a table has, and the highest, if all are positive integers.
@@ -91,7 +90,7 @@ pub(crate) fn all(lua: &Lua, port: &Rc<Port>) -> Result<Table> {
         Ok(())
     })?;
     native.add("clock", |_, port, ()| match port.ask(Step::Clock)? {
-        Reply::Double(seconds) => Ok(seconds),
+        Input::Time { seconds } => Ok(seconds),
         _ => Err(Error::runtime("there is no clock")),
     })?;
     native.add("pause", |_, port, ()| port.ask(Step::Pause).map(drop))?;

@@ -132,7 +132,7 @@ impl Server {
                 self.show_to_monitors(session, &session.addr, call.spec, &call.args)
             }
             TransactionEvent::CallExecuted { call, has_failed, took_us } => {
-                self.show_to_monitors(session, &"lua", call.spec, &call.args);
+                self.show_to_monitors(session, &"lua", call.spec, call.args);
                 self.stats.internal_stripe(session.id).record_calls(call.spec.id, 1, took_us * 1000);
                 if has_failed {
                     stats.record_failure(call.spec.id, None);

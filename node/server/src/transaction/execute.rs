@@ -9,14 +9,14 @@ use crate::{
     pipeline::single::execute_on_node,
     proxy,
     routing::{Location, should_forward},
+    scripts::ClientHost,
 };
 use bytes::Bytes;
 use predis_engine::{
-    OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionEvent, TransactionReplies,
-    WatchVersion,
+    OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionReplies, WatchVersion,
 };
 use predis_resp::{CommandId, CommandSpec, Protocol, Reply, encode_array_len};
-use std::{io, sync::Arc};
+use std::io;
 
 /// A unit of atomic execution: the commands of a transaction, or a single script.
 #[derive(Clone)]
@@ -192,8 +192,8 @@ async fn run_locally(
     let caller = session.caller();
     let commands = resolve_commands(server, session, unit).await;
     let partition = unit.location.partition;
-    let observer = &|event: TransactionEvent<'_>| server.record_transaction_event(session, event);
-    let transaction = Transaction { partition, watched: &unit.watched, commands: &commands, observer };
+    let host = &ClientHost { server, session };
+    let transaction = Transaction { partition, watched: &unit.watched, commands: &commands, host };
     let result = server.context.engine.executor.execute_transaction(caller, &transaction).await;
 
     let writes = unit.may_write();
@@ -209,14 +209,14 @@ async fn run_locally(
 /// Finds the scripts that a unit's commands run. This happens before the partition is locked, because a script may have to be
 /// fetched from another node.
 pub(super) async fn resolve_commands<'u>(
-    server: &Arc<Server>,
-    session: &Arc<Session>,
+    server: &Server,
+    session: &Session,
     unit: &'u Unit,
 ) -> Vec<TransactionCommand<'u>> {
     let mut commands = Vec::with_capacity(unit.commands.len());
     for call in &unit.commands {
         let program = if call.spec.runs_script() {
-            Some(server.program_for(session, call).await.map_err(Reply::error))
+            Some(server.find_program(session.tenant(), call).await.map_err(Reply::error))
         } else {
             None
         };

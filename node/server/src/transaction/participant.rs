@@ -15,11 +15,11 @@ use crate::{
     connection::Connection,
     error::Error,
     insight::{self, Executed},
+    scripts::ClientHost,
 };
 use bytes::Bytes;
 use predis_engine::{
-    Caller, OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionEvent, TransactionLocks,
-    TransactionReplies,
+    Caller, OwnedCommand, Rejection, Transaction, TransactionCommand, TransactionLocks, TransactionReplies,
 };
 use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len};
 use predis_router::CrossSlot;
@@ -59,7 +59,8 @@ impl Prepared {
         max_wait: Duration,
     ) -> Result<Option<Prepared>, Error> {
         let commands = resolve_all(server, session, &units).await;
-        let parts = transactions(&units, &commands, &|_| {});
+        let host = &ClientHost { server, session };
+        let parts = transactions(&units, &commands, host);
         let executor = &server.context.engine.executor;
         let locks = executor.lock_parts(caller, &parts, max_wait, lock_lifetime(server)).await;
         let locks = locks.map_err(|rejection| match rejection {
@@ -98,8 +99,8 @@ impl Prepared {
     ) -> Result<Committed, Error> {
         let Prepared { caller, units, locks } = self;
         let commands = resolve_all(server, session, &units).await;
-        let observer = &|event: TransactionEvent<'_>| server.record_transaction_event(session, event);
-        let parts = transactions(&units, &commands, observer);
+        let host = &ClientHost { server, session };
+        let parts = transactions(&units, &commands, host);
         let result = server.context.engine.executor.commit_parts(caller, &parts, locks).await;
         session
             .record_writes(units.iter().filter(|unit| unit.may_write()).map(|unit| unit.location.partition));
@@ -146,13 +147,13 @@ async fn resolve_all<'u>(
 fn transactions<'a>(
     units: &'a [Unit],
     commands: &'a [Vec<TransactionCommand<'a>>],
-    observer: &'a (dyn Fn(TransactionEvent<'_>) + Sync),
+    host: &'a ClientHost<'a>,
 ) -> Vec<Transaction<'a>> {
     let transaction = |(unit, commands): (&'a Unit, &'a Vec<TransactionCommand<'a>>)| Transaction {
         partition: unit.location.partition,
         watched: &unit.watched,
         commands,
-        observer,
+        host,
     };
     units.iter().zip(commands).map(transaction).collect()
 }

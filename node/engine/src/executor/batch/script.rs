@@ -1,0 +1,151 @@
+//! Scripts as commands of a batch. Nearly all finish within their first time slice, like any other command on keys. One that
+//! pauses leaves the batch, and takes its unfinished operation along.
+
+use super::{Batch, MAX_BATCH_WORK, Outcome, SuspendGuard};
+use crate::{
+    executor::{
+        Executor, KeyCommand, Rejection, ReplyBarrier, ReplyBuffer,
+        operation::Operation,
+        script::{PausedScript, Progress, TIME_SLICE_US, TransactionHost},
+    },
+    partitions::{Caller, SlotScope, Timestamp},
+    replication::{EffectBuffer, EffectForms},
+};
+use predis_resp::Reply;
+use predis_script::Program;
+use predis_types::PartitionId;
+
+/// A script that has paused in a batch. Its partition stays reserved until it is passed to [`Executor::finish_script`] or
+/// [`Executor::abandon_script`].
+#[must_use]
+pub struct SuspendedScript {
+    script: Box<PausedScript>,
+    partition: PartitionId,
+    writes: bool,
+    /// The total size of the command's arguments.
+    size_bytes: usize,
+    caller: Caller,
+    is_quorum: bool,
+    /// The time of the batch. It stands still for the whole script, so that no key expires in the middle.
+    now: Timestamp,
+    effects: EffectBuffer,
+}
+
+/// The end of a script.
+struct Finished {
+    reply: Reply,
+    /// When the script last read the clock, in microseconds of the node's monotonic clock.
+    at_us: u64,
+}
+
+/// Converts a script's progress to the outcome of its operation. A script that has paused is stored in `paused`.
+fn outcome_of(progress: Progress, paused: &mut Option<Box<PausedScript>>) -> Outcome<Finished> {
+    match progress {
+        Progress::Done { reply, at_us } => Outcome::Done(Ok(Finished { reply, at_us })),
+        Progress::Paused(script) => Outcome::Paused(paused.insert(script).shared.clone()),
+    }
+}
+
+impl Batch<'_> {
+    /// Executes a command of the EVAL or FCALL family, whose number of keys has been checked, and appends its reply. If the script
+    /// pauses instead, it is returned, and the batch must be finished.
+    ///
+    /// # Errors
+    /// See [`Rejection`]. Nothing is appended then.
+    pub fn execute_script(
+        &mut self,
+        command: &KeyCommand<'_>,
+        program: Program,
+        host: &dyn TransactionHost,
+        replies: &mut ReplyBuffer,
+    ) -> Result<Option<SuspendedScript>, Rejection> {
+        let caller = Caller { tracked_reader: command.tracked_reader, ..self.caller };
+        let partition = command.partition;
+        let writes = command.request.command.may_write();
+        let mut paused = None;
+        let start = |operation: &mut Operation<'_>| {
+            if !operation.admits_program(&program) {
+                return Outcome::Done(Err(Rejection::OutOfMemory));
+            }
+            outcome_of(operation.start_script(caller, &command.request, program, None, host), &mut paused)
+        };
+        let result =
+            self.run_resumable(partition, writes, || command.scope(), start, || command.size_bytes());
+        if let Some(script) = paused {
+            self.paused = None;
+            return Ok(Some(SuspendedScript {
+                script,
+                partition,
+                writes,
+                size_bytes: command.size_bytes(),
+                caller,
+                is_quorum: self.is_quorum,
+                now: self.now,
+                effects: std::mem::replace(&mut self.effects, EffectBuffer::new(EffectForms::default())),
+            }));
+        }
+        let Finished { reply, at_us } = result?;
+        replies.push(&reply, caller.protocol);
+        // Lua's work is not counted in elements, so many short scripts end their batch by the clock.
+        if at_us > self.now.mono_us + TIME_SLICE_US {
+            self.effects.elements_visited += MAX_BATCH_WORK + 1;
+        }
+        Ok(None)
+    }
+}
+
+impl Executor {
+    /// Runs a suspended script to its end, and appends its reply. `barrier` is that of the batch in which the script began. It
+    /// must not have been awaited yet, and afterwards covers this reply too.
+    ///
+    /// # Errors
+    /// See [`Rejection`]. Nothing is appended then.
+    pub async fn finish_script(
+        &self,
+        suspended: SuspendedScript,
+        host: &dyn TransactionHost,
+        barrier: &mut ReplyBarrier,
+        replies: &mut ReplyBuffer,
+    ) -> Result<(), Rejection> {
+        let SuspendedScript { partition, writes, size_bytes, caller, .. } = suspended;
+        let (mut guard, mut script) = self.resume_batch(suspended);
+        let batch = &mut guard.batch;
+        batch.barrier = std::mem::take(barrier);
+        let result = loop {
+            script.wait(self, host).await;
+            let is_unlocked = script.has_long_call();
+            let mut paused = None;
+            let resume = |operation: &mut Operation<'_>| {
+                outcome_of(script.resume(operation, self.partitions.clock.mono_us(), host), &mut paused)
+            };
+            let result = if is_unlocked {
+                batch.run_unlocked(partition, writes, || SlotScope::Nothing, resume, || size_bytes)
+            } else {
+                batch.run_resumable(partition, writes, || SlotScope::Nothing, resume, || size_bytes)
+            };
+            // A script that pauses after its partition was lost during a long call is dropped.
+            match paused.filter(|_| batch.is_paused()) {
+                Some(paused) => script = paused,
+                None => break result,
+            }
+        };
+        *barrier = batch.finish();
+        result.map(|finished| replies.push(&finished.reply, caller.protocol))
+    }
+
+    /// Ends a suspended script without running it further, and releases its partition. What it has written stays.
+    pub fn abandon_script(&self, suspended: SuspendedScript) {
+        drop(self.resume_batch(suspended));
+    }
+
+    /// Returns a batch that is in the middle of the script's operation, and the script.
+    fn resume_batch(&self, suspended: SuspendedScript) -> (SuspendGuard<'_>, Box<PausedScript>) {
+        let SuspendedScript { script, partition, caller, is_quorum, now, effects, .. } = suspended;
+        let mut batch = self.batch(caller, now.mono_us);
+        batch.is_quorum = is_quorum;
+        batch.now = now;
+        batch.effects = effects;
+        batch.paused = Some(script.shared.clone());
+        (SuspendGuard { batch, partition }, script)
+    }
+}
