@@ -27,8 +27,8 @@ mod tests;
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
     Batch, Executor, KeyCommand, KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest, LookupResult,
-    OUT_OF_MEMORY, OwnedCommand, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
-    SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
+    OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP, Rejection, Release, ReplicaReadiness, ReplyBarrier,
+    ReplyBuffer, SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
     TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
 pub use lease::Lease;
@@ -36,7 +36,7 @@ pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
     ShadowReport, Tiers,
 };
-pub use partitions::{Caller, LongScript, PREFETCH_GROUP, Partitions, PrefetchKey, ReplicationQueue};
+pub use partitions::{Caller, LongScript, Partitions, ReplicationQueue};
 pub use replicas::{Assignment, ReplicaPosition, Replicas, SavedReplica, SwitchoverAction};
 pub use replication::{
     AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page,

@@ -9,11 +9,8 @@ pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 /// A buffer that has grown beyond this capacity is freed instead of pooled.
 const MAX_POOLED_BYTES: usize = 64 * 1024;
 
-/// The maximum number of buffers in each thread's pool. Every member of a [group](crate::pipeline::group) needs two at once.
-const MAX_POOLED_BUFFERS: usize = 128;
-
-/// A buffer that has grown is pooled only while the pool has fewer buffers than this.
-const MAX_GROWN_BUFFERS: usize = 8;
+/// The maximum number of buffers in each thread's pool.
+const MAX_POOLED_BUFFERS: usize = 8;
 
 thread_local! {
     static POOL: RefCell<Vec<BytesMut>> = const { RefCell::new(Vec::new()) };
@@ -30,8 +27,7 @@ pub(crate) fn release(mut buffer: BytesMut) {
     buffer.clear();
     if (BUFFER_BYTES..=MAX_POOLED_BYTES).contains(&buffer.capacity()) {
         POOL.with_borrow_mut(|pool| {
-            let limit = if buffer.capacity() > BUFFER_BYTES { MAX_GROWN_BUFFERS } else { MAX_POOLED_BUFFERS };
-            if pool.len() < limit {
+            if pool.len() < MAX_POOLED_BUFFERS {
                 pool.push(buffer);
             }
         });

@@ -19,7 +19,7 @@ use crate::{
     commands::pubsub::subscription,
     error::Error,
     loading::LOADING_DATASET,
-    pipeline::{self, ReplyMode, Requests, group},
+    pipeline::{self, ReplyMode, Requests},
     proxy,
     session::{ListenerKind, Session, Signal},
     subscriber_input::InputWatch,
@@ -43,11 +43,7 @@ use std::{
     task::{Poll, Waker, ready},
     time::Duration,
 };
-use tokio::{
-    io::AsyncWriteExt,
-    runtime::{Handle, RuntimeMetrics},
-    task::yield_now,
-};
+use tokio::{io::AsyncWriteExt, task::yield_now};
 
 /// The maximum number of requests that are executed before their replies are written.
 const MAX_PIPELINE: usize = 128;
@@ -166,10 +162,9 @@ impl Connection {
 
     /// The connection's main loop: executes the requests that have arrived, writes their replies, and reads when there are none.
     async fn serve(&mut self) -> End {
-        let runtime = Handle::current().metrics();
         loop {
             let is_idle = self.input.is_empty() && self.decoder.is_between_commands();
-            let progress = if is_idle { Ok(Progress::default()) } else { self.execute_input(&runtime).await };
+            let progress = if is_idle { Ok(Progress::default()) } else { self.execute_input().await };
             let Ok(Progress { executed, protocol_error, is_interrupted }) = progress else {
                 return End::Aborted;
             };
@@ -247,7 +242,7 @@ impl Connection {
     }
 
     /// Decodes and executes up to [`MAX_PIPELINE`] complete requests from the input buffer, without copying their arguments.
-    async fn execute_input(&mut self, runtime: &RuntimeMetrics) -> io::Result<Progress> {
+    async fn execute_input(&mut self) -> io::Result<Progress> {
         // An unauthenticated client has small size limits. Its requests are decoded one at a time, because each may be the
         // AUTH that lifts the limits for the next.
         let is_authenticated = self.session.identity().is_some();
@@ -270,10 +265,6 @@ impl Connection {
         let mut consumed = decoded.consumed;
         if self.socket.watch.is_some() {
             self.unwatch_unless_pubsub(&decoded.requests, next_is_owned);
-        }
-        let is_in_group = group::try_join(self, runtime, &decoded.requests);
-        if is_in_group {
-            group::prefetch(self).await;
         }
         if self.server.subscriber_input.is_pending() && self.socket.watch.is_none() {
             Box::pin(self.server.subscriber_input.wait_until_executed()).await;
@@ -317,10 +308,6 @@ impl Connection {
             }
         }
         self.input = input;
-        if is_in_group {
-            // The other members execute before any reply is written, because a write evicts much of the processor's caches.
-            group::requeue().await;
-        }
         Ok(progress)
     }
 

@@ -76,10 +76,7 @@ pub(crate) fn plan_on_keys(
 /// The fast path for the most common request: a permitted, non-blocking command on one key. `None` only means that [`plan`] has to
 /// decide. A test checks that the two agree.
 #[inline(always)]
-pub(crate) fn plan_single_key(
-    identity: Option<&Identity>,
-    args: &[&[u8]],
-) -> Option<(&'static CommandSpec, Slot)> {
+fn plan_single_key(identity: Option<&Identity>, args: &[&[u8]]) -> Option<(&'static CommandSpec, Slot)> {
     let [name, key, ..] = args else { return None };
     let spec = command_named(name)?;
     let is_plain = spec.has_one_key()

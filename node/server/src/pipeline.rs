@@ -9,7 +9,6 @@
 //! once, at the engine's reply barrier. The clock is also read once for each batch, and its commands share the time evenly in
 //! the statistics.
 
-pub(crate) mod group;
 pub(crate) mod ordered;
 mod requests;
 mod script;

@@ -109,27 +109,3 @@ async fn long_strings_come_and_go_whole() {
     assert!(slow.reply().await == Reply::Array(all.into()), "not what was there");
     assert_eq!(slow.call("PING").await, Reply::simple("PONG"));
 }
-
-#[tokio::test]
-async fn connections_that_are_ready_together_keep_their_order_and_their_replies() {
-    let rig = Rig::new().await;
-    let mut clients: Vec<Client> = (0..40).map(|_| rig.client()).collect();
-    for (index, client) in clients.iter_mut().enumerate() {
-        assert_eq!(client.call(&format!("SET own:{index} {index}")).await, Reply::ok());
-    }
-    let mut in_transaction = rig.client();
-    assert_eq!(in_transaction.call("MULTI").await, Reply::ok());
-
-    // Nothing is executed until this task waits for a reply, so all connections become ready at once.
-    in_transaction.send("INCR shared").await;
-    for (index, client) in clients.iter_mut().enumerate() {
-        client.send("INCR shared").await;
-        client.send(&format!("GET own:{index}")).await;
-    }
-    for (index, client) in clients.iter_mut().enumerate() {
-        assert_eq!(client.reply().await, Reply::Integer(index as i64 + 1));
-        assert_eq!(client.reply().await, bulk(&index.to_string()));
-    }
-    assert_eq!(in_transaction.reply().await, Reply::simple("QUEUED"));
-    assert_eq!(items(in_transaction.call("EXEC").await), [Reply::Integer(41)]);
-}

@@ -23,18 +23,24 @@ use super::{
 };
 use crate::{
     memory::{Memory, TenantTable, is_over_budget},
-    partitions::{Caller, Checkout, LockedPartition, LongScript, PrefetchKey, SlotScope, Timestamp},
+    partitions::{Caller, Checkout, LockedPartition, LongScript, SlotScope, Timestamp},
     replication::{ChangeOrigin, EffectBuffer, EffectForms},
 };
 use arc_swap::Guard;
 use bytes::BytesMut;
 use predis_replica::{Decision, HandOver, Hold, Phase, ReadDecision, decide};
 use predis_resp::{CommandId, CommandSpec};
+use predis_shard::CacheLines;
 use predis_types::{Epoch, PartitionId};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// A batch ends after it has visited this many collection elements, so that other clients on the thread can run.
 const MAX_BATCH_WORK: usize = 1 << 14;
+
+/// The number of commands whose keys are prefetched together. It is large enough to hide the latency of memory, and small enough
+/// for the prefetched lines to stay in the L1 cache until their commands run.
+pub const PREFETCH_GROUP: usize = 16;
 
 /// Executes consecutive commands of one client. Create it with [`Executor::batch`], and end it with [`Batch::finish`].
 pub struct Batch<'e> {
@@ -112,15 +118,21 @@ impl Batch<'_> {
     /// Prefetches the index bucket of a key, without taking a lock. Call it before [`Batch::prefetch_records`].
     #[inline]
     pub fn prefetch_index(&self, partition: PartitionId, hash: u64) {
-        self.executor.partitions.prefetch_index(partition, hash);
+        if let Some(directory) = self.executor.partitions.prefetch_directory(partition) {
+            directory.prefetch(hash);
+        }
     }
 
-    /// Prefetches the records of up to [`crate::PREFETCH_GROUP`] keys, each given by its partition and hash.
+    /// Prefetches the records of up to [`PREFETCH_GROUP`] keys, each given by its partition and hash.
     #[inline]
     pub fn prefetch_records(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
-        let tenant = self.caller.tenant;
-        let keys = keys.map(|(partition, hash)| PrefetchKey { tenant, partition, hash });
-        self.executor.partitions.prefetch_records(keys);
+        let locate = |(partition, hash)| {
+            let locked = self.executor.partitions.get(partition)?.lock();
+            locked.replica.as_ref()?.shard.record_lines(self.caller.tenant, hash)
+        };
+        // All records are located first, so that the prefetches overlap and no lock operation comes between them.
+        let records: SmallVec<[CacheLines; PREFETCH_GROUP]> = keys.filter_map(locate).collect();
+        records.iter().for_each(|lines| lines.prefetch());
     }
 
     /// Executes a command and appends its reply to `replies`.

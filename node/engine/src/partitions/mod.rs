@@ -8,7 +8,6 @@ mod capture;
 mod checkout;
 mod local_replica;
 mod partition;
-mod prefetch;
 mod queue;
 mod slot_locks;
 mod table;
@@ -18,7 +17,6 @@ mod waiters;
 
 pub use caller::Caller;
 pub use partition::LongScript;
-pub use prefetch::{PREFETCH_GROUP, PrefetchKey};
 pub use queue::ReplicationQueue;
 pub use table::Partitions;
 

@@ -197,12 +197,6 @@ impl Partition {
         self.state.try_lock().unwrap_or_else(|| self.lock_contended())
     }
 
-    /// Locks the partition if nobody else holds its lock.
-    #[inline]
-    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, LockedPartition>> {
-        self.state.try_lock()
-    }
-
     /// Waits for the lock without starving the runtime.
     ///
     /// Long-running commands release the lock, but not all long work can be predicted. A task that waits too long therefore
