@@ -60,7 +60,7 @@ pub(crate) fn begin_small() -> bool {
 /// Enables the heap for medium sizes, gives memory back whenever keys have shrunk, and allows huge pages once they grow.
 pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
     ALLOCATOR.enable();
-    // Starting has left much garbage.
+    // Startup frees many temporary allocations, whose pages can be returned now.
     collect_everywhere().await;
     // From how many bytes of keys on huge pages are allowed again.
     let mut huge_from = began_small.then_some(HUGE_FROM_BYTES);

@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 static ASKED: AtomicBool = AtomicBool::new(false);
 
-/// How long a pause goes on without a look.
+/// How often a sleeping benchmark checks whether it has been asked to stop.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Runs `work` on a thread of its own, which can be bound to a core. The first SIGINT or SIGTERM asks it to stop.

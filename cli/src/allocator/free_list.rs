@@ -58,7 +58,7 @@ impl FreeList {
         Some(start)
     }
 
-    /// Adds a range that is no longer in use.
+    /// Adds a free range, and merges it with adjacent free ranges.
     pub(super) fn put(&mut self, range: Range<usize>) {
         let mut start = range.start;
         let mut free = Free { end: range.end, dirty: range };

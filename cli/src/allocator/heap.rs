@@ -210,7 +210,7 @@ impl Heap {
             unsafe { System.dealloc(region, layout) };
             return None;
         };
-        // Whoever frees an allocation has synchronised with the thread that made it, and so sees this.
+        // A thread that frees an allocation has synchronised with the thread that made it, so it sees this store.
         owner.store(index as u8 + 1, Relaxed);
         let skipped_bytes = if is_first { SMALL_PAGES_BYTES } else { 0 };
         // SAFETY: the range is within the region, and this advice changes no contents.

@@ -14,7 +14,7 @@ const INDEX_BYTES: u64 = 8;
 /// What eviction takes for an entry once the budget is used up: who is next, and who left a short while ago.
 const EVICTION_BYTES: u64 = 13;
 
-/// For so many bytes one more is taken: by dead records that are still there, and by blocks that are not full.
+/// One extra byte is charged per this many bytes, for dead records that await compaction and for partly filled blocks.
 const SLACK_SHARE: u64 = 10;
 
 /// A node packs values up to this size next to each other, each in a multiple of [`PACKED_UNIT_BYTES`]. See
@@ -22,7 +22,7 @@ const SLACK_SHARE: u64 = 10;
 const MAX_PACKED_BYTES: u64 = 1 << 20;
 const PACKED_UNIT_BYTES: u64 = 64;
 
-/// For so many bytes of packed values, one more is taken by the gaps between them.
+/// One extra byte is charged per this many bytes of packed values, for the fragmentation of the heap.
 const GAP_SHARE: u64 = 32;
 
 /// What a value takes that lies apart, besides its bytes: its number in the record, its place in the list, a count of

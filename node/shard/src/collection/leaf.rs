@@ -85,7 +85,7 @@ impl Lengths<'_> {
         }
     }
 
-    /// Appends the lengths to `out` in a form that holds them and is no longer than their own.
+    /// Appends the lengths to `out`, encoded in `form`. It must be able to hold them, and not be wider than their current form.
     fn write(self, form: u8, out: &mut Vec<u8>) {
         match form {
             ..IN_BYTES => {}

@@ -86,7 +86,7 @@ impl Batch<'_> {
         }
         let Finished { reply, at_us } = result?;
         replies.push(&reply, caller.protocol);
-        // Lua's work is not counted in elements, so many short scripts end their batch by the clock.
+        // Time in Lua does not count towards `MAX_BATCH_WORK`, so the batch also ends once it has run for one time slice.
         if at_us > self.now.mono_us + TIME_SLICE_US {
             self.effects.elements_visited += MAX_BATCH_WORK + 1;
         }
