@@ -89,8 +89,7 @@ impl Node {
             if at % PREFETCH_GROUP == 0 && keys.len() > 1 {
                 let batch =
                     keys[at..].iter().take(PREFETCH_GROUP).map(|&(partition, _, hash)| (partition, hash));
-                batch.clone().for_each(|(partition, hash)| turn.prefetch_index(partition, hash));
-                turn.prefetch_records(batch);
+                turn.prefetch(batch);
             }
             let args = [spec.name.as_bytes(), key, value];
             let args = &args[..spec.arity.unsigned_abs() as usize];

@@ -3,7 +3,7 @@
 //! ```text
 //! GET a  GET b | PING | SET b  GET b       two batches of commands on keys, with a node command between them
 //!
-//! within a batch, 16 at a time:   plan each and prefetch its index bucket -> prefetch each record -> execute each
+//! within a batch, 16 at a time:   plan each -> prefetch each index bucket -> prefetch each record -> execute each
 //! ```
 //! A batch runs without waiting for anything, and ends at the first request that may have to wait. Its replies are then checked
 //! once, at the engine's reply barrier. The clock is also read once for each batch, and its commands share the time evenly in
@@ -28,7 +28,9 @@ use crate::{
     session::ListenerKind,
     transaction,
 };
-use predis_engine::{Batch, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier, Suppressed};
+use predis_engine::{
+    Batch, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier, Suppressed,
+};
 use predis_resp::{CommandSpec, Flag, lookup};
 use predis_shard::{Request, Shard};
 use predis_types::{PartitionId, Slot};
@@ -250,8 +252,6 @@ impl<'p> Pipeline<'p> {
             if self.next >= self.end {
                 break BatchEnd::Done;
             }
-            // A single request has no other work with which a prefetch could overlap.
-            let prefetches = self.end - self.next > 1;
             group.clear();
             let planned =
                 requests.range(self.next..self.end.min(self.next + PREFETCH_GROUP)).try_for_each(|args| {
@@ -268,18 +268,19 @@ impl<'p> Pipeline<'p> {
                     } else {
                         batch.hash_of(spec, args)
                     };
-                    if prefetches {
-                        batch.prefetch_index(partition, hash);
-                    }
                     group.push(PlannedCommand { args, spec, slot, partition, hash });
                     Ok::<(), Box<Plan>>(())
                 });
-            if prefetches {
-                batch.prefetch_records(group.iter().map(|command| (command.partition, command.hash)));
+            // A single command has no other work with which a prefetch could overlap.
+            if group.len() > 1 {
+                batch.prefetch(group.iter().map(|command| (command.partition, command.hash)));
             }
 
+            // A lock is kept for one group at most, so that other threads get it in between.
+            let mut kept = KeptLock::default();
             for command in &group[..] {
                 let outcome = if command.spec.runs_script() {
+                    kept.release();
                     match self.execute_script(&mut batch, command, identity, now_us) {
                         Ok(outcome) => outcome,
                         Err(reason) => break 'batch reason,
@@ -287,7 +288,7 @@ impl<'p> Pipeline<'p> {
                 } else if let Some(error) = dispatch::over_quota(command.spec, identity, now_us) {
                     break 'batch BatchEnd::OverQuota(command.spec, error);
                 } else {
-                    self.execute_command(&mut batch, command, is_readonly)
+                    self.execute_command(&mut batch, &mut kept, command, is_readonly)
                 };
                 match outcome {
                     CommandOutcome::Replied => self.next += 1,
@@ -313,9 +314,10 @@ impl<'p> Pipeline<'p> {
 
     /// Executes one command of a batch, and buffers its reply or its error.
     #[inline(always)]
-    fn execute_command(
+    fn execute_command<'e>(
         &mut self,
-        batch: &mut Batch<'_>,
+        batch: &mut Batch<'e>,
+        kept: &mut KeptLock<'e>,
         command: &PlannedCommand<'_>,
         is_readonly: bool,
     ) -> CommandOutcome {
@@ -332,7 +334,7 @@ impl<'p> Pipeline<'p> {
                 && session.tracking_id().is_none(),
         };
         let start = connection.output.bytes.len();
-        let result = batch.execute(&command, &mut connection.output);
+        let result = batch.execute_keeping(kept, &command, &mut connection.output);
         if result.is_err_and(|rejection| self.must_retry(rejection)) {
             return CommandOutcome::Deferred;
         }

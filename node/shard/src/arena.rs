@@ -12,6 +12,10 @@
 //! offset. Further blocks are *wide*: they are 64 times as large, and the 12 bits index a table of offsets. Only records in
 //! wide blocks pay for that table, with four bytes and one more memory access.
 
+mod addresses;
+
+pub(crate) use addresses::BlockAddresses;
+
 use predis_policy::Rank;
 
 use crate::machine::{CacheLines, prefetch_address};
@@ -131,6 +135,10 @@ pub(crate) struct Arena {
     last_bytes: usize,
     /// Where the next search for a block with dead records begins.
     hand: usize,
+    /// The addresses of the narrow blocks, if other threads prefetch records.
+    shared: Option<BlockAddresses>,
+    /// Whether a block did not fit into `shared`.
+    has_outgrown_shared: bool,
 }
 
 impl Default for Arena {
@@ -156,6 +164,8 @@ impl Arena {
             dead_bytes: 0,
             last_bytes: 0,
             hand: 0,
+            shared: None,
+            has_outgrown_shared: false,
         }
     }
 
@@ -213,6 +223,27 @@ impl Arena {
         CacheLines::of(self.bytes(at), self.last_bytes)
     }
 
+    /// Returns a table of the blocks' addresses, which the arena keeps current until it [outgrows](Arena::has_outgrown_shared) it.
+    pub(crate) fn share_addresses(&mut self) -> BlockAddresses {
+        if std::mem::take(&mut self.has_outgrown_shared) {
+            self.shared = None;
+        }
+        self.shared.get_or_insert_with(|| BlockAddresses::of(&self.blocks, self.last_bytes)).clone()
+    }
+
+    /// Returns true if the table that [`Arena::share_addresses`] returned last lacks a block.
+    #[inline]
+    pub(crate) fn has_outgrown_shared(&self) -> bool {
+        self.has_outgrown_shared
+    }
+
+    /// Updates the shared address of a narrow block, whose records take about `record_bytes` each.
+    fn update_shared(&mut self, number: usize, record_bytes: usize) {
+        if let Some(shared) = &self.shared {
+            self.has_outgrown_shared |= !shared.set(number, &self.blocks[number], record_bytes);
+        }
+    }
+
     /// Has a record's rank and lengths fetched.
     #[inline]
     pub(crate) fn fetch_head(&self, at: Place) {
@@ -253,6 +284,7 @@ impl Arena {
             let mut new = Vec::with_capacity(block.capacity());
             new.extend_from_slice(block);
             *block = new;
+            self.update_shared(number, self.last_bytes);
         }
     }
 
@@ -324,6 +356,7 @@ impl Arena {
             self.open_bytes
         };
         block.reserve_exact(capacity - block.len());
+        self.update_shared(number, record_bytes);
     }
 
     /// Adds an empty block and returns its number.

@@ -20,7 +20,7 @@ impl Shard {
     /// step, counted from 0. Whether there is a next step.
     pub fn defragment(&mut self, tenant: TenantId, step: usize, leaves: &dyn Fn(usize) -> bool) -> bool {
         let Some(keyspace) = self.tenants.get_mut(tenant) else { return false };
-        keyspace.defragment(step, leaves, &self.prefetch_directory)
+        keyspace.defragment(step, leaves)
     }
 }
 
@@ -40,6 +40,6 @@ impl Data {
                 *bytes = Bytes::copy_from_slice(bytes);
             }
         }
-        numbers.end < self.arena.blocks().max(self.index.segments()).max(self.apart.slots())
+        numbers.end < self.arena.blocks().max(self.index.prefixes()).max(self.apart.slots())
     }
 }

@@ -29,7 +29,7 @@ use crate::expiring::Expiring;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
 use crate::machine::CacheLines;
-use crate::prefetch_directory::PrefetchDirectory;
+use crate::prefetch_directory::Publisher;
 use crate::reclaim::Reclaimer;
 use crate::record;
 use crate::same::same;
@@ -54,6 +54,8 @@ pub(crate) struct Keyspace {
     due_fields: Option<Box<due_fields::DueFields>>,
     databases: databases::Databases,
     pub(crate) counters: Counters,
+    /// Set if other threads prefetch the keys.
+    publisher: Option<Publisher>,
 }
 
 /// The result of a search in the index.
@@ -72,6 +74,7 @@ impl Keyspace {
         kind: PolicyKind,
         tiered: Option<Box<Tiered>>,
         reclaimer: Option<Reclaimer>,
+        publisher: Option<Publisher>,
     ) -> Self {
         let mut data = Data::new(hasher, (cost, declared_sizes));
         data.tiered = tiered;
@@ -87,6 +90,7 @@ impl Keyspace {
             due_fields: None,
             databases: Default::default(),
             counters: Counters::default(),
+            publisher,
         }
     }
 
@@ -247,6 +251,9 @@ impl Keyspace {
             watched.flushed(|hash| self.data.has_hash(hash));
         }
         self.evictor.clear(cx.pool);
+        if let Some(publisher) = &mut self.publisher {
+            publisher.withdraw();
+        }
         self.last_found = None;
         let cost = self.used;
         (self.used, self.expiring, self.due_fields, self.databases) = Default::default();
@@ -281,7 +288,7 @@ impl Keyspace {
     /// addresses, and reclaims the memory of dead records. Call this after every change, once no place is in use,
     /// because records may move.
     #[inline]
-    pub(crate) fn finish_operation(&mut self, pool: &Pool, partition: usize, directory: &PrefetchDirectory) {
+    pub(crate) fn finish_operation(&mut self, pool: &Pool, partition: usize) {
         if let Some(tiered) = &mut self.data.tiered {
             tiered.end_step();
         }
@@ -292,12 +299,17 @@ impl Keyspace {
         if self.overhead.is_none() != self.data.index.is_empty() {
             self.toggle_overhead(pool);
         }
-        if self.data.index.has_moved() {
-            directory.publish(&self.data.index);
-        }
         if self.data.arena.is_wasteful() {
             self.last_found = None;
             self.data.compact();
+        }
+        self.publish_addresses();
+    }
+
+    #[inline]
+    fn publish_addresses(&mut self) {
+        if let Some(publisher) = &mut self.publisher {
+            publisher.update(&mut self.data);
         }
     }
 
@@ -313,17 +325,9 @@ impl Keyspace {
     }
 
     /// See [`crate::Shard::defragment`].
-    pub(crate) fn defragment(
-        &mut self,
-        step: usize,
-        should_move: &dyn Fn(usize) -> bool,
-        directory: &PrefetchDirectory,
-    ) -> bool {
+    pub(crate) fn defragment(&mut self, step: usize, should_move: &dyn Fn(usize) -> bool) -> bool {
         let has_more = self.data.defragment(step, should_move);
-        // Publish only after the last step: publishing is slow for a large index, and a stale address is harmless.
-        if !has_more {
-            directory.publish(&self.data.index);
-        }
+        self.publish_addresses();
         has_more
     }
 

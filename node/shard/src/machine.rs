@@ -25,42 +25,47 @@ pub(crate) fn prefetch_address(address: usize) {
 }
 
 /// Up to three cache lines to prefetch, each identified by an address within it.
-///
-/// Taking or releasing a lock stalls the processor until the addresses of all pending prefetches are resolved. The
-/// lines are therefore located under the lock and prefetched after the lock is released.
 #[derive(Clone, Copy, Debug)]
-pub struct CacheLines([usize; 3]);
+pub(crate) struct CacheLines([usize; 3]);
 
 impl CacheLines {
     /// Returns the first cache lines of `bytes`, limited to the first `size_bytes` bytes.
     #[inline]
     pub(crate) fn of(bytes: &[u8], size_bytes: usize) -> CacheLines {
-        let start = bytes.as_ptr().addr();
-        let last = size_bytes.min(bytes.len()).saturating_sub(1);
+        CacheLines::at(bytes.as_ptr().addr(), size_bytes.min(bytes.len()))
+    }
+
+    /// Returns the first cache lines of the `size_bytes` bytes at address `start`.
+    #[inline]
+    pub(crate) fn at(start: usize, size_bytes: usize) -> CacheLines {
+        let last = size_bytes.saturating_sub(1);
         CacheLines([0, LINE_BYTES, 2 * LINE_BYTES].map(|offset| start + last.min(offset)))
     }
 
     /// Prefetches the cache lines.
     #[inline]
-    pub fn prefetch(self) {
+    pub(crate) fn prefetch(self) {
         self.0.into_iter().for_each(prefetch_address);
     }
 }
 
-/// Returns a mask in which bit `i` is set if `bytes[i]` equals `byte`.
+/// Returns a mask in which bit `i` is set if byte `i` of the little-endian `words` equals `byte`.
 #[inline]
 #[allow(unsafe_code)]
-pub(crate) fn match_mask(bytes: &[u8; 16], byte: u8) -> u32 {
+pub(crate) fn match_mask(words: [u64; 2], byte: u8) -> u32 {
     #[cfg(target_arch = "x86_64")]
     // SAFETY: Every x86-64 processor has these SSE2 instructions.
     unsafe {
         use std::arch::x86_64::{_mm_cmpeq_epi8, _mm_movemask_epi8, _mm_set_epi64x, _mm_set1_epi8};
-        let all = u128::from_le_bytes(*bytes);
-        let all = _mm_set_epi64x((all >> 64) as i64, all as i64);
+        let all = _mm_set_epi64x(words[1] as i64, words[0] as i64);
         _mm_movemask_epi8(_mm_cmpeq_epi8(all, _mm_set1_epi8(byte as i8))) as u32
     }
     #[cfg(not(target_arch = "x86_64"))]
-    bytes.iter().rev().fold(0, |bits, other| bits << 1 | u32::from(*other == byte))
+    words
+        .into_iter()
+        .flat_map(u64::to_le_bytes)
+        .rev()
+        .fold(0, |bits, other| bits << 1 | u32::from(other == byte))
 }
 
 /// Returns the sum of `bytes`, adding eight bytes at a time.
@@ -96,9 +101,10 @@ mod tests {
     #[test]
     fn equal_bytes_have_their_bits() {
         let bytes: [u8; 16] = std::array::from_fn(|index| if index % 5 == 0 { 200 } else { index as u8 });
-        assert_eq!(match_mask(&bytes, 200), 0b1000_0100_0010_0001);
+        let words = [0, 1].map(|index| u64::from_le_bytes(bytes.as_chunks().0[index]));
+        assert_eq!(match_mask(words, 200), 0b1000_0100_0010_0001);
         assert_eq!(
-            (match_mask(&bytes, 7), match_mask(&bytes, 201), match_mask(&[0; 16], 0)),
+            (match_mask(words, 7), match_mask(words, 201), match_mask([0; 2], 0)),
             (1 << 7, 0, 0xffff)
         );
     }

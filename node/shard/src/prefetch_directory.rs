@@ -1,115 +1,194 @@
-//! Publishes the addresses of a partition's index buckets, so that a thread can prefetch a bucket before it takes the
-//! partition's lock.
+//! Lets any thread prefetch a key's index bucket and record without the partition's lock.
 //!
-//! The addresses are never dereferenced, so a stale address only prefetches the wrong cache line. If a partition has
-//! several tenants, the directory describes the index that changed last. The directory holds no keys or record places.
+//! ```text
+//!   PrefetchDirectory --partition, tenant--> View --top bits of the hash--> Buckets, shared with the index
+//!                                              '--place--> BlockAddresses, shared with the arena
+//! ```
+//! A view shares its keyspace's buckets and block addresses, so it sees most changes at once. The keyspace publishes again only
+//! when a segment of its index has been rebuilt, or its arena has outgrown the table of addresses. A reader learns nothing but
+//! where to prefetch, so a view that is out of date costs time and never correctness.
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, PoisonError};
 
-use crate::index::{Index, MAX_DEPTH, bucket_of, top_bits};
-use crate::machine::prefetch_address;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
+use predis_types::{PartitionId, TenantId};
+use smallvec::SmallVec;
 
-/// The size and the alignment of a bucket, in bytes.
-const BUCKET_BYTES: usize = 64;
+use crate::arena::{BlockAddresses, Place};
+use crate::data::Data;
+use crate::index::{Buckets, top_bits};
+use crate::machine::CacheLines;
 
-/// The number of top hash bits that select an inline slot.
-const INLINE_BITS: u32 = 3;
+/// A keyspace with fewer keys is not published. It probably stays in the CPU cache, and its view would add much to its size.
+const MIN_KEYS: usize = 32;
 
-/// The value of every inline slot when the index has too many segments for the inline slots.
-const USE_OVERFLOW: usize = BUCKET_BYTES - 1;
-
-/// The addresses of one partition's index segments. Each slot holds a segment's address, with the base-2 logarithm of
-/// the segment's bucket count in the low bits.
-#[derive(Debug, Default)]
-#[repr(align(64))]
+/// The views of a node's keyspaces.
+#[derive(Default)]
 pub struct PrefetchDirectory {
-    /// The slots for small indexes. They fill one cache line and are enough for most indexes.
-    inline: [AtomicUsize; 1 << INLINE_BITS],
-    /// The number of hash bits that select a segment. Valid only while the inline slots hold [`USE_OVERFLOW`].
-    depth: AtomicUsize,
-    /// One table of slots for each depth above [`INLINE_BITS`], allocated when an index first reaches that depth.
-    overflow: [OnceLock<Box<[AtomicUsize]>>; MAX_DEPTH as usize + 1],
+    /// Readers take this lock once for a group of keys, and those on different threads rarely share a cache line.
+    views: ShardedLock<Views>,
+}
+
+#[derive(Default)]
+struct Views {
+    /// For each partition, its views in the order of their tenants. While a full sync replaces a shard, a tenant has two, and the
+    /// newer comes first.
+    by_partition: Vec<SmallVec<[View; 1]>>,
+    next_id: u64,
+}
+
+/// What readers see of one keyspace.
+struct View {
+    tenant: TenantId,
+    /// The number of top hash bits that select an element of `segments`.
+    depth: u32,
+    segments: Box<[Buckets]>,
+    blocks: BlockAddresses,
+    id: u64,
 }
 
 impl PrefetchDirectory {
-    /// Prefetches the bucket in which a lookup of `hash` starts.
+    /// Returns a reader, unless a keyspace is being published. Drop it before locking a partition, because a keyspace waits for
+    /// all readers when it publishes.
     #[inline]
-    pub fn prefetch(&self, hash: u64) {
-        let slot = self.slot(hash);
-        let (address, buckets) = (slot & !(BUCKET_BYTES - 1), 1 << (slot % BUCKET_BYTES));
-        prefetch_address(address + bucket_of(hash, buckets) * BUCKET_BYTES);
+    pub fn reader(&self) -> Option<PrefetchReader<'_>> {
+        self.views.try_read().ok().map(PrefetchReader)
     }
 
-    /// Returns the value of the slot for `hash`.
-    #[inline]
-    fn slot(&self, hash: u64) -> usize {
-        let value = self.inline[top_bits(hash, INLINE_BITS)].load(Relaxed);
-        if value == USE_OVERFLOW { self.overflow_slot(hash) } else { value }
-    }
-
-    fn overflow_slot(&self, hash: u64) -> usize {
-        let depth = self.depth.load(Relaxed);
-        let slots = self.overflow.get(depth).and_then(OnceLock::get);
-        slots.and_then(|slots| slots.get(top_bits(hash, depth as u32))).map_or(0, |slot| slot.load(Relaxed))
-    }
-
-    /// Publishes the current segment addresses of `index`. Call this after its segments have moved.
-    pub(crate) fn publish(&self, index: &Index) {
-        let depth = index.depth();
-        let slots = index.whereabouts().map(|(address, buckets)| match buckets.checked_ilog2() {
-            Some(log) => address | log as usize,
-            None => 0,
-        });
-        if depth <= INLINE_BITS {
-            // With fewer directory entries than inline slots, each entry fills several adjacent slots.
-            let repeats = 1 << (INLINE_BITS - depth);
-            let slots = slots.flat_map(|slot| std::iter::repeat_n(slot, repeats));
-            self.inline.iter().zip(slots).for_each(|(slot, value)| slot.store(value, Relaxed));
-            return;
-        }
-        let overflow = self.overflow[depth as usize]
-            .get_or_init(|| (0..1 << depth).map(|_| AtomicUsize::new(0)).collect());
-        overflow.iter().zip(slots).for_each(|(slot, value)| slot.store(value, Relaxed));
-        self.depth.store(depth as usize, Relaxed);
-        self.inline.iter().for_each(|slot| slot.store(USE_OVERFLOW, Relaxed));
+    fn write(&self) -> ShardedLockWriteGuard<'_, Views> {
+        self.views.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Read access to a [`PrefetchDirectory`].
+pub struct PrefetchReader<'d>(ShardedLockReadGuard<'d, Views>);
 
-    #[test]
-    fn slots_match_the_segments_of_the_index() {
-        let (mut index, directory) = (Index::default(), PrefetchDirectory::default());
-        let hashes: Vec<u64> = (1..40_000).map(predis_types::mix64).collect();
-        let keys = |place: u32| hashes[place as usize];
-        let check = |index: &Index| {
-            let whereabouts: Vec<(usize, usize)> = index.whereabouts().collect();
-            for hash in &hashes {
-                let (address, buckets) = whereabouts[top_bits(*hash, index.depth())];
-                assert_eq!(directory.slot(*hash), address | buckets.ilog2() as usize);
-            }
+impl PrefetchReader<'_> {
+    /// Prefetches the index bucket of the key with this hash. Returns `None` if its keyspace is not published.
+    #[inline]
+    pub fn prefetch_bucket(
+        &self,
+        partition: PartitionId,
+        tenant: TenantId,
+        hash: u64,
+    ) -> Option<PendingRecord<'_>> {
+        let views = self.0.by_partition.get(usize::from(partition.0))?;
+        let view = match views.first()? {
+            first if first.tenant == tenant => first,
+            _ => views.get(position_of(views, tenant)).filter(|view| view.tenant == tenant)?,
         };
-        for (place, hash) in hashes.iter().enumerate() {
-            index.insert(*hash, place as u32, &keys);
-            if index.has_moved() {
-                directory.publish(&index);
-                if place % 512 == 0 || place < 9 {
-                    check(&index);
+        let buckets = view.segments.get(top_bits(hash, view.depth))?;
+        buckets.prefetch(hash);
+        Some(PendingRecord { buckets, blocks: &view.blocks, hash })
+    }
+}
+
+/// Returns where a tenant's first view is, or belongs.
+#[inline(never)]
+fn position_of(views: &[View], tenant: TenantId) -> usize {
+    views.partition_point(|view| view.tenant < tenant)
+}
+
+/// A key whose index bucket is being fetched, and whose record can be prefetched once the bucket has arrived.
+#[derive(Clone, Copy)]
+pub struct PendingRecord<'r> {
+    buckets: &'r Buckets,
+    blocks: &'r BlockAddresses,
+    hash: u64,
+}
+
+impl PendingRecord<'_> {
+    /// Prefetches the record that most likely belongs to the key.
+    #[inline]
+    pub fn prefetch(&self) {
+        if let Some(lines) = self.lines() {
+            lines.prefetch();
+        }
+    }
+
+    #[inline]
+    fn lines(&self) -> Option<CacheLines> {
+        self.blocks.lines(Place::from_bits(self.buckets.likely_place(self.hash)?))
+    }
+}
+
+/// A keyspace's connection to a directory. Dropping it removes the keyspace's view.
+pub(crate) struct Publisher {
+    directory: Arc<PrefetchDirectory>,
+    partition: usize,
+    tenant: TenantId,
+    /// The id and the depth of the view, if there is one.
+    published: Option<(u64, u32)>,
+}
+
+impl Publisher {
+    pub(crate) fn new(
+        directory: Arc<PrefetchDirectory>,
+        partition: PartitionId,
+        tenant: TenantId,
+    ) -> Publisher {
+        Publisher { directory, partition: usize::from(partition.0), tenant, published: None }
+    }
+
+    /// Brings the view up to date, if `data` has changed in a way that the view does not see by itself.
+    #[inline]
+    pub(crate) fn update(&mut self, data: &mut Data) {
+        let rebuilt = data.index.take_rebuilt();
+        if rebuilt.is_some() || data.arena.has_outgrown_shared() {
+            self.publish(data, rebuilt);
+        }
+    }
+
+    #[cold]
+    fn publish(&mut self, data: &mut Data, rebuilt: Option<RangeInclusive<u64>>) {
+        if data.index.len() < MIN_KEYS && self.published.is_none() {
+            return;
+        }
+        let blocks = data.arena.share_addresses();
+        let index = &data.index;
+        let depth = index.depth();
+        match self.published {
+            Some((id, old_depth)) if old_depth == depth => {
+                let prefixes = rebuilt
+                    .into_iter()
+                    .flat_map(|hashes| top_bits(*hashes.start(), depth)..=top_bits(*hashes.end(), depth));
+                let mut views = self.directory.write();
+                if let Some(view) = views.by_partition[self.partition].iter_mut().find(|view| view.id == id) {
+                    view.blocks = blocks;
+                    prefixes.for_each(|prefix| view.segments[prefix] = index.buckets(prefix).clone());
                 }
             }
-        }
-        assert!(index.depth() > INLINE_BITS);
-        check(&index);
-        for (place, hash) in hashes.iter().enumerate().skip(20) {
-            assert!(index.remove(*hash, place as u32, &keys));
-            if index.has_moved() {
-                directory.publish(&index);
+            _ => {
+                let segments = (0..index.prefixes()).map(|prefix| index.buckets(prefix).clone()).collect();
+                self.withdraw();
+                let Views { by_partition, next_id } = &mut *self.directory.write();
+                *next_id += 1;
+                if by_partition.len() <= self.partition {
+                    by_partition.resize_with(self.partition + 1, SmallVec::new);
+                }
+                let views = &mut by_partition[self.partition];
+                let view = View { tenant: self.tenant, depth, segments, blocks, id: *next_id };
+                views.insert(position_of(views, self.tenant), view);
+                self.published = Some((*next_id, depth));
             }
         }
-        assert!(index.depth() <= INLINE_BITS);
-        check(&index);
+    }
+
+    /// Removes the view, so that it no longer keeps the buckets allocated.
+    pub(crate) fn withdraw(&mut self) {
+        let Some((id, _)) = self.published.take() else { return };
+        let removed = {
+            let views = &mut self.directory.write().by_partition[self.partition];
+            views.iter().position(|view| view.id == id).map(|position| views.remove(position))
+        };
+        // Dropping a large view takes long, so the lock is released first.
+        drop(removed);
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.withdraw();
     }
 }

@@ -19,8 +19,7 @@ use crate::expiring::NEVER;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
-use crate::machine::CacheLines;
-use crate::prefetch_directory::PrefetchDirectory;
+use crate::prefetch_directory::{PrefetchDirectory, Publisher};
 use crate::reclaim::Reclaimer;
 use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
@@ -59,7 +58,7 @@ pub struct Shard {
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
-    pub(crate) prefetch_directory: Arc<PrefetchDirectory>,
+    prefetch_directory: Option<Arc<PrefetchDirectory>>,
     pub(crate) tuning: Arc<Tuning>,
     reclaimer: Option<Reclaimer>,
 }
@@ -77,7 +76,7 @@ impl Shard {
             no_expiry_before_ms: NEVER,
             tenants: Keyspaces::default(),
             tier: None,
-            prefetch_directory: Arc::default(),
+            prefetch_directory: None,
             tuning: Arc::default(),
             reclaimer: None,
         }
@@ -98,10 +97,10 @@ impl Shard {
         self
     }
 
-    /// Sets the directory in which the shard publishes the addresses of its index. The shard must be empty.
+    /// Sets the directory through which other threads prefetch the shard's keys. The shard must be empty.
     #[must_use]
     pub fn with_prefetch_directory(mut self, prefetch_directory: Arc<PrefetchDirectory>) -> Self {
-        self.prefetch_directory = prefetch_directory;
+        self.prefetch_directory = Some(prefetch_directory);
         self
     }
 
@@ -181,6 +180,10 @@ impl Shard {
     #[cold]
     fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
         let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
+        let publisher = self
+            .prefetch_directory
+            .clone()
+            .map(|directory| Publisher::new(directory, self.partition, cx.tenant));
         Box::new(Keyspace::new(
             self.hasher,
             self.cost,
@@ -188,6 +191,7 @@ impl Shard {
             cx.pool.kind(),
             tiered,
             self.reclaimer,
+            publisher,
         ))
     }
 
@@ -217,7 +221,7 @@ impl Shard {
             tuning: &self.tuning,
         };
         let result = work(&mut store);
-        store.keyspace.finish_operation(cx.pool, usize::from(self.partition.0), &self.prefetch_directory);
+        store.keyspace.finish_operation(cx.pool, usize::from(self.partition.0));
         self.no_expiry_before_ms = self.no_expiry_before_ms.min(store.keyspace.no_expiry_before_ms());
         result
     }
@@ -262,12 +266,6 @@ impl Shard {
         out: &mut ReplyWriter<'_>,
     ) {
         self.with_store(cx, effects, |store| execute::encode_reply(store, request, out));
-    }
-
-    /// Returns the cache lines of the record that most likely belongs to the key with this hash, for prefetching.
-    #[inline]
-    pub fn record_lines(&self, tenant: TenantId, hash: u64) -> Option<CacheLines> {
-        self.tenants.get(tenant)?.record_lines(hash)
     }
 
     /// Applies a replicated effect. `cx.now_ms` is the time at which the primary produced the effect. For an

@@ -1,15 +1,18 @@
 //! A batch: consecutive commands of one client, executed on the caller's thread without waiting for anything.
 //!
 //! ```text
-//! for each command:  lock its partition -> check ownership -> execute -> queue its effects for replicas -> unlock
+//! for each command:  lock its partition -> check ownership -> execute -> queue its effects for replicas
+//!                    -> unlock, unless the next command is on the same partition
 //! at the end:        return a ReplyBarrier, at which the caller waits before it sends the buffered replies
 //! ```
 //! The time and the lease are read once for the whole batch. That is safe because the barrier checks the lease again after the
 //! replies have been made, so a node that was paused in between sends none of them.
 
+mod kept_lock;
 mod long_running;
 mod script;
 
+pub use kept_lock::KeptLock;
 pub(super) use long_running::SuspendGuard;
 pub use script::SuspendedScript;
 
@@ -30,7 +33,7 @@ use arc_swap::Guard;
 use bytes::BytesMut;
 use predis_replica::{Decision, HandOver, Hold, Phase, ReadDecision, decide};
 use predis_resp::{CommandId, CommandSpec};
-use predis_shard::CacheLines;
+use predis_shard::PendingRecord;
 use predis_types::{Epoch, PartitionId};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -97,7 +100,7 @@ impl Executor {
     }
 }
 
-impl Batch<'_> {
+impl<'e> Batch<'e> {
     /// Returns true if the client's tenant uses quorum acknowledgement, so that its replies wait for replicas.
     pub fn is_quorum(&self) -> bool {
         self.is_quorum
@@ -115,37 +118,44 @@ impl Batch<'_> {
         self.executor.partitions.hash_of(spec, args)
     }
 
-    /// Prefetches the index bucket of a key, without taking a lock. Call it before [`Batch::prefetch_records`].
+    /// Prefetches the index buckets and then the records of up to [`PREFETCH_GROUP`] keys, each given by its partition and hash.
+    /// No partition is locked. `keys` must not lock one either.
     #[inline]
-    pub fn prefetch_index(&self, partition: PartitionId, hash: u64) {
-        if let Some(directory) = self.executor.partitions.prefetch_directory(partition) {
-            directory.prefetch(hash);
+    pub fn prefetch(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
+        let Some(reader) = self.executor.partitions.prefetch_directory.reader() else { return };
+        let mut records = SmallVec::<[PendingRecord<'_>; PREFETCH_GROUP]>::new();
+        for (partition, hash) in keys {
+            if let Some(record) = reader.prefetch_bucket(partition, self.caller.tenant, hash) {
+                records.push(record);
+            }
         }
-    }
-
-    /// Prefetches the records of up to [`PREFETCH_GROUP`] keys, each given by its partition and hash.
-    #[inline]
-    pub fn prefetch_records(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
-        let locate = |(partition, hash)| {
-            let locked = self.executor.partitions.get(partition)?.lock();
-            locked.replica.as_ref()?.shard.record_lines(self.caller.tenant, hash)
-        };
-        // All records are located first, so that the prefetches overlap and no lock operation comes between them.
-        let records: SmallVec<[CacheLines; PREFETCH_GROUP]> = keys.filter_map(locate).collect();
-        records.iter().for_each(|lines| lines.prefetch());
+        records.iter().for_each(PendingRecord::prefetch);
     }
 
     /// Executes a command and appends its reply to `replies`.
     ///
     /// # Errors
     /// See [`Rejection`]. Nothing is appended then.
-    #[inline]
     pub fn execute(&mut self, command: &KeyCommand<'_>, replies: &mut ReplyBuffer) -> Result<(), Rejection> {
-        if command.may_use_replica
-            && command.request.command.id != CommandId::SortRo
-            && let Some(result) = self.read_from_replica(command, &mut replies.bytes)
-        {
-            return result;
+        self.execute_keeping(&mut KeptLock::default(), command, replies)
+    }
+
+    /// Like [`Batch::execute`], but reuses the lock in `kept`, and may leave the partition's lock there for the next command.
+    ///
+    /// # Errors
+    /// See [`Rejection`]. Nothing is appended and no lock is kept then.
+    #[inline]
+    pub fn execute_keeping(
+        &mut self,
+        kept: &mut KeptLock<'e>,
+        command: &KeyCommand<'_>,
+        replies: &mut ReplyBuffer,
+    ) -> Result<(), Rejection> {
+        if command.may_use_replica && command.request.command.id != CommandId::SortRo {
+            kept.release();
+            if let Some(result) = self.read_from_replica(command, &mut replies.bytes) {
+                return result;
+            }
         }
         let caller = Caller { tracked_reader: command.tracked_reader, ..self.caller };
         let mut runs_long = false;
@@ -153,17 +163,21 @@ impl Batch<'_> {
             // The estimate depends on the size of the keys, so it can only be made under the lock.
             runs_long = operation.shard.runs_long(caller.tenant, &command.request);
             if runs_long {
-                return Err(Rejection::WouldBlock);
+                return Outcome::Done(Err(Rejection::WouldBlock));
             }
-            operation.admit_and_execute(&caller, &command.request, replies)
+            Outcome::Done(operation.admit_and_execute(&caller, &command.request, replies))
         };
-        let result = self.run(
+        let result = self.run_keeping(
+            kept,
             command.partition,
             command.writes(),
             || command.scope(),
             execute,
             || command.size_bytes(),
         );
+        if result.is_err() {
+            kept.release();
+        }
         if runs_long && caller.may_block { self.execute_unlocked(command, replies) } else { result }
     }
 
@@ -255,14 +269,28 @@ impl Batch<'_> {
         body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
         size_bytes: impl FnOnce() -> usize,
     ) -> Result<R, Rejection> {
+        self.run_keeping(&mut KeptLock::default(), id, writes, scope, body, size_bytes)
+    }
+
+    /// Like [`Batch::run_resumable`], but takes the partition's lock through `kept`, and may leave it there.
+    #[inline(always)]
+    fn run_keeping<R>(
+        &mut self,
+        kept: &mut KeptLock<'e>,
+        id: PartitionId,
+        writes: bool,
+        scope: impl FnOnce() -> SlotScope,
+        body: impl FnOnce(&mut Operation<'_>) -> Outcome<R>,
+        size_bytes: impl FnOnce() -> usize,
+    ) -> Result<R, Rejection> {
         let executor = self.executor;
         let tenant = self.caller.tenant;
         let is_resumed = self.is_suspended();
 
         let partition = executor.partitions.get(id).ok_or(Rejection::ClusterDown)?;
-        let mut locked = partition.lock();
+        let locked = kept.lock(partition);
         self.refresh_tenants();
-        let epoch = if is_resumed { self.resume(&mut locked)? } else { self.begin(&locked, writes, scope)? };
+        let epoch = if is_resumed { self.resume(locked)? } else { self.begin(locked, writes, scope)? };
 
         let rng = locked.random();
         let LockedPartition { replica: Some(replica), waiters, .. } = &mut *locked else {
@@ -312,15 +340,14 @@ impl Batch<'_> {
         // If `busy-timeout` began a failover while the operation was suspended, what it wrote will be discarded.
         let is_abandoned = is_resumed && locked.switchover.as_ref().is_some_and(HandOver::leaves);
         if is_resumed {
-            executor.memory.republish(&mut locked);
-        }
-        drop(locked);
-        if is_resumed {
+            executor.memory.republish(locked);
+            kept.release();
             partition.released.notify_waiters();
         }
 
         // Eviction locks other partitions, so it may only begin after this one is unlocked.
         if is_over_budget {
+            kept.release();
             self.barrier.eviction = executor.memory.begin_eviction(tenant, size_bytes(), self.now.mono_us);
         }
         if is_abandoned { Err(Rejection::Interrupted) } else { result }

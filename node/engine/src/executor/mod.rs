@@ -23,7 +23,7 @@ mod script;
 mod transaction;
 
 pub use barrier::{Release, ReplyBarrier, Suppressed};
-pub use batch::{Batch, PREFETCH_GROUP, SuspendedScript};
+pub use batch::{Batch, KeptLock, PREFETCH_GROUP, SuspendedScript};
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
 pub use locking::TransactionLocks;

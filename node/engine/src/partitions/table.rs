@@ -31,8 +31,8 @@ pub struct Partitions {
     hasher: KeyHasher,
     /// The partitions, indexed by partition ID.
     all: Box<[Partition]>,
-    /// For each partition, the addresses of its hash index, so that buckets can be prefetched without the lock.
-    prefetch_directories: Box<[Arc<PrefetchDirectory>]>,
+    /// Lets keys be prefetched without their partition's lock.
+    pub(crate) prefetch_directory: Arc<PrefetchDirectory>,
     /// The data type parameters that all shards share, such as `hll-sparse-max-bytes`.
     pub tuning: Arc<Tuning>,
     /// This node's ID and incarnation.
@@ -62,18 +62,16 @@ impl Partitions {
         let seed = rng.next_u64();
         let new_partition = |id: PartitionId| Partition::new(id, mix64(seed ^ u64::from(id.0)));
         let all: Box<[Partition]> = count.iter().map(new_partition).collect();
-        // Shards retained from the previous incarnation still refer to its prefetch directories and tuning, so both are
+        // Shards retained from the previous incarnation still refer to its prefetch directory and tuning, so both are
         // reused.
-        let prefetch_directories = match previous {
-            Some(previous) => previous.prefetch_directories.clone(),
-            None => all.iter().map(|_| Arc::default()).collect(),
-        };
+        let prefetch_directory =
+            previous.map_or_else(Arc::default, |previous| previous.prefetch_directory.clone());
         let tuning = previous.map_or_else(Arc::default, |previous| previous.tuning.clone());
         Partitions {
             count,
             hasher,
             all,
-            prefetch_directories,
+            prefetch_directory,
             tuning,
             identity,
             clock,
@@ -138,22 +136,13 @@ impl Partitions {
         &self.all
     }
 
-    /// Returns a partition's prefetch directory, which may be read without the partition's lock.
-    #[inline]
-    pub(crate) fn prefetch_directory(&self, id: PartitionId) -> Option<&Arc<PrefetchDirectory>> {
-        self.prefetch_directories.get(usize::from(id.0))
-    }
-
     /// Creates an empty shard for a partition, connected to this node's tuning, device and prefetch directory.
     pub(crate) fn empty_shard(&self, id: PartitionId) -> Shard {
-        let shard = Shard::new(id, self.hasher)
+        Shard::new(id, self.hasher)
             .with_tuning(self.tuning.clone())
             .with_reclaimer(crate::threads::free_in_background)
-            .with_tier(self.device.clone().map(|device| device as _));
-        match self.prefetch_directory(id) {
-            Some(directory) => shard.with_prefetch_directory(directory.clone()),
-            None => shard,
-        }
+            .with_tier(self.device.clone().map(|device| device as _))
+            .with_prefetch_directory(self.prefetch_directory.clone())
     }
 
     /// Returns the current time.

@@ -1,31 +1,48 @@
 //! One bucket of the index: twelve places, and a byte of the hash for each.
 //!
 //! ```text
-//!   one line of a cache:   12 tags of a byte | how far entries that belong here lie | 3 unused | 12 places of 4 bytes
+//!   one cache line:   12 tags of one byte | the reach | 3 unused bytes | 12 places of 4 bytes
 //! ```
-//! A tag of 0 marks a free place. The others are bits of the hash, so that a look-up reads a record only if it is most
-//! likely the right one; all are compared at once. Does not know which entries belong here.
+//! A tag of 0 marks a free way. Other tags are bits of the hash, so that a lookup reads a record only if it is most likely the
+//! right one. All tags are compared at once.
+//!
+//! Only the owner of the index writes to a bucket. Its words are atomic because other threads read them, as a hint for
+//! [prefetching](crate::prefetch_directory).
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use crate::machine::match_mask;
 
-/// Places in a bucket.
+/// The number of places in a bucket.
 pub(super) const WAYS: usize = 12;
 
-/// The tag of an entry whose key has this hash.
+/// The byte of the head that holds the reach.
+const REACH: usize = WAYS;
+
+/// Returns the tag of an entry whose key has this hash.
 #[inline]
 pub(super) fn tag_of(hash: u64) -> u8 {
     (hash as u8).max(1)
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 #[repr(C, align(64))]
 pub(super) struct Bucket {
-    /// The tags; then how far the entries that belong here lie, in buckets; the rest is not used.
-    head: [u8; 16],
-    pub(super) places: [u32; WAYS],
+    /// The tags and the reach, as little-endian bytes.
+    head: [AtomicU64; 2],
+    places: [AtomicU32; WAYS],
 }
 
-/// Some of the places, a bit for each.
+impl Clone for Bucket {
+    fn clone(&self) -> Bucket {
+        Bucket {
+            head: self.head().map(AtomicU64::new),
+            places: std::array::from_fn(|way| AtomicU32::new(self.place(way))),
+        }
+    }
+}
+
+/// A set of ways, with one bit for each.
 #[derive(Clone, Copy)]
 pub(super) struct Ways(u32);
 
@@ -34,7 +51,7 @@ impl Iterator for Ways {
 
     #[inline]
     fn next(&mut self) -> Option<usize> {
-        // The bound says that a place it is, which need not be checked again.
+        // Comparing with `WAYS` instead of testing for zero spares the caller a bounds check.
         let way = self.0.trailing_zeros() as usize;
         self.0 &= self.0.wrapping_sub(1);
         (way < WAYS).then_some(way)
@@ -42,40 +59,68 @@ impl Iterator for Ways {
 }
 
 impl Bucket {
-    /// The places with this tag.
+    #[inline]
+    fn head(&self) -> [u64; 2] {
+        [self.head[0].load(Relaxed), self.head[1].load(Relaxed)]
+    }
+
+    #[inline]
+    fn head_byte(&self, index: usize) -> u8 {
+        (self.head[index / 8].load(Relaxed) >> (index % 8 * 8)) as u8
+    }
+
+    /// There is only one writer, so this needs no atomic read-modify-write operation.
+    #[inline]
+    fn set_head_byte(&self, index: usize, byte: u8) {
+        let word = &self.head[index / 8];
+        let shift = index % 8 * 8;
+        word.store(word.load(Relaxed) & !(0xff << shift) | u64::from(byte) << shift, Relaxed);
+    }
+
+    /// Returns the ways that have this tag.
     #[inline]
     pub(super) fn with(&self, tag: u8) -> Ways {
-        Ways(match_mask(&self.head, tag) & ((1 << WAYS) - 1))
+        Ways(match_mask(self.head(), tag) & ((1 << WAYS) - 1))
     }
 
-    /// The places that are not free.
+    /// Returns the ways that are not free.
     #[inline]
     pub(super) fn taken(&self) -> Ways {
-        Ways(!match_mask(&self.head, 0) & ((1 << WAYS) - 1))
+        Ways(!match_mask(self.head(), 0) & ((1 << WAYS) - 1))
     }
 
-    /// How many buckets further an entry that belongs here may lie.
+    /// Returns how many of the following buckets may hold an entry that belongs to this one.
     #[inline]
     pub(super) fn reach(&self) -> usize {
-        usize::from(self.head[WAYS])
+        usize::from(self.head_byte(REACH))
     }
 
-    /// An entry that belongs here lies so many buckets further, at most 255.
-    pub(super) fn reach_to(&mut self, step: usize) {
-        self.head[WAYS] = self.head[WAYS].max(step as u8);
+    /// Records that an entry of this bucket is stored `step` buckets further on. `step` is at most 255.
+    pub(super) fn reach_to(&self, step: usize) {
+        self.set_head_byte(REACH, self.head_byte(REACH).max(step as u8));
     }
 
     pub(super) fn is_taken(&self, way: usize) -> bool {
-        self.head[way] != 0
+        self.head_byte(way) != 0
     }
 
-    pub(super) fn put(&mut self, way: usize, tag: u8, place: u32) {
-        self.head[way] = tag;
-        self.places[way] = place;
+    #[inline]
+    pub(super) fn place(&self, way: usize) -> u32 {
+        self.places[way].load(Relaxed)
     }
 
-    pub(super) fn free(&mut self, way: usize) {
-        self.head[way] = 0;
+    #[inline]
+    pub(super) fn set_place(&self, way: usize, place: u32) {
+        self.places[way].store(place, Relaxed);
+    }
+
+    pub(super) fn put(&self, way: usize, tag: u8, place: u32) {
+        self.set_place(way, place);
+        self.set_head_byte(way, tag);
+    }
+
+    pub(super) fn free(&self, way: usize) {
+        self.set_head_byte(way, 0);
     }
 }
 
@@ -85,9 +130,9 @@ mod tests {
 
     #[test]
     fn places_are_found_by_their_tags() {
-        let mut bucket = Bucket::default();
+        let bucket = Bucket::default();
         assert_eq!(bucket.with(0).count(), WAYS, "all are free");
-        // How far entries lie is no tag.
+        // The reach must not match as a tag.
         bucket.reach_to(7);
         for (way, tag) in [(0, 7), (5, 255), (11, 7)] {
             bucket.put(way, tag, way as u32);

@@ -16,12 +16,14 @@ mod segment;
 #[cfg(test)]
 mod tests;
 
+use std::ops::RangeInclusive;
+
 use crate::hashing::HashPosition;
-pub(crate) use segment::bucket_of;
+pub(crate) use segment::Buckets;
 use segment::{MERGE_MAX, SEGMENT_SLOTS, Segment};
 
 /// The most bits the directory uses. Beyond it segments grow instead; 2^24 full segments are 12 G entries.
-pub(crate) const MAX_DEPTH: u32 = 24;
+const MAX_DEPTH: u32 = 24;
 
 /// What the index asks of whoever has the keys.
 pub(crate) trait Keys {
@@ -59,7 +61,8 @@ pub(crate) struct Index {
     /// How many segments there are of each depth so far: the directory halves when none needs its last bit.
     at_depth: Vec<u32>,
     len: usize,
-    has_moved: bool,
+    /// The hashes whose segments may have been rebuilt since the last call of [`Index::take_rebuilt`].
+    rebuilt: Option<(u64, u64)>,
 }
 
 impl Default for Index {
@@ -71,7 +74,7 @@ impl Default for Index {
             unused: Vec::new(),
             at_depth: vec![1],
             len: 0,
-            has_moved: true,
+            rebuilt: None,
         }
     }
 }
@@ -111,10 +114,17 @@ impl Index {
         self.segments[self.segment_at(hash)].find_map(hash, take)
     }
 
-    /// Whether buckets lie elsewhere than when this was last asked.
+    /// Returns the hashes whose buckets may have been replaced since the last call.
     #[inline]
-    pub(crate) fn has_moved(&mut self) -> bool {
-        std::mem::take(&mut self.has_moved)
+    pub(crate) fn take_rebuilt(&mut self) -> Option<RangeInclusive<u64>> {
+        self.rebuilt.take().map(|(first, last)| first..=last)
+    }
+
+    /// Records that the segment of `hash` has new buckets. `depth` is the smallest that it had before or has now.
+    fn record_rebuilt(&mut self, hash: u64, depth: u32) {
+        let low_bits = u64::MAX >> depth;
+        let (first, last) = self.rebuilt.unwrap_or((hash, hash));
+        self.rebuilt = Some((first.min(hash & !low_bits), last.max(hash | low_bits)));
     }
 
     /// By how many bits it tells its segments apart.
@@ -122,9 +132,9 @@ impl Index {
         self.depth
     }
 
-    /// For each value of these bits where the buckets are, and how many.
-    pub(crate) fn whereabouts(&self) -> impl Iterator<Item = (usize, usize)> + '_ {
-        self.directory.iter().map(|number| self.segments[*number as usize].whereabouts())
+    /// Returns the buckets of the hashes whose top [`Index::depth`] bits are `prefix`.
+    pub(crate) fn buckets(&self, prefix: usize) -> &Buckets {
+        self.segments[self.directory[prefix] as usize].buckets()
     }
 
     /// What it has allocated, in bytes.
@@ -133,50 +143,63 @@ impl Index {
         buckets + self.segments.capacity() * size_of::<Segment>() + self.directory.capacity() * 4
     }
 
-    /// How many segments have a number.
-    pub(crate) fn segments(&self) -> usize {
-        self.segments.len()
+    /// Returns the number of hash prefixes that the directory distinguishes.
+    pub(crate) fn prefixes(&self) -> usize {
+        self.directory.len()
     }
 
-    /// Copies a segment's buckets into new memory, if they `leave` their address.
-    pub(crate) fn reallocate(&mut self, number: usize, leave: &dyn Fn(usize) -> bool) {
-        if let Some(segment) = self.segments.get_mut(number).filter(|segment| leave(segment.whereabouts().0))
-        {
-            *segment = segment.clone();
+    /// Copies the buckets of a hash prefix into new memory, if `should_move` accepts their address. A segment with several
+    /// prefixes is copied for the first.
+    pub(crate) fn reallocate(&mut self, prefix: usize, should_move: &dyn Fn(usize) -> bool) {
+        let Some(&number) = self.directory.get(prefix) else { return };
+        let segment = &mut self.segments[number as usize];
+        let depth = segment.depth();
+        if prefix.is_multiple_of(1 << (self.depth - depth)) && should_move(segment.buckets().address()) {
+            segment.reallocate();
+            self.record_rebuilt((prefix as u64) << 1 << (63 - self.depth), depth);
         }
     }
 
     /// Prefetches what a search for this hash reads first.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u64) {
-        self.segments[self.segment_at(hash)].prefetch(hash);
+        self.segments[self.segment_at(hash)].buckets().prefetch(hash);
     }
 
     /// Adds a handle that is not in the index. `keys` tells the hash of any handle that is.
     pub(crate) fn insert(&mut self, hash: u64, handle: u32, keys: &impl Keys) {
         let mut number = self.segment_at(hash);
-        let before = self.segments[number].whereabouts();
+        let before = self.segments[number].buckets().address();
         while !self.segments[number].insert(hash, handle, keys, MAX_DEPTH) {
             self.split(number, hash, keys);
             number = self.segment_at(hash);
         }
-        self.has_moved |= self.segments[number].whereabouts() != before;
+        self.record_if_moved(number, hash, before);
         self.len += 1;
     }
 
     /// Takes a handle out; `false` if it was not there. `keys` tells the hash of any other.
     pub(crate) fn remove(&mut self, hash: u64, handle: u32, keys: &impl Keys) -> bool {
         let number = self.segment_at(hash);
-        let before = self.segments[number].whereabouts();
+        let before = self.segments[number].buckets().address();
         if !self.segments[number].remove(hash, handle, keys) {
             return false;
         }
-        self.has_moved |= self.segments[number].whereabouts() != before;
+        self.record_if_moved(number, hash, before);
         self.len -= 1;
         if self.segments[number].len() <= MERGE_MAX {
             self.merge(hash, keys);
         }
         true
+    }
+
+    /// Records that a segment has been rebuilt, if its buckets are no longer at `old_address`.
+    #[inline]
+    fn record_if_moved(&mut self, number: usize, hash: u64, old_address: usize) {
+        let segment = &self.segments[number];
+        if segment.buckets().address() != old_address {
+            self.record_rebuilt(hash, segment.depth());
+        }
     }
 
     /// Puts another handle in the place of one.
@@ -230,7 +253,7 @@ impl Index {
             self.directory = self.directory.iter().flat_map(|number| [*number, *number]).collect();
             self.depth += 1;
         }
-        self.has_moved = true;
+        self.record_rebuilt(hash, depth);
         let span = self.span(hash, depth);
         let upper = self.segments[number].split(keys);
         let upper_number = match self.unused.pop() {
@@ -265,7 +288,7 @@ impl Index {
             if self.segments[buddy].depth() != depth || together > MERGE_MAX {
                 return;
             }
-            self.has_moved = true;
+            self.record_rebuilt(hash, depth - 1);
             let emptied = std::mem::replace(&mut self.segments[buddy], Segment::new(0));
             self.segments[number].merge(emptied, keys);
             self.unused.push(buddy as u32);

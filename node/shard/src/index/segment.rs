@@ -4,6 +4,8 @@
 //! split; a small one that is the only one is written anew, twice as large. Holds places alone and asks its caller for the
 //! hash of one.
 
+use std::sync::Arc;
+
 use super::Keys;
 use super::bucket::{Bucket, WAYS, tag_of};
 use crate::machine::prefetch;
@@ -30,19 +32,69 @@ const FILL: usize = 9;
 /// With fewer entries a bucket, on average, a segment is written anew, smaller.
 const LEAST_FILL: usize = 3;
 
-/// The places of all entries whose hash begins with the segment's `depth` bits.
-#[derive(Clone, Debug)]
-pub(crate) struct Segment {
-    buckets: Box<[Bucket]>,
-    len: u32,
-    depth: u32,
+/// The buckets of a segment. Their number is zero or a power of two.
+///
+/// A clone shares the memory, so it sees the segment's later entries until the segment is rebuilt.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Buckets(Arc<[Bucket]>);
+
+impl Buckets {
+    /// Returns the bucket that an entry belongs to. The multiplication mixes in the bits that the directory does not use.
+    #[inline]
+    fn home(&self, hash: u64) -> usize {
+        (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize & self.0.len().wrapping_sub(1)
+    }
+
+    /// Returns the bucket that follows `home` by `step`, wrapping around at the end.
+    fn after(&self, home: usize, step: usize) -> usize {
+        let at = home + step;
+        if at < self.0.len() { at } else { at - self.0.len() }
+    }
+
+    /// Passes the bucket, way and place of each entry that has the tag of `hash` to `take`, and returns its first result.
+    #[inline(always)]
+    fn search<R>(&self, hash: u64, mut take: impl FnMut((usize, usize), u32) -> Option<R>) -> Option<R> {
+        let (mut at, tag) = (self.home(hash), tag_of(hash));
+        let mut bucket = self.0.get(at)?;
+        let mut further = bucket.reach();
+        loop {
+            for way in bucket.with(tag) {
+                if let found @ Some(_) = take((at, way), bucket.place(way)) {
+                    return found;
+                }
+            }
+            further = further.checked_sub(1)?;
+            at = self.after(at, 1);
+            bucket = self.0.get(at)?;
+        }
+    }
+
+    /// Returns the place that most likely belongs to the key with this hash.
+    #[inline]
+    pub(crate) fn likely_place(&self, hash: u64) -> Option<u32> {
+        self.search(hash, |_, place| Some(place))
+    }
+
+    /// Prefetches the bucket in which a search for `hash` starts.
+    #[inline]
+    pub(crate) fn prefetch(&self, hash: u64) {
+        if let Some(bucket) = self.0.get(self.home(hash)) {
+            prefetch(bucket);
+        }
+    }
+
+    /// Returns the address of the buckets, which changes whenever the segment is rebuilt.
+    pub(super) fn address(&self) -> usize {
+        self.0.as_ptr().addr()
+    }
 }
 
-/// The bucket that an entry belongs to, of so many, a power of two: all bits count but those that the directory has told
-/// apart.
-#[inline]
-pub(crate) fn bucket_of(hash: u64, buckets: usize) -> usize {
-    (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize & buckets.wrapping_sub(1)
+/// The places of all entries whose hash begins with the segment's `depth` bits.
+#[derive(Debug)]
+pub(crate) struct Segment {
+    buckets: Buckets,
+    len: u32,
+    depth: u32,
 }
 
 /// How many buckets so many entries get.
@@ -59,7 +111,7 @@ fn hashes(places: impl Iterator<Item = u32>, keys: &impl Keys) -> Vec<(u64, u32)
 impl Segment {
     /// An empty segment, told apart by this many bits.
     pub(crate) fn new(depth: u32) -> Self {
-        Segment { buckets: Box::default(), len: 0, depth }
+        Segment { buckets: Buckets::default(), len: 0, depth }
     }
 
     /// How many leading bits of the hash all its entries share.
@@ -73,71 +125,40 @@ impl Segment {
     }
 
     #[inline]
-    fn home(&self, hash: u64) -> usize {
-        bucket_of(hash, self.buckets.len())
+    pub(super) fn buckets(&self) -> &Buckets {
+        &self.buckets
     }
 
-    /// The address of its buckets, and how many there are.
-    pub(super) fn whereabouts(&self) -> (usize, usize) {
-        (self.buckets.as_ptr().addr(), self.buckets.len())
-    }
-
-    fn at(&self, home: usize, step: usize) -> usize {
-        let at = home + step;
-        if at < self.buckets.len() { at } else { at - self.buckets.len() }
-    }
-
-    /// What `take` makes of the first bucket, way and place with this hash that it accepts.
-    #[inline(always)]
-    fn search<R>(&self, hash: u64, mut take: impl FnMut((usize, usize), u32) -> Option<R>) -> Option<R> {
-        let (mut at, tag) = (self.home(hash), tag_of(hash));
-        let mut bucket = self.buckets.get(at)?;
-        let mut further = bucket.reach();
-        loop {
-            for way in bucket.with(tag) {
-                if let found @ Some(_) = take((at, way), bucket.places[way]) {
-                    return found;
-                }
-            }
-            further = further.checked_sub(1)?;
-            at = self.at(at, 1);
-            bucket = self.buckets.get(at)?;
-        }
+    /// Copies the buckets into new memory.
+    pub(super) fn reallocate(&mut self) {
+        self.buckets = Buckets(self.buckets.0.iter().cloned().collect());
     }
 
     fn locate(&self, hash: u64, place: u32) -> Option<(usize, usize)> {
-        self.search(hash, |located, found| (found == place).then_some(located))
+        self.buckets.search(hash, |located, found| (found == place).then_some(located))
     }
 
     /// What `take` makes of the first place with this hash that it accepts.
     #[inline(always)]
     pub(crate) fn find_map<R>(&self, hash: u64, mut take: impl FnMut(u32) -> Option<R>) -> Option<R> {
-        self.search(
+        self.buckets.search(
             hash,
             #[inline(always)]
             |_, place| take(place),
         )
     }
 
-    /// Has the bucket fetched that an entry belongs to.
-    #[inline]
-    pub(crate) fn prefetch(&self, hash: u64) {
-        if let Some(bucket) = self.buckets.get(self.home(hash)) {
-            prefetch(bucket);
-        }
-    }
-
     /// Puts another place where one is.
     pub(crate) fn replace(&mut self, hash: u64, before: u32, now: u32) -> bool {
         let located = self.locate(hash, before);
-        located.map(|(at, way)| self.buckets[at].places[way] = now).is_some()
+        located.map(|(at, way)| self.buckets.0[at].set_place(way, now)).is_some()
     }
 
     /// Adds a place that is not in the segment; `false`, and nothing done, if the segment is to be split before, which one
     /// of `max_depth` cannot be.
     pub(crate) fn insert(&mut self, hash: u64, place: u32, keys: &impl Keys, max_depth: u32) -> bool {
         while !self.put(hash, place, self.len()) {
-            let buckets = self.buckets.len();
+            let buckets = self.buckets.0.len();
             if buckets >= FULL && self.depth < max_depth {
                 return false;
             }
@@ -150,13 +171,13 @@ impl Segment {
 
     /// Puts a place, one of so many that the segment has, where it belongs; whether there was room.
     fn put(&mut self, hash: u64, place: u32, len: usize) -> bool {
-        let home = self.home(hash);
-        let reach = if self.buckets.len() > len + 1 { FAR_REACH } else { MAX_REACH };
-        for step in 0..self.buckets.len().min(reach + 1) {
-            let at = self.at(home, step);
-            if let Some(way) = self.buckets[at].with(0).next() {
-                self.buckets[at].put(way, tag_of(hash), place);
-                self.buckets[home].reach_to(step);
+        let home = self.buckets.home(hash);
+        let reach = if self.buckets.0.len() > len + 1 { FAR_REACH } else { MAX_REACH };
+        for step in 0..self.buckets.0.len().min(reach + 1) {
+            let at = self.buckets.after(home, step);
+            if let Some(way) = self.buckets.0[at].with(0).next() {
+                self.buckets.0[at].put(way, tag_of(hash), place);
+                self.buckets.0[home].reach_to(step);
                 return true;
             }
         }
@@ -166,9 +187,9 @@ impl Segment {
     /// Takes a place out; `false` if it was not there.
     pub(crate) fn remove(&mut self, hash: u64, place: u32, keys: &impl Keys) -> bool {
         let Some((at, way)) = self.locate(hash, place) else { return false };
-        self.buckets[at].free(way);
+        self.buckets.0[at].free(way);
         self.len -= 1;
-        if self.len() < self.buckets.len() * LEAST_FILL && self.buckets.len() > 1 {
+        if self.len() < self.buckets.0.len() * LEAST_FILL && self.buckets.0.len() > 1 {
             let entries = hashes(self.handles(), keys);
             self.fill(buckets_for(entries.len()), &entries);
         }
@@ -177,30 +198,31 @@ impl Segment {
 
     /// What it has allocated, in bytes.
     pub(crate) fn allocated_bytes(&self) -> usize {
-        size_of_val(&*self.buckets)
+        // The reference counts take the space of one bucket.
+        (self.buckets.0.len() + 1) * size_of::<Bucket>()
     }
 
     /// Every place, in no order.
     pub(crate) fn handles(&self) -> impl Iterator<Item = u32> + '_ {
-        self.buckets.iter().flat_map(|bucket| bucket.taken().map(|way| bucket.places[way]))
+        self.buckets.0.iter().flat_map(|bucket| bucket.taken().map(|way| bucket.place(way)))
     }
 
     /// How many places there are, taken or not.
     pub(crate) fn slots(&self) -> usize {
-        self.buckets.len() * WAYS
+        self.buckets.0.len() * WAYS
     }
 
     /// What is in one of the places.
     pub(crate) fn slot(&self, slot: usize) -> Option<u32> {
-        let bucket = self.buckets.get(slot / WAYS)?;
-        bucket.is_taken(slot % WAYS).then(|| bucket.places[slot % WAYS])
+        let bucket = self.buckets.0.get(slot / WAYS)?;
+        bucket.is_taken(slot % WAYS).then(|| bucket.place(slot % WAYS))
     }
 
     /// These entries and no others, in this many buckets, or more if they do not fit.
     fn fill(&mut self, mut buckets: usize, entries: &[(u64, u32)]) {
         self.len = entries.len() as u32;
         loop {
-            self.buckets = vec![Bucket::default(); buckets].into();
+            self.buckets = Buckets((0..buckets).map(|_| Bucket::default()).collect());
             if entries.iter().all(|(hash, place)| self.put(*hash, *place, entries.len())) {
                 return;
             }
