@@ -5,9 +5,11 @@ mod free_list;
 #[allow(unsafe_code, reason = "an allocator hands out raw memory")]
 mod heap;
 
-pub(crate) use heap::deny_huge_pages_to_first_segments;
 use heap::{Heap, Owners};
-use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set};
+use libmimalloc_sys::{
+    mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set, mi_option_set_default,
+    mi_option_t,
+};
 use predis_node::Status;
 use predis_types::lock;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
@@ -48,6 +50,25 @@ const RANGE_BYTES: usize = 2 << 20;
 
 /// From so many bytes of keys on huge pages pay: fewer misses in the processor's tables, for some MiB that are not used yet.
 const HUGE_FROM_BYTES: u64 = 1 << 20;
+
+/// How long mimalloc keeps free pages before it returns them to the system. With its default of 10 ms, nearly every value above
+/// 1 MiB is received into fresh pages, and clearing those costs as much as receiving the value.
+const PURGE_DELAY_MS: c_long = 1000;
+
+/// The numbers of two options in `mimalloc.h`, for which its Rust bindings have no names.
+const OPTION_PURGE_DELAY: mi_option_t = 15;
+const OPTION_ARENA_PURGE_MULTIPLIER: mi_option_t = 24;
+
+/// Configures mimalloc. Call it on the main thread, before that allocates much or starts other threads.
+#[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+pub(crate) fn configure() {
+    heap::deny_huge_pages_to_first_segments();
+    // SAFETY: no other thread reads the options yet, and the allocator works with any value of these two.
+    unsafe {
+        mi_option_set_default(OPTION_PURGE_DELAY, PURGE_DELAY_MS);
+        mi_option_set_default(OPTION_ARENA_PURGE_MULTIPLIER, 1);
+    }
+}
 
 /// Has the system give no huge pages, unless another node of the process has done so; whether it would have given some.
 pub(crate) fn begin_small() -> bool {
@@ -198,4 +219,19 @@ impl Drop for OwnPagesOnly {
 fn collect() {
     // SAFETY: it takes no pointer, frees nothing that is in use, and may be called on any thread.
     unsafe { mi_collect(true) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+    fn the_purge_options_have_their_documented_defaults() {
+        // No neighbouring option has the default 10, so this fails if an update of mimalloc renumbers them.
+        for option in [OPTION_PURGE_DELAY, OPTION_ARENA_PURGE_MULTIPLIER] {
+            // SAFETY: it only reads a word.
+            assert_eq!(unsafe { mi_option_get(option) }, 10, "option {option}");
+        }
+    }
 }

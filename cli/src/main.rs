@@ -22,7 +22,7 @@ use clap::Parser;
 use predis_cli_common::output;
 
 fn main() -> ExitCode {
-    allocator::deny_huge_pages_to_first_segments();
+    allocator::configure();
     let args =
         standalone::invocation::normalize(std::env::args_os().collect(), &config::Variables::of_process());
     let cli = commands::Cli::parse_from(args);

@@ -48,7 +48,7 @@ const RELEASE_SHARE: usize = 8;
 const SEGMENT_BYTES: usize = 32 << 20;
 
 /// About this many threads run on a small machine.
-const SPARSE_SEGMENTS: usize = 8;
+const SPARSE_SEGMENTS: usize = 12;
 
 const MADV_DONTNEED: c_int = 4;
 const MADV_HUGEPAGE: c_int = 14;
@@ -62,7 +62,7 @@ unsafe extern "C" {
 /// Denies huge pages to mimalloc's first segments. Call it on the main thread, before that allocates much.
 ///
 /// Each of those segments holds the few small objects of one thread, so huge pages would be mostly empty.
-pub(crate) fn deny_huge_pages_to_first_segments() {
+pub(super) fn deny_huge_pages_to_first_segments() {
     let mut probe = Box::new(0u8);
     let first = ptr::from_mut(&mut *probe).map_addr(|address| address - address % SEGMENT_BYTES);
     // SAFETY: this advice changes no contents, whatever is mapped in the range.
