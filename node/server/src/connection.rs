@@ -136,27 +136,33 @@ impl Connection {
     }
 
     /// Serves the connection until it ends.
-    pub(crate) async fn run(mut self) {
-        let session = self.session.clone();
-        let end = {
-            let mut serve = pin!(self.serve());
-            poll_fn(|cx| {
-                session.input_watch.get().inspect(|watch| watch.begin_poll());
-                let polled = serve.as_mut().poll(cx);
-                session.input_watch.get().inspect(|watch| watch.end_poll());
-                polled
-            })
-            .await
-        };
-        self.socket.watch = None;
-        if self.session.has_overflowed() {
-            self.server.client_limits.record_output_overflow(&self.session);
-        }
-        self.server.context.tracking.disable(&self.session);
-        self.server.context.channels.unsubscribe_all(&self.session);
-        self.session.discard_pushes();
-        if let End::Graceful = end {
-            Box::pin(linger(self.socket)).await;
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` would store the connection twice"
+    )]
+    pub(crate) fn run(mut self) -> impl Future<Output = ()> {
+        async move {
+            let session = self.session.clone();
+            let end = {
+                let mut serve = pin!(self.serve());
+                poll_fn(|cx| {
+                    session.input_watch.get().inspect(|watch| watch.begin_poll());
+                    let polled = serve.as_mut().poll(cx);
+                    session.input_watch.get().inspect(|watch| watch.end_poll());
+                    polled
+                })
+                .await
+            };
+            self.socket.watch = None;
+            if self.session.has_overflowed() {
+                self.server.client_limits.record_output_overflow(&self.session);
+            }
+            self.server.context.tracking.disable(&self.session);
+            self.server.context.channels.unsubscribe_all(&self.session);
+            self.session.discard_pushes();
+            if let End::Graceful = end {
+                Box::pin(linger(self.socket)).await;
+            }
         }
     }
 

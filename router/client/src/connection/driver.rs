@@ -17,7 +17,7 @@ use crate::{near::Near, net::BoxedStream, upstream::Mode};
 const READ_BYTES: usize = 16 * 1024;
 
 /// The size of the buffer in which an exclusive connection waits for a reply. Each blocked caller has such a connection.
-const WAITING_BYTES: usize = 256;
+const WAITING_BYTES: usize = 64;
 
 /// How a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

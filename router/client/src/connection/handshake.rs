@@ -82,7 +82,8 @@ pub(crate) async fn shake_hands(
             });
         }
     }
-    Ok(Link { stream, decoder, input, mode: greeting.mode })
+    // Use a new decoder, so that an idle connection does not keep the memory allocated for HELLO's nested reply.
+    Ok(Link { stream, decoder: ReplyDecoder::default(), input, mode: greeting.mode })
 }
 
 impl Greeting {
