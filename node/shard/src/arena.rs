@@ -28,9 +28,8 @@ const BLOCK_BYTES: usize = 16 * 1024;
 /// The smallest size of a block. A keyspace that has less than this allocates its block step by step.
 const SMALL_BYTES: usize = 4 * 1024;
 
-/// A new block is about this many times smaller than its keyspace. A node has hundreds of keyspaces, each with a block that
-/// is only partly filled.
-const BLOCKS_PER_KEYSPACE: usize = 16;
+/// What the arena's lists and the allocator need for each block.
+const BLOCK_OVERHEAD_BYTES: usize = 56;
 
 /// A longer record has a block of its own.
 const SHARED_BYTES: usize = BLOCK_BYTES / 4;
@@ -336,8 +335,11 @@ impl Arena {
 
     /// Returns the size of a new narrow block whose first record has `record_bytes`.
     fn next_block_bytes(&self, record_bytes: usize) -> usize {
-        // With room for several records, little is lost at the end of the block.
-        let wanted_bytes = (self.used_bytes as usize / BLOCKS_PER_KEYSPACE).max(4 * record_bytes);
+        // On average, half of the open block is unused, and every block wastes its overhead and half a record. A node has
+        // hundreds of keyspaces, so both matter. This size minimises their sum.
+        let best_bytes = (self.used_bytes as usize * (2 * BLOCK_OVERHEAD_BYTES + record_bytes)).isqrt();
+        // Scaling by 3/4 before rounding up gives the nearest power of two.
+        let wanted_bytes = (best_bytes * 3 / 4).max(4 * record_bytes);
         let block_bytes = wanted_bytes.clamp(SMALL_BYTES, BLOCK_BYTES).next_power_of_two();
         // If records have the same size, nothing is lost.
         if record_bytes == self.last_bytes { block_bytes - block_bytes % record_bytes } else { block_bytes }
