@@ -26,10 +26,10 @@ mod tests;
 
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
-    Batch, Executor, KeptLock, KeyCommand, KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest,
-    LookupResult, OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP, Rejection, Release, ReplicaReadiness,
-    ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction,
-    TransactionCommand, TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies,
+    Batch, Executor, FIRST_SCRIPT_KEY, KeptLock, KeyCommand, KeyspaceCommand, KeyspaceReply, KillCounts,
+    LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand, PREFETCH_GROUP, Rejection, Release,
+    ReplicaReadiness, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript,
+    Transaction, TransactionCommand, TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies,
     WatchVersion, time_reply,
 };
 pub use lease::Lease;

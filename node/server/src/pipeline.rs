@@ -29,7 +29,8 @@ use crate::{
     transaction,
 };
 use predis_engine::{
-    Batch, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier, Suppressed,
+    Batch, FIRST_SCRIPT_KEY, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier,
+    Suppressed,
 };
 use predis_resp::{CommandSpec, Flag, lookup};
 use predis_shard::{Request, Shard};
@@ -264,7 +265,7 @@ impl<'p> Pipeline<'p> {
                         })
                     })?;
                     let hash = if spec.runs_script() {
-                        batch.hash(args[script::FIRST_KEY])
+                        batch.hash(args[FIRST_SCRIPT_KEY])
                     } else {
                         batch.hash_of(spec, args)
                     };

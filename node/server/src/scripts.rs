@@ -13,7 +13,7 @@ pub(crate) use host::ClientHost;
 use crate::Server;
 use crate::session::Session;
 use cache::ScriptCache;
-use predis_engine::OwnedCommand;
+use predis_engine::{FIRST_SCRIPT_KEY, OwnedCommand};
 use predis_meta::ClusterState;
 use predis_resp::{CommandId, CommandSpec, parse_integer};
 use predis_script::{Library, Machine, Program, Script, SharedJsonSettings, sha1};
@@ -74,7 +74,7 @@ fn check_call<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A], program: &Program)
         None if program.function.is_some() => Err("ERR Bad number of keys provided"),
         None => Err("ERR value is not an integer or out of range"),
         Some(..0) => Err("ERR Number of keys can't be negative"),
-        Some(key_count) if key_count as usize > args.len() - 3 => {
+        Some(key_count) if key_count as usize > args.len() - FIRST_SCRIPT_KEY => {
             Err("ERR Number of keys can't be greater than number of args")
         }
         _ if !spec.may_write() && program.flags.is_some_and(|flags| flags.writes()) => {

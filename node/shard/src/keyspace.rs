@@ -28,7 +28,7 @@ use crate::entry::{Entry, has_expired};
 use crate::expiring::Expiring;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
-use crate::machine::CacheLines;
+use crate::machine::{CacheLines, address_of};
 use crate::prefetch_directory::Publisher;
 use crate::reclaim::Reclaimer;
 use crate::record;
@@ -284,8 +284,8 @@ impl Keyspace {
         }
     }
 
-    /// Ends an operation: drops the strings fetched from the device, publishes the eviction candidates and the index
-    /// addresses, and reclaims the memory of dead records. Call this after every change, once no place is in use,
+    /// Ends an operation: drops the strings fetched from the device, publishes the eviction candidates and the addresses
+    /// to prefetch, and reclaims the memory of dead records. Call this after every change, once no place is in use,
     /// because records may move.
     #[inline]
     pub(crate) fn finish_operation(&mut self, pool: &Pool, partition: usize) {
@@ -306,10 +306,20 @@ impl Keyspace {
         self.publish_addresses();
     }
 
+    /// Updates what other threads prefetch, if it has moved.
     #[inline]
     fn publish_addresses(&mut self) {
-        if let Some(publisher) = &mut self.publisher {
-            publisher.update(&mut self.data);
+        if self.publisher.is_some() && Publisher::is_due(&self.data) {
+            let Keyspace { data, counters, .. } = self;
+            let hot_fields = [
+                address_of(&data.index),
+                address_of(&data.arena),
+                address_of(&data.tiered),
+                address_of(counters),
+            ];
+            if let Some(publisher) = &mut self.publisher {
+                publisher.publish(data, hot_fields);
+            }
         }
     }
 

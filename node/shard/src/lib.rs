@@ -70,6 +70,7 @@ pub use estimate::LONG_WORK;
 pub use events::{Event, events};
 pub use hashing::{HashPosition, KeyHasher, POSITION_BITS};
 pub use keyspace::Met;
+pub use machine::prefetch;
 pub use page::{Page, PageEntry, Unread};
 pub use prefetch_directory::{PendingRecord, PrefetchDirectory, PrefetchReader};
 pub use reclaim::Reclaimer;

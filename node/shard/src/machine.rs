@@ -3,10 +3,16 @@
 /// The size of a cache line.
 pub(crate) const LINE_BYTES: usize = 64;
 
+/// Returns the address of `value`, for [`prefetch_address`].
+#[inline]
+pub(crate) fn address_of<T>(value: &T) -> usize {
+    std::ptr::from_ref(value).addr()
+}
+
 /// Prefetches the cache line that holds the start of `value`.
 #[inline]
-pub(crate) fn prefetch<T>(value: &T) {
-    prefetch_address(std::ptr::from_ref(value).addr());
+pub fn prefetch<T>(value: &T) {
+    prefetch_address(address_of(value));
 }
 
 /// Prefetches the cache line that holds `address`. The address need not be valid.
@@ -22,6 +28,12 @@ pub(crate) fn prefetch_address(address: usize) {
     }
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     let _ = address;
+}
+
+/// Prefetches the cache line that holds most of element `index` of the array of `T` at address `array`.
+#[inline]
+pub(crate) fn prefetch_middle_of<T>(array: usize, index: usize) {
+    prefetch_address(array + index * size_of::<T>() + size_of::<T>() / 2);
 }
 
 /// Up to three cache lines to prefetch, each identified by an address within it.
@@ -40,6 +52,12 @@ impl CacheLines {
     pub(crate) fn at(start: usize, size_bytes: usize) -> CacheLines {
         let last = size_bytes.saturating_sub(1);
         CacheLines([0, LINE_BYTES, 2 * LINE_BYTES].map(|offset| start + last.min(offset)))
+    }
+
+    /// Returns the address at which the bytes start.
+    #[cfg(test)]
+    pub(crate) fn start(self) -> usize {
+        self.0[0]
     }
 
     /// Prefetches the cache lines.

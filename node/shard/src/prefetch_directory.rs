@@ -7,8 +7,10 @@
 //! A view shares its keyspace's buckets and block addresses, so it sees most changes at once. The keyspace publishes again only
 //! when a segment of its index has been rebuilt, or its arena has outgrown the table of addresses. A reader learns nothing but
 //! where to prefetch, so a view that is out of date costs time and never correctness.
+//!
+//! The command itself goes through the keyspace's own tables, so a reader prefetches the entries of those too.
 
-use std::ops::RangeInclusive;
+use std::mem::swap;
 use std::sync::{Arc, PoisonError};
 
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
@@ -17,25 +19,26 @@ use smallvec::SmallVec;
 
 use crate::arena::{BlockAddresses, Place};
 use crate::data::Data;
-use crate::index::{Buckets, top_bits};
-use crate::machine::CacheLines;
+use crate::index::{Buckets, Index, TableAddresses, top_bits};
+use crate::machine::prefetch_address;
 
-/// A keyspace with fewer keys is not published. It probably stays in the CPU cache, and its view would add much to its size.
+/// A keyspace is first published when its index is rebuilt with at least this many keys. A smaller one probably stays in the CPU
+/// cache, and its view would add much to its size.
 const MIN_KEYS: usize = 32;
 
 /// The views of a node's keyspaces.
 #[derive(Default)]
 pub struct PrefetchDirectory {
-    /// Readers take this lock once for a group of keys, and those on different threads rarely share a cache line.
+    /// Readers take this lock once for a group of keys. It has several shards, so that they seldom contend.
     views: ShardedLock<Views>,
 }
 
 #[derive(Default)]
 struct Views {
-    /// For each partition, its views in the order of their tenants. While a full sync replaces a shard, a tenant has two, and the
-    /// newer comes first.
+    /// For each partition, its views in the order of their tenants. While a full sync replaces a shard, a tenant has two. Readers
+    /// use the one that was built last.
     by_partition: Vec<SmallVec<[View; 1]>>,
-    next_id: u64,
+    last_id: u64,
 }
 
 /// What readers see of one keyspace.
@@ -43,9 +46,26 @@ struct View {
     tenant: TenantId,
     /// The number of top hash bits that select an element of `segments`.
     depth: u32,
-    segments: Box<[Buckets]>,
+    segments: Box<[SegmentView]>,
+    tables: TableAddresses,
     blocks: BlockAddresses,
+    hot_fields: HotFields,
     id: u64,
+}
+
+/// The addresses of the keyspace's fields that every command uses.
+type HotFields = [usize; 4];
+
+struct SegmentView {
+    buckets: Buckets,
+    /// The position of the segment in the index's own list.
+    number: u32,
+}
+
+impl SegmentView {
+    fn of(index: &Index, prefix: usize) -> SegmentView {
+        SegmentView { buckets: index.buckets(prefix).clone(), number: index.segment_number(prefix) }
+    }
 }
 
 impl PrefetchDirectory {
@@ -65,7 +85,7 @@ impl PrefetchDirectory {
 pub struct PrefetchReader<'d>(ShardedLockReadGuard<'d, Views>);
 
 impl PrefetchReader<'_> {
-    /// Prefetches the index bucket of the key with this hash. Returns `None` if its keyspace is not published.
+    /// Prefetches the index bucket of the key with this hash, and what leads to it. Returns `None` if its keyspace is not published.
     #[inline]
     pub fn prefetch_bucket(
         &self,
@@ -78,8 +98,11 @@ impl PrefetchReader<'_> {
             first if first.tenant == tenant => first,
             _ => views.get(position_of(views, tenant)).filter(|view| view.tenant == tenant)?,
         };
-        let buckets = view.segments.get(top_bits(hash, view.depth))?;
+        let prefix = top_bits(hash, view.depth);
+        let SegmentView { buckets, number } = view.segments.get(prefix)?;
         buckets.prefetch(hash);
+        view.tables.prefetch(prefix, *number);
+        view.hot_fields.into_iter().for_each(prefetch_address);
         Some(PendingRecord { buckets, blocks: &view.blocks, hash })
     }
 }
@@ -88,6 +111,11 @@ impl PrefetchReader<'_> {
 #[inline(never)]
 fn position_of(views: &[View], tenant: TenantId) -> usize {
     views.partition_point(|view| view.tenant < tenant)
+}
+
+/// Returns the position of the tenant's view with this id.
+fn find(views: &[View], tenant: TenantId, id: u64) -> Option<usize> {
+    (position_of(views, tenant)..views.len()).find(|position| views[*position].id == id)
 }
 
 /// A key whose index bucket is being fetched, and whose record can be prefetched once the bucket has arrived.
@@ -102,14 +130,22 @@ impl PendingRecord<'_> {
     /// Prefetches the record that most likely belongs to the key.
     #[inline]
     pub fn prefetch(&self) {
-        if let Some(lines) = self.lines() {
+        let Some(at) = self.likely_place() else { return };
+        self.blocks.prefetch_list_entry(at);
+        if let Some(lines) = self.blocks.lines(at) {
             lines.prefetch();
         }
     }
 
+    /// Returns the address of the record that [`PendingRecord::prefetch`] prefetches.
+    #[cfg(test)]
+    pub(crate) fn record_address(&self) -> Option<usize> {
+        Some(self.blocks.lines(self.likely_place()?)?.start())
+    }
+
     #[inline]
-    fn lines(&self) -> Option<CacheLines> {
-        self.blocks.lines(Place::from_bits(self.buckets.likely_place(self.hash)?))
+    fn likely_place(&self) -> Option<Place> {
+        self.buckets.likely_place(self.hash).map(Place::from_bits)
     }
 }
 
@@ -131,48 +167,52 @@ impl Publisher {
         Publisher { directory, partition: usize::from(partition.0), tenant, published: None }
     }
 
-    /// Brings the view up to date, if `data` has changed in a way that the view does not see by itself.
+    /// Returns true if `data` has changed in a way that its view does not see by itself.
     #[inline]
-    pub(crate) fn update(&mut self, data: &mut Data) {
-        let rebuilt = data.index.take_rebuilt();
-        if rebuilt.is_some() || data.arena.has_outgrown_shared() {
-            self.publish(data, rebuilt);
-        }
+    pub(crate) fn is_due(data: &Data) -> bool {
+        data.index.has_rebuilt() || data.arena.has_outgrown_shared()
     }
 
+    /// Brings the view of `data` up to date.
     #[cold]
-    fn publish(&mut self, data: &mut Data, rebuilt: Option<RangeInclusive<u64>>) {
+    pub(crate) fn publish(&mut self, data: &mut Data, hot_fields: HotFields) {
+        let rebuilt = data.index.take_rebuilt();
         if data.index.len() < MIN_KEYS && self.published.is_none() {
             return;
         }
-        let blocks = data.arena.share_addresses();
+        let mut blocks = data.arena.share_addresses();
         let index = &data.index;
         let depth = index.depth();
-        match self.published {
-            Some((id, old_depth)) if old_depth == depth => {
-                let prefixes = rebuilt
-                    .into_iter()
-                    .flat_map(|hashes| top_bits(*hashes.start(), depth)..=top_bits(*hashes.end(), depth));
-                let mut views = self.directory.write();
-                if let Some(view) = views.by_partition[self.partition].iter_mut().find(|view| view.id == id) {
-                    view.blocks = blocks;
-                    prefixes.for_each(|prefix| view.segments[prefix] = index.buckets(prefix).clone());
-                }
+        let tables = index.table_addresses();
+        if let Some((id, _)) = self.published.filter(|(_, old_depth)| *old_depth == depth) {
+            let prefixes = rebuilt
+                .iter()
+                .flat_map(|hashes| top_bits(*hashes.start(), depth)..=top_bits(*hashes.end(), depth));
+            let mut segments: Vec<_> =
+                prefixes.map(|prefix| (prefix, SegmentView::of(index, prefix))).collect();
+            let views = &mut self.directory.write().by_partition[self.partition];
+            if let Some(position) = find(views, self.tenant, id) {
+                // Swapping leaves the old memory to be freed after the lock has been released.
+                let view = &mut views[position];
+                view.tables = tables;
+                swap(&mut view.blocks, &mut blocks);
+                segments.iter_mut().for_each(|(prefix, segment)| swap(&mut view.segments[*prefix], segment));
             }
-            _ => {
-                let segments = (0..index.prefixes()).map(|prefix| index.buckets(prefix).clone()).collect();
-                self.withdraw();
-                let Views { by_partition, next_id } = &mut *self.directory.write();
-                *next_id += 1;
-                if by_partition.len() <= self.partition {
-                    by_partition.resize_with(self.partition + 1, SmallVec::new);
-                }
-                let views = &mut by_partition[self.partition];
-                let view = View { tenant: self.tenant, depth, segments, blocks, id: *next_id };
-                views.insert(position_of(views, self.tenant), view);
-                self.published = Some((*next_id, depth));
-            }
+            return;
         }
+
+        // A whole view takes long to build, so that happens before the lock is taken.
+        let segments = (0..index.prefixes()).map(|prefix| SegmentView::of(index, prefix)).collect();
+        self.withdraw();
+        let Views { by_partition, last_id } = &mut *self.directory.write();
+        *last_id += 1;
+        if by_partition.len() <= self.partition {
+            by_partition.resize_with(self.partition + 1, SmallVec::new);
+        }
+        let views = &mut by_partition[self.partition];
+        let view = View { tenant: self.tenant, depth, segments, tables, blocks, hot_fields, id: *last_id };
+        views.insert(position_of(views, self.tenant), view);
+        self.published = Some((*last_id, depth));
     }
 
     /// Removes the view, so that it no longer keeps the buckets allocated.
@@ -180,7 +220,7 @@ impl Publisher {
         let Some((id, _)) = self.published.take() else { return };
         let removed = {
             let views = &mut self.directory.write().by_partition[self.partition];
-            views.iter().position(|view| view.id == id).map(|position| views.remove(position))
+            find(views, self.tenant, id).map(|position| views.remove(position))
         };
         // Dropping a large view takes long, so the lock is released first.
         drop(removed);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! for each command:  lock its partition -> check ownership -> execute -> queue its effects for replicas
-//!                    -> unlock, unless the next command is on the same partition
+//!                    -> unlock, unless the next command of its group is on the same partition
 //! at the end:        return a ReplyBarrier, at which the caller waits before it sends the buffered replies
 //! ```
 //! The time and the lease are read once for the whole batch. That is safe because the barrier checks the lease again after the
@@ -119,12 +119,15 @@ impl<'e> Batch<'e> {
     }
 
     /// Prefetches the index buckets and then the records of up to [`PREFETCH_GROUP`] keys, each given by its partition and hash.
-    /// No partition is locked. `keys` must not lock one either.
+    /// No partition is locked, and `keys` must not lock one either.
     #[inline]
     pub fn prefetch(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
         let Some(reader) = self.executor.partitions.prefetch_directory.reader() else { return };
         let mut records = SmallVec::<[PendingRecord<'_>; PREFETCH_GROUP]>::new();
         for (partition, hash) in keys {
+            if let Some(partition) = self.executor.partitions.get(partition) {
+                partition.prefetch_lock();
+            }
             if let Some(record) = reader.prefetch_bucket(partition, self.caller.tenant, hash) {
                 records.push(record);
             }

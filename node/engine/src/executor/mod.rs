@@ -31,7 +31,9 @@ pub use lookup::{LookupRequest, LookupResult};
 pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
 pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
-pub use script::{KillCounts, SCRIPT_LIMIT_US, ScriptCall, TransactionEvent, TransactionHost};
+pub use script::{
+    FIRST_SCRIPT_KEY, KillCounts, SCRIPT_LIMIT_US, ScriptCall, TransactionEvent, TransactionHost,
+};
 pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 
 use crate::{

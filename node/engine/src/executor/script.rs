@@ -45,7 +45,7 @@ const CROSS_SLOT: &str = "ERR Script attempted to access keys that do not hash t
                           Give the keys a common {tag} prefix, or use a colocated tenant.";
 
 /// The index of a script's first key. The keys and arguments follow the command's name, the script and the number of keys.
-const FIRST_KEY: usize = 3;
+pub const FIRST_SCRIPT_KEY: usize = 3;
 
 /// What the server does for the client that runs a transaction or a script.
 pub trait TransactionHost: Sync {
@@ -317,7 +317,7 @@ impl Operation<'_> {
         };
         // A replica may be assigned while a script is paused, so the effects are encoded even if there is none now.
         self.effects.draft.get_or_insert_default();
-        let (keys, args) = request.args[FIRST_KEY..].split_at(spec.keys_of(request.args).len());
+        let (keys, args) = request.args[FIRST_SCRIPT_KEY..].split_at(spec.keys_of(request.args).len());
         let calls = Calls {
             command: spec.id,
             caller,

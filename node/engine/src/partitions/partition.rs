@@ -191,6 +191,12 @@ impl Partition {
         }
     }
 
+    /// Prefetches the cache line of the lock.
+    #[inline]
+    pub(crate) fn prefetch_lock(&self) {
+        predis_shard::prefetch(&self.state);
+    }
+
     /// Locks the partition. The caller must not hold the lock of another partition.
     #[inline]
     pub(crate) fn lock(&self) -> MutexGuard<'_, LockedPartition> {

@@ -15,9 +15,6 @@ use predis_resp::CommandSpec;
 use predis_shard::Request;
 use std::sync::Arc;
 
-/// The index of a script's first key among the arguments of its command.
-pub(super) const FIRST_KEY: usize = 3;
-
 /// A script that has paused in a batch. Dropping it releases its partition.
 pub(super) struct PausedScript {
     server: Arc<Server>,

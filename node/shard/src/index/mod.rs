@@ -19,6 +19,7 @@ mod tests;
 use std::ops::RangeInclusive;
 
 use crate::hashing::HashPosition;
+use crate::machine::prefetch_middle_of;
 pub(crate) use segment::Buckets;
 use segment::{MERGE_MAX, SEGMENT_SLOTS, Segment};
 
@@ -49,6 +50,22 @@ pub(crate) struct IndexPage {
     pub(crate) next: Option<HashPosition>,
 }
 
+/// The addresses of an index's directory and list of segments. They are never dereferenced.
+#[derive(Clone, Copy)]
+pub(crate) struct TableAddresses {
+    directory: usize,
+    segments: usize,
+}
+
+impl TableAddresses {
+    /// Prefetches the entries for a hash prefix and its segment.
+    #[inline]
+    pub(crate) fn prefetch(self, prefix: usize, segment_number: u32) {
+        prefetch_middle_of::<u32>(self.directory, prefix);
+        prefetch_middle_of::<Segment>(self.segments, segment_number as usize);
+    }
+}
+
 /// The index of one keyspace.
 #[derive(Debug)]
 pub(crate) struct Index {
@@ -61,8 +78,10 @@ pub(crate) struct Index {
     /// How many segments there are of each depth so far: the directory halves when none needs its last bit.
     at_depth: Vec<u32>,
     len: usize,
-    /// The hashes whose segments may have been rebuilt since the last call of [`Index::take_rebuilt`].
-    rebuilt: Option<(u64, u64)>,
+    /// Whether a segment has been rebuilt since the last call of [`Index::take_rebuilt`].
+    has_rebuilt: bool,
+    /// The hashes of those segments. They are only recorded after the first such call, because most indexes never get one.
+    rebuilt: Option<Vec<RangeInclusive<u64>>>,
 }
 
 impl Default for Index {
@@ -74,6 +93,7 @@ impl Default for Index {
             unused: Vec::new(),
             at_depth: vec![1],
             len: 0,
+            has_rebuilt: false,
             rebuilt: None,
         }
     }
@@ -114,17 +134,25 @@ impl Index {
         self.segments[self.segment_at(hash)].find_map(hash, take)
     }
 
-    /// Returns the hashes whose buckets may have been replaced since the last call.
+    /// Returns true if a segment has been rebuilt since the last call of [`Index::take_rebuilt`].
     #[inline]
-    pub(crate) fn take_rebuilt(&mut self) -> Option<RangeInclusive<u64>> {
-        self.rebuilt.take().map(|(first, last)| first..=last)
+    pub(crate) fn has_rebuilt(&self) -> bool {
+        self.has_rebuilt
+    }
+
+    /// Returns the hashes whose buckets may have been replaced since the last call. The first call returns none.
+    pub(crate) fn take_rebuilt(&mut self) -> Vec<RangeInclusive<u64>> {
+        self.has_rebuilt = false;
+        std::mem::take(self.rebuilt.get_or_insert_default())
     }
 
     /// Records that the segment of `hash` has new buckets. `depth` is the smallest that it had before or has now.
     fn record_rebuilt(&mut self, hash: u64, depth: u32) {
         let low_bits = u64::MAX >> depth;
-        let (first, last) = self.rebuilt.unwrap_or((hash, hash));
-        self.rebuilt = Some((first.min(hash & !low_bits), last.max(hash | low_bits)));
+        self.has_rebuilt = true;
+        if let Some(rebuilt) = &mut self.rebuilt {
+            rebuilt.push(hash & !low_bits..=hash | low_bits);
+        }
     }
 
     /// By how many bits it tells its segments apart.
@@ -135,6 +163,16 @@ impl Index {
     /// Returns the buckets of the hashes whose top [`Index::depth`] bits are `prefix`.
     pub(crate) fn buckets(&self, prefix: usize) -> &Buckets {
         self.segments[self.directory[prefix] as usize].buckets()
+    }
+
+    /// Returns the number of the segment for a hash prefix.
+    pub(crate) fn segment_number(&self, prefix: usize) -> u32 {
+        self.directory[prefix]
+    }
+
+    /// Returns the addresses of the tables that a search reads on its way to a bucket.
+    pub(crate) fn table_addresses(&self) -> TableAddresses {
+        TableAddresses { directory: self.directory.as_ptr().addr(), segments: self.segments.as_ptr().addr() }
     }
 
     /// What it has allocated, in bytes.

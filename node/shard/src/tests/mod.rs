@@ -9,6 +9,7 @@ mod leaves;
 mod long;
 mod model;
 mod model_agreement;
+mod prefetch;
 mod replay;
 pub(crate) mod rig;
 mod scripts;
