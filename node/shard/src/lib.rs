@@ -72,7 +72,7 @@ pub use hashing::{HashPosition, KeyHasher, POSITION_BITS};
 pub use keyspace::Met;
 pub use machine::prefetch;
 pub use page::{Page, PageEntry, Unread};
-pub use prefetch_directory::{PendingRecord, PrefetchDirectory, PrefetchReader};
+pub use prefetch_directory::{PendingRecord, PrefetchDirectory, SharedDirectory};
 pub use reclaim::Reclaimer;
 pub use reply_writer::{Gap, LargeString, ReplyWriter};
 pub use request::Request;

@@ -10,10 +10,9 @@
 //!
 //! The command itself goes through the keyspace's own tables, so a reader prefetches the entries of those too.
 
-use std::mem::swap;
-use std::sync::{Arc, PoisonError};
+use std::mem::{swap, take};
+use std::sync::Arc;
 
-use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use predis_types::{PartitionId, TenantId};
 use smallvec::SmallVec;
 
@@ -26,15 +25,15 @@ use crate::machine::prefetch_address;
 /// cache, and its view would add much to its size.
 const MIN_KEYS: usize = 32;
 
+/// A [`PrefetchDirectory`] behind the lock through which the node's threads share it.
+pub trait SharedDirectory: Send + Sync {
+    /// Calls `change` once, while no other thread reads the directory. The caller may hold a partition's lock.
+    fn update(&self, change: &mut dyn FnMut(&mut PrefetchDirectory));
+}
+
 /// The views of a node's keyspaces.
 #[derive(Default)]
 pub struct PrefetchDirectory {
-    /// Readers take this lock once for a group of keys. It has several shards, so that they seldom contend.
-    views: ShardedLock<Views>,
-}
-
-#[derive(Default)]
-struct Views {
     /// For each partition, its views in the order of their tenants. While a full sync replaces a shard, a tenant has two. Readers
     /// use the one that was built last.
     by_partition: Vec<SmallVec<[View; 1]>>,
@@ -69,22 +68,6 @@ impl SegmentView {
 }
 
 impl PrefetchDirectory {
-    /// Returns a reader, unless a keyspace is being published. Drop it before locking a partition, because a keyspace waits for
-    /// all readers when it publishes.
-    #[inline]
-    pub fn reader(&self) -> Option<PrefetchReader<'_>> {
-        self.views.try_read().ok().map(PrefetchReader)
-    }
-
-    fn write(&self) -> ShardedLockWriteGuard<'_, Views> {
-        self.views.write().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Read access to a [`PrefetchDirectory`].
-pub struct PrefetchReader<'d>(ShardedLockReadGuard<'d, Views>);
-
-impl PrefetchReader<'_> {
     /// Prefetches the index bucket of the key with this hash, and what leads to it. Returns `None` if its keyspace is not published.
     #[inline]
     pub fn prefetch_bucket(
@@ -93,7 +76,7 @@ impl PrefetchReader<'_> {
         tenant: TenantId,
         hash: u64,
     ) -> Option<PendingRecord<'_>> {
-        let views = self.0.by_partition.get(usize::from(partition.0))?;
+        let views = self.by_partition.get(usize::from(partition.0))?;
         let view = match views.first()? {
             first if first.tenant == tenant => first,
             _ => views.get(position_of(views, tenant)).filter(|view| view.tenant == tenant)?,
@@ -104,6 +87,15 @@ impl PrefetchReader<'_> {
         view.tables.prefetch(prefix, *number);
         view.hot_fields.into_iter().for_each(prefetch_address);
         Some(PendingRecord { buckets, blocks: &view.blocks, hash })
+    }
+
+    /// Adds a view in front of its tenant's others.
+    fn insert(&mut self, partition: usize, view: View) {
+        if self.by_partition.len() <= partition {
+            self.by_partition.resize_with(partition + 1, SmallVec::new);
+        }
+        let views = &mut self.by_partition[partition];
+        views.insert(position_of(views, view.tenant), view);
     }
 }
 
@@ -151,7 +143,7 @@ impl PendingRecord<'_> {
 
 /// A keyspace's connection to a directory. Dropping it removes the keyspace's view.
 pub(crate) struct Publisher {
-    directory: Arc<PrefetchDirectory>,
+    directory: Arc<dyn SharedDirectory>,
     partition: usize,
     tenant: TenantId,
     /// The id and the depth of the view, if there is one.
@@ -160,7 +152,7 @@ pub(crate) struct Publisher {
 
 impl Publisher {
     pub(crate) fn new(
-        directory: Arc<PrefetchDirectory>,
+        directory: Arc<dyn SharedDirectory>,
         partition: PartitionId,
         tenant: TenantId,
     ) -> Publisher {
@@ -190,38 +182,41 @@ impl Publisher {
                 .flat_map(|hashes| top_bits(*hashes.start(), depth)..=top_bits(*hashes.end(), depth));
             let mut segments: Vec<_> =
                 prefixes.map(|prefix| (prefix, SegmentView::of(index, prefix))).collect();
-            let views = &mut self.directory.write().by_partition[self.partition];
-            if let Some(position) = find(views, self.tenant, id) {
+            self.directory.update(&mut |directory| {
+                let views = &mut directory.by_partition[self.partition];
+                let Some(position) = find(views, self.tenant, id) else { return };
                 // Swapping leaves the old memory to be freed after the lock has been released.
                 let view = &mut views[position];
                 view.tables = tables;
                 swap(&mut view.blocks, &mut blocks);
                 segments.iter_mut().for_each(|(prefix, segment)| swap(&mut view.segments[*prefix], segment));
-            }
+            });
             return;
         }
 
         // A whole view takes long to build, so that happens before the lock is taken.
-        let segments = (0..index.prefixes()).map(|prefix| SegmentView::of(index, prefix)).collect();
+        let mut segments: Box<[_]> =
+            (0..index.prefixes()).map(|prefix| SegmentView::of(index, prefix)).collect();
         self.withdraw();
-        let Views { by_partition, last_id } = &mut *self.directory.write();
-        *last_id += 1;
-        if by_partition.len() <= self.partition {
-            by_partition.resize_with(self.partition + 1, SmallVec::new);
-        }
-        let views = &mut by_partition[self.partition];
-        let view = View { tenant: self.tenant, depth, segments, tables, blocks, hot_fields, id: *last_id };
-        views.insert(position_of(views, self.tenant), view);
-        self.published = Some((*last_id, depth));
+        self.directory.update(&mut |directory| {
+            directory.last_id += 1;
+            let id = directory.last_id;
+            let segments = take(&mut segments);
+            let view =
+                View { tenant: self.tenant, depth, segments, tables, blocks: blocks.clone(), hot_fields, id };
+            directory.insert(self.partition, view);
+            self.published = Some((id, depth));
+        });
     }
 
     /// Removes the view, so that it no longer keeps the buckets allocated.
     pub(crate) fn withdraw(&mut self) {
         let Some((id, _)) = self.published.take() else { return };
-        let removed = {
-            let views = &mut self.directory.write().by_partition[self.partition];
-            find(views, self.tenant, id).map(|position| views.remove(position))
-        };
+        let mut removed = None;
+        self.directory.update(&mut |directory| {
+            let views = &mut directory.by_partition[self.partition];
+            removed = find(views, self.tenant, id).map(|position| views.remove(position));
+        });
         // Dropping a large view takes long, so the lock is released first.
         drop(removed);
     }

@@ -19,7 +19,7 @@ use crate::expiring::NEVER;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::keyspace::Keyspace;
 use crate::keyspaces::Keyspaces;
-use crate::prefetch_directory::{PrefetchDirectory, Publisher};
+use crate::prefetch_directory::{Publisher, SharedDirectory};
 use crate::reclaim::Reclaimer;
 use crate::reply_writer::ReplyWriter;
 use crate::request::Request;
@@ -58,7 +58,7 @@ pub struct Shard {
     no_expiry_before_ms: u64,
     pub(crate) tenants: Keyspaces,
     tier: Option<Arc<dyn Tier>>,
-    prefetch_directory: Option<Arc<PrefetchDirectory>>,
+    prefetch_directory: Option<Arc<dyn SharedDirectory>>,
     pub(crate) tuning: Arc<Tuning>,
     reclaimer: Option<Reclaimer>,
 }
@@ -99,7 +99,7 @@ impl Shard {
 
     /// Sets the directory through which other threads prefetch the shard's keys. The shard must be empty.
     #[must_use]
-    pub fn with_prefetch_directory(mut self, prefetch_directory: Arc<PrefetchDirectory>) -> Self {
+    pub fn with_prefetch_directory(mut self, prefetch_directory: Arc<dyn SharedDirectory>) -> Self {
         self.prefetch_directory = Some(prefetch_directory);
         self
     }

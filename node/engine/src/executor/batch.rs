@@ -122,13 +122,13 @@ impl<'e> Batch<'e> {
     /// No partition is locked, and `keys` must not lock one either.
     #[inline]
     pub fn prefetch(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
-        let Some(reader) = self.executor.partitions.prefetch_directory.reader() else { return };
+        let Some(directory) = self.executor.partitions.prefetch_directory.try_read() else { return };
         let mut records = SmallVec::<[PendingRecord<'_>; PREFETCH_GROUP]>::new();
         for (partition, hash) in keys {
             if let Some(partition) = self.executor.partitions.get(partition) {
                 partition.prefetch_lock();
             }
-            if let Some(record) = reader.prefetch_bucket(partition, self.caller.tenant, hash) {
+            if let Some(record) = directory.prefetch_bucket(partition, self.caller.tenant, hash) {
                 records.push(record);
             }
         }

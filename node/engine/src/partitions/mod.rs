@@ -8,6 +8,7 @@ mod capture;
 mod checkout;
 mod local_replica;
 mod partition;
+mod prefetch;
 mod queue;
 mod slot_locks;
 mod table;

@@ -5,13 +5,14 @@
 
 use super::{
     partition::{LockedPartition, Partition},
+    prefetch::DirectoryLock,
     timestamp::Timestamp,
 };
 use crate::{lease::Lease, steady::SteadyTime};
 use predis_device::DeviceQueue;
 use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
-use predis_shard::{KeyHasher, PrefetchDirectory, Shard, Tuning};
+use predis_shard::{KeyHasher, Shard, Tuning};
 use predis_types::{Clock, Epoch, PartitionCount, PartitionId, Replica, Rng, mix64, probe::Probe};
 use std::{pin::pin, sync::Arc};
 
@@ -32,7 +33,7 @@ pub struct Partitions {
     /// The partitions, indexed by partition ID.
     all: Box<[Partition]>,
     /// Lets keys be prefetched without their partition's lock.
-    pub(crate) prefetch_directory: Arc<PrefetchDirectory>,
+    pub(crate) prefetch_directory: Arc<DirectoryLock>,
     /// The data type parameters that all shards share, such as `hll-sparse-max-bytes`.
     pub tuning: Arc<Tuning>,
     /// This node's ID and incarnation.

@@ -1,16 +1,24 @@
 //! A prefetch directory leads to the records of its keyspaces, however they change.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, RwLock};
 
 use predis_types::{PartitionId, TenantId};
 
 use super::rig::{HASH_KEY, Rig, TENANT, cx};
-use crate::{KeyHasher, PrefetchDirectory, Shard};
+use crate::{KeyHasher, PrefetchDirectory, Shard, SharedDirectory};
 
 const PARTITION: PartitionId = PartitionId(0);
 
-fn rig_with(directory: &Arc<PrefetchDirectory>) -> Rig {
+type Directory = RwLock<PrefetchDirectory>;
+
+impl SharedDirectory for Directory {
+    fn update(&self, change: &mut dyn FnMut(&mut PrefetchDirectory)) {
+        change(&mut self.write().unwrap());
+    }
+}
+
+fn rig_with(directory: &Arc<Directory>) -> Rig {
     let shard = Shard::new(PARTITION, KeyHasher::new(HASH_KEY)).with_prefetch_directory(directory.clone());
     Rig { shard, ..Rig::new() }
 }
@@ -22,18 +30,18 @@ fn write(rig: &mut Rig, numbers: impl Iterator<Item = usize>, value_bytes: usize
     rig.effects.clear();
 }
 
-fn is_published(directory: &PrefetchDirectory, tenant: TenantId) -> bool {
-    directory.reader().unwrap().prefetch_bucket(PARTITION, tenant, 0).is_some()
+fn is_published(directory: &Directory, tenant: TenantId) -> bool {
+    directory.read().unwrap().prefetch_bucket(PARTITION, tenant, 0).is_some()
 }
 
 /// Checks that the directory locates a record for every key of the rig's tenant. A few are those of another key with the same tag.
 #[track_caller]
-fn assert_locates_records(directory: &PrefetchDirectory, rig: &Rig) {
+fn assert_locates_records(directory: &Directory, rig: &Rig) {
     let keyspace = rig.shard.tenants.get(rig.tenant).unwrap();
     let keys: Vec<&[u8]> = keyspace.places().map(|at| keyspace.entry(at).key()).collect();
     let mut key_addresses: Vec<usize> = keys.iter().map(|key| key.as_ptr().addr()).collect();
     key_addresses.sort_unstable();
-    let reader = directory.reader().unwrap();
+    let reader = directory.read().unwrap();
     let mut exact = 0;
     for key in &keys {
         let pending = reader.prefetch_bucket(PARTITION, rig.tenant, keyspace.hash(key)).unwrap();
@@ -48,7 +56,7 @@ fn assert_locates_records(directory: &PrefetchDirectory, rig: &Rig) {
 
 #[test]
 fn records_are_located_while_a_keyspace_grows_changes_and_shrinks() {
-    let directory = Arc::<PrefetchDirectory>::default();
+    let directory = Arc::<Directory>::default();
     let mut rig = rig_with(&directory);
     write(&mut rig, 0..10, 20);
     assert!(!is_published(&directory, TENANT), "a small keyspace has no view");
@@ -77,7 +85,7 @@ fn records_are_located_while_a_keyspace_grows_changes_and_shrinks() {
 
 #[test]
 fn each_tenant_has_its_own_view_until_its_keys_are_flushed() {
-    let directory = Arc::<PrefetchDirectory>::default();
+    let directory = Arc::<Directory>::default();
     let mut rig = rig_with(&directory);
     let tenants = [5, 2, 9].map(TenantId);
     for tenant in tenants {
@@ -96,7 +104,7 @@ fn each_tenant_has_its_own_view_until_its_keys_are_flushed() {
 
 #[test]
 fn a_view_ends_with_its_shard_and_not_with_another() {
-    let directory = Arc::<PrefetchDirectory>::default();
+    let directory = Arc::<Directory>::default();
     let [mut old, mut new] = [rig_with(&directory), rig_with(&directory)];
     write(&mut old, 0..300, 20);
     write(&mut new, 0..300, 20);
@@ -109,13 +117,13 @@ fn a_view_ends_with_its_shard_and_not_with_another() {
 
 #[test]
 fn another_thread_may_prefetch_while_keys_change() {
-    let directory = Arc::<PrefetchDirectory>::default();
+    let directory = Arc::<Directory>::default();
     let mut rig = rig_with(&directory);
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for hash in (0..).map(predis_types::mix64).take_while(|_| !is_done.load(Relaxed)) {
-                let Some(reader) = directory.reader() else { continue };
+                let Ok(reader) = directory.try_read() else { continue };
                 reader.prefetch_bucket(PARTITION, TENANT, hash).inspect(|record| record.prefetch());
             }
         });
