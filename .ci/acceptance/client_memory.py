@@ -4,7 +4,7 @@ usage: client_memory.py PREDIS [PART ...] [--base-port 13451]
 
 blocked       a client in BLPOP, XREAD BLOCK, BZPOPMIN or WAIT, also if the proxy has forwarded its command
 subscribers   100 subscribers that read nothing share one copy of their messages
-large         50 connections write and read values of 8 MiB on a node with a small budget
+large         50 connections write and read values of 8 MiB on a node with a small budget, which then returns their memory
 
 Use a release build. Needs only the standard library.
 """
@@ -84,6 +84,7 @@ def large(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) ->
     """The values in transit take several times the budget."""
     value = b"x" * (8 * MIB)
     with types_lab.cluster(args, folder, 1, ["--copies", "1", "--memory", "64mb"]) as (node,):
+        before = anonymous_bytes(node)
 
         def write_and_read(_: int) -> bool:
             with Client(node.resp) as client:
@@ -92,6 +93,10 @@ def large(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) ->
         with concurrent.futures.ThreadPoolExecutor(50) as pool:
             checks.that(all(pool.map(write_and_read, range(50))), "a large value was not read back")
         checks.that(b"evicted_clients:0\r\n" in ask(node.resp, "INFO", "stats"), "a client was evicted")
+        time.sleep(8)
+        kept_bytes = anonymous_bytes(node) - before
+        print(f"large: the idle node keeps {kept_bytes / MIB:.0f} MiB")
+        checks.that(kept_bytes < 4 * len(value), "the idle node keeps the memory of values in transit")
 
 
 def main() -> None:

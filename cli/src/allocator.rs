@@ -1,10 +1,12 @@
 //! The global allocator, and a task that returns its free memory to the operating system. On its own, mimalloc does
 //! that only while it is serving new allocations, and the heap for medium sizes never does.
 
+mod burst;
 mod free_list;
 #[allow(unsafe_code, reason = "an allocator hands out raw memory")]
 mod heap;
 
+use burst::Burst;
 use heap::{Heap, Owners};
 use libmimalloc_sys::{
     mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set, mi_option_set_default,
@@ -78,7 +80,7 @@ pub(crate) fn begin_small() -> bool {
     *BEGAN_SMALL
 }
 
-/// Enables the heap for medium sizes, gives memory back whenever keys have shrunk, and allows huge pages once they grow.
+/// Enables the heap for medium sizes, gives memory back whenever keys have shrunk or a burst of large values has ended, and allows huge pages once they grow.
 pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
     ALLOCATOR.enable();
     // Startup frees many temporary allocations, whose pages can be returned now.
@@ -87,8 +89,12 @@ pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
     let mut huge_from = began_small.then_some(HUGE_FROM_BYTES);
     // What keys took at most since memory was last collected, and since it was last defragmented.
     let (mut most, mut fullest) = (0, 0);
+    let mut burst = Burst::default();
     loop {
         sleep(LOOK).await;
+        if burst.has_ended(ALLOCATOR.take_large_freed_bytes()) {
+            collect_everywhere().await;
+        }
         if ALLOCATOR.has_surplus() {
             release_heap().await;
         }

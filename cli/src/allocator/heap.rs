@@ -105,6 +105,8 @@ pub(super) struct Heap {
     is_enabled: AtomicBool,
     stripes: [Stripe; STRIPES],
     owners: &'static Owners,
+    /// The total size of the allocations above `MAX_BYTES` that were freed since it was last taken.
+    large_freed_bytes: AtomicUsize,
 }
 
 #[inline]
@@ -119,7 +121,12 @@ fn rounded(size_bytes: usize) -> usize {
 impl Heap {
     /// Creates a disabled heap. No other heap may use the same `owners`.
     pub(super) const fn new(owners: &'static Owners) -> Heap {
-        Heap { is_enabled: AtomicBool::new(false), stripes: [const { Stripe::new() }; STRIPES], owners }
+        Heap {
+            is_enabled: AtomicBool::new(false),
+            stripes: [const { Stripe::new() }; STRIPES],
+            owners,
+            large_freed_bytes: AtomicUsize::new(0),
+        }
     }
 
     /// Starts packing. Free memory is returned to the system only by [`Heap::release`], which the caller must then drive.
@@ -136,6 +143,11 @@ impl Heap {
             used_bytes += ranges.used_bytes;
         }
         dirty_bytes > MIN_RELEASE_BYTES.max(used_bytes / RELEASE_SHARE)
+    }
+
+    /// Returns the total size of the allocations that were too large to pack and have been freed since the last call.
+    pub(super) fn take_large_freed_bytes(&self) -> u64 {
+        self.large_freed_bytes.swap(0, Relaxed) as u64
     }
 
     /// Returns all free pages to the system. Each item of the iterator is one short step of that work.
@@ -253,6 +265,9 @@ unsafe impl GlobalAlloc for Heap {
 
     #[inline]
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        if layout.size() > MAX_BYTES {
+            self.large_freed_bytes.fetch_add(layout.size(), Relaxed);
+        }
         match self.stripe_of(pointer, layout.size()) {
             Some(stripe) => Heap::put(stripe, pointer.addr(), rounded(layout.size())),
             // SAFETY: the pointer came from mimalloc.
