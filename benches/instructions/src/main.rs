@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! .ci/instructions                          # the shard and the request parser
-//! .ci/instructions target/release/predis    # also whole server processes
+//! .ci/instructions target/dist/predis       # also whole server processes
 //! .ci/instructions --only zadd              # one command
 //! PREDIS_BLESS=1 .ci/instructions           # records new figures after an intended change
 //! ```

@@ -9,7 +9,7 @@ use std::{
 pub(crate) const USAGE: &str = "\
 usage: .ci/instructions [PREDIS] [OPTION...]
 
-  PREDIS            a release build of predis, to count whole server processes as well
+  PREDIS            the binary of `cargo xtask dist`, to count whole server processes as well
   --only NAME,...   figures such as server_zadd_16, or commands such as zadd for all their figures
   --rounds N        measurements of each server figure, whose median is reported [default: 9]
   --profiles DIR    keeps callgrind's profile of each figure there, for callgrind_annotate
