@@ -80,7 +80,8 @@ pub(crate) fn begin_small() -> bool {
     *BEGAN_SMALL
 }
 
-/// Enables the heap for medium sizes, gives memory back whenever keys have shrunk or a burst of large values has ended, and allows huge pages once they grow.
+/// Enables the heap for medium sizes, and returns memory to the system whenever keys have shrunk or a burst of large values has
+/// ended. Allows huge pages once the keys grow.
 pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
     ALLOCATOR.enable();
     // Startup frees many temporary allocations, whose pages can be returned now.

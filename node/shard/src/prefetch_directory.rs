@@ -209,7 +209,7 @@ impl Publisher {
         });
     }
 
-    /// Removes the view, so that it no longer keeps the buckets allocated.
+    /// Removes the view, which releases its references to the buckets.
     pub(crate) fn withdraw(&mut self) {
         let Some((id, _)) = self.published.take() else { return };
         let mut removed = None;

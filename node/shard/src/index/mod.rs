@@ -231,7 +231,7 @@ impl Index {
         true
     }
 
-    /// Records that a segment has been rebuilt, if its buckets are no longer at `old_address`.
+    /// Records that a segment has been rebuilt, if the address of its buckets differs from `old_address`.
     #[inline]
     fn record_if_moved(&mut self, number: usize, hash: u64, old_address: usize) {
         let segment = &self.segments[number];
