@@ -29,7 +29,7 @@ tests:
       - {alertname: PredisDataLost, eval_time: 9m}
       - alertname: PredisDataLost
         eval_time: 25m
-        exp_alerts: [{exp_labels: {severity: critical}, exp_annotations: {summary: "Partitions lost their data and restarted empty"}}]
+        exp_alerts: [{exp_labels: {severity: critical}, exp_annotations: {summary: "Partitions restarted empty or from out-of-date data"}}]
   - interval: 1m
     input_series: [{series: 'predis_errors_total{code="OOM"}', values: 0x10 0+600x40}]
     alert_rule_test:
@@ -155,6 +155,20 @@ tests:
       - {series: 'predis_cluster_nodes{job="predis", instance="green", status="up"}', values: _x6 3x3 1x30}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[40m])', eval_time: 40m}
+
+  - name: a failing append-only log names its node until it recovers
+    interval: 1m
+    input_series:
+      - {series: 'predis_append_log_failing{instance="full"}', values: 0x3 1x7 0x4}
+      - {series: 'predis_append_log_failing{instance="healthy"}', values: 0x16}
+    alert_rule_test:
+      - {alertname: PredisAppendLogFailing, eval_time: 4m}
+      - alertname: PredisAppendLogFailing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: full}
+            exp_annotations: {summary: "Node full rejects writes: the disk of its append-only log is full or failing"}
+      - {alertname: PredisAppendLogFailing, eval_time: 12m}
 
   - name: no trainer matters only where a tenant's policy is learned
     interval: 1m

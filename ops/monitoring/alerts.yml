@@ -63,12 +63,17 @@ groups:
         expr: max by (job, namespace) (increase(predis_partitions_lost_total{job=~".*"}[30m])) > 0
         for: 0s
         labels: {severity: critical}
-        annotations: {summary: "Partitions lost their data and restarted empty"}
+        annotations: {summary: "Partitions restarted empty or from out-of-date data"}
       - alert: PredisWritesRefused
         expr: sum by (job, namespace) (rate(predis_errors_total{job=~".*", code=~"OOM|NOREPLICAS|AMBIGUOUS"}[5m])) > 1
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Writes are failing: out of memory, or too few replicas"}
+      - alert: PredisAppendLogFailing
+        expr: predis_append_log_failing{job=~".*"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "Node {{ $labels.instance }} rejects writes: the disk of its append-only log is full or failing"}
       - alert: PredisAuthFailures
         expr: sum by (job, namespace) (rate(predis_refusals_total{job=~".*", reason="auth"}[5m])) > 1
         for: 5m
