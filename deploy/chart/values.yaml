@@ -8,6 +8,11 @@ adminSha256: ""
 # Placement of the default tenant when the cluster is bootstrapped: spread, or colocated so that commands may combine any
 # keys.
 placement: spread
+# The cluster settings of the append-only log: "yes" or "no", and "always", "everysec" or "no". The quotes are required.
+# A Job applies them after every install and upgrade, with the admin token of rollout.tokenSecret. If a value is empty,
+# the cluster keeps its setting.
+appendonly: ""
+appendfsync: ""
 
 # Each group is a StatefulSet. The first pod of the group named by `founder` bootstraps the cluster, and the console and
 # the trainer run that group's image. Other groups receive partitions through a rollout.
@@ -25,7 +30,7 @@ groups:
     settings:
       memory: 1gb
     # Two more values are optional, and otherwise follow memoryLimit and device_memory:
-    #   volumeSize: the size of each node's volume. It must hold the node's saved keys twice.
+    #   volumeSize: the size of each node's volume. It must hold the node's keys twice, or six times with appendonly.
     #   stopSeconds: how long a node may take to save its keys, after drainSeconds.
 
 # How long a terminating pod may spend moving its replicas to other nodes.

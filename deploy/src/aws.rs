@@ -3,9 +3,18 @@
 //! The instances are in private subnets, so each verifies itself before it signals success to the stack.
 
 use crate::{error::Error, folder::Folder, spec::Spec, tool::Tool};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 /// The stack's parameters that have no default.
 const REQUIRED_PARAMETERS: [&str; 3] = ["VpcId", "SubnetIds", "ClientCidr"];
+
+/// How long the instances may take to apply the settings of the append-only log. Each polls for them once a minute.
+const LOG_SETTINGS_TIMEOUT: Duration = Duration::from_secs(180);
+
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 fn aws(folder: &Folder, spec: &Spec, line: &str) -> Result<String, Error> {
     let region = spec
@@ -79,10 +88,37 @@ pub(crate) fn apply(folder: &Folder, spec: &Spec) -> Result<String, Error> {
     ))
 }
 
+/// Returns the stack's ID, which differs from that of an earlier stack of the same name.
+pub(crate) fn stack_id(folder: &Folder, spec: &Spec) -> Result<String, Error> {
+    let line =
+        format!("cloudformation describe-stacks --stack-name {} --query Stacks[0].StackId", spec.name());
+    aws(folder, spec, &line)
+}
+
+/// Passes `NAME=VALUE` assignments to `cloud/append-log.sh` on the instances, and waits until one has applied them.
+pub(crate) fn send_log_settings(folder: &Folder, spec: &Spec, assignments: &[&str]) -> Result<(), Error> {
+    let ssm =
+        |line: &str| aws(folder, spec, &format!("ssm {line} --name /predis/{}/append-log", spec.name()));
+    ssm(&format!("put-parameter --type String --overwrite --value {}", assignments.join(",")))?;
+    let began = Instant::now();
+    while began.elapsed() < LOG_SETTINGS_TIMEOUT {
+        thread::sleep(POLL_INTERVAL);
+        if found(ssm("get-parameter"))?.is_none() {
+            return Ok(());
+        }
+    }
+    // A request that was reported as failed must not take effect later.
+    found(ssm("delete-parameter"))?;
+    Err(Error::Failed("no instance applied the settings: see journalctl --unit predis-append-log".to_owned()))
+}
+
 fn remove_stack(folder: &Folder, spec: &Spec) -> Result<(), Error> {
     let (name, aws) = (spec.name(), |line: String| found(aws(folder, spec, &line)).map(drop));
     aws(format!("cloudformation delete-stack --stack-name {name}"))?;
     aws(format!("cloudformation wait stack-delete-complete --stack-name {name}"))?;
+    if !spec.append_log.is_unused() {
+        aws(format!("ssm delete-parameter --name /predis/{name}/append-log"))?;
+    }
     aws(format!("ssm delete-parameter --name /predis/{name}/founder"))
 }
 

@@ -135,7 +135,7 @@ const CONTROLS: [Control; 13] = [
     Control {
         name: "Data is encrypted at rest",
         clauses: ["Art. 32(1)(a)", "164.312(a)(2)(iv)", "CC6.1", "3.5.1"],
-        look: |_| (None, "Predis does not encrypt memory, keys saved to disk, or backups".to_owned()),
+        look: at_rest,
         remedy: "encrypt sensitive values in the application, and use disk encryption for swap, data \
             directories and backups",
     },
@@ -206,6 +206,15 @@ fn closed(facts: &Facts) -> Seen {
         .find(|setting| setting.name == "require-auth")
         .map_or("no", |setting| &setting.value);
     (Some(value == "yes"), format!("require-auth is {value}"))
+}
+
+fn at_rest(facts: &Facts) -> Seen {
+    let mut evidence = "Predis does not encrypt memory, keys saved to disk, or backups".to_owned();
+    if facts.settings.iter().any(|setting| setting.name == "appendonly" && setting.value == "yes") {
+        evidence += "; the append-only log is on, so every write is stored unencrypted in append_log_dir, \
+            and deleted values stay there until the next compaction";
+    }
+    (None, evidence)
 }
 
 fn roles(facts: &Facts) -> Seen {

@@ -3,6 +3,7 @@
 //! Each step is written to the folder before it is taken, so the next run completes one that was interrupted.
 
 use crate::{
+    append_log::LogOptions,
     aws,
     error::Error,
     folder::Folder,
@@ -118,6 +119,13 @@ impl<'a> Deployment<'a> {
             (run.options.log)("updating the CloudFormation stack; this takes several minutes");
             run.checks.push(format!("stack: complete, at {}", aws::apply(folder, &run.spec)?));
             run.confirm_tokens()?;
+            if !run.spec.append_log.is_unused() {
+                run.configure_append_log_on_aws()?;
+            }
+        } else if run.spec.append_log.is_pending() {
+            (run.options.log)(
+                "note: --appendonly and --appendfsync take effect in the next run without --no-start",
+            );
         }
         Ok(run)
     }
@@ -137,8 +145,42 @@ impl<'a> Deployment<'a> {
         // The services are brought up to date even if the rollout fails.
         let upgraded = cluster.upgrade(release);
         upgraded.and(platform.complete(&self.spec))?;
+        // Only now do all nodes have the new image and the larger volumes, which the log may need.
+        if !self.spec.append_log.is_unused() {
+            let mut cluster = Cluster { run: self, platform };
+            cluster.configure_append_log()?;
+        }
         (self.options.log)("checking the services");
         self.checks.extend(platform.verify(&self.spec, &self.secrets)?);
+        Ok(())
+    }
+
+    fn configure_append_log_on_aws(&mut self) -> Result<(), Error> {
+        let mut options = self.spec.append_log.clone();
+        let outcome = options.apply(&aws::stack_id(self.folder, &self.spec)?, |assignments| {
+            (self.options.log)("waiting for an instance to apply the settings of the append-only log");
+            aws::send_log_settings(self.folder, &self.spec, assignments)
+        });
+        self.record_append_log(options, outcome)
+    }
+
+    /// Stores the options as [`LogOptions::apply`] has left them, and reports its outcome.
+    pub(crate) fn record_append_log(
+        &mut self,
+        options: LogOptions,
+        outcome: Result<Vec<&str>, Error>,
+    ) -> Result<(), Error> {
+        self.spec.append_log = options;
+        self.write()?;
+        let assignments = outcome.map_err(|error| {
+            error.hint(
+                "the append-only log was not configured: check that all nodes are up and that their image \
+                 has the log, then run this command again with the same flags",
+            )
+        })?;
+        if !assignments.is_empty() {
+            self.checks.push(format!("cluster settings: {}", assignments.join(", ")));
+        }
         Ok(())
     }
 

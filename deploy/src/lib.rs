@@ -6,6 +6,7 @@
 //! This crate reaches a cluster only through its public APIs.
 
 pub mod advice;
+mod append_log;
 mod aws;
 pub mod compliance;
 mod deployment;
@@ -28,6 +29,7 @@ mod users;
 #[cfg(test)]
 mod tests;
 
+pub use append_log::{LogOptions, LogSettings, SyncPolicy};
 pub use deployment::{Deployment, Options, RolloutPace};
 pub use error::Error;
 pub use folder::Folder;

@@ -12,6 +12,13 @@ const GPU_PROCESS_MIB: u64 = 1024;
 /// The disk space for the cluster metadata and the Raft log.
 const METADATA_GIB: u64 = 1;
 
+/// The disk space for saved keys, as a multiple of the memory. The previous save stays until the new one is complete.
+const SAVE_FACTOR: u64 = 2;
+
+/// The additional disk space for the append-only log, as a multiple of the memory. Compaction starts at twice the data's
+/// size and writes a third copy. The rest is for the writes that arrive meanwhile.
+const LOG_FACTOR: u64 = 4;
+
 /// The time that a stopping node may wait for other nodes before it begins to save its keys.
 const SWITCHOVER_S: u64 = 120;
 
@@ -30,7 +37,17 @@ pub(crate) struct Sizes {
 }
 
 impl Sizes {
+    /// Returns the sizes of a node without the append-only log.
     pub(crate) fn of(release: &Release) -> Sizes {
+        Sizes::new(release, SAVE_FACTOR)
+    }
+
+    /// Returns the sizes of a node that has the append-only log beside its saved keys.
+    pub(crate) fn with_log(release: &Release) -> Sizes {
+        Sizes::new(release, SAVE_FACTOR + LOG_FACTOR)
+    }
+
+    fn new(release: &Release, disk_factor: u64) -> Sizes {
         let memory_mib = release.memory_budget_mib();
         let saved_mib = memory_mib + release.device_memory_mib();
         // All rings may be in host memory, because each consumer chooses where its ring is.
@@ -38,8 +55,7 @@ impl Sizes {
             if release.gpu_options.is_some() { GPU_PROCESS_MIB + release.ring_memory_mib() } else { 0 };
         Sizes {
             limit_mib: memory_mib * 5 / 4 + PROCESS_MIB + gpu_overhead_mib,
-            // The previous save stays on disk until the new one is complete.
-            volume_gib: (2 * saved_mib).div_ceil(1024) + METADATA_GIB,
+            volume_gib: (disk_factor * saved_mib).div_ceil(1024) + METADATA_GIB,
             stop_timeout_s: SWITCHOVER_S + saved_mib.div_ceil(DISK_MIB_PER_S),
         }
     }

@@ -4,6 +4,7 @@
 //! text is rejected, never escaped.
 
 use crate::{
+    append_log::LogOptions,
     error::Error,
     gpu::{DEVICE_MEMORY_MIB, GpuOptions},
 };
@@ -219,6 +220,9 @@ pub struct Spec {
     /// The placement of the default tenant. It is fixed when the cluster is bootstrapped.
     #[serde(default)]
     pub placement: Placement,
+    /// The settings of the append-only log.
+    #[serde(default, skip_serializing_if = "LogOptions::is_unused")]
+    pub append_log: LogOptions,
     /// Added to every port that Docker publishes.
     pub port_offset: u32,
     /// Additional names and addresses for the nodes' certificate.
@@ -255,6 +259,7 @@ impl Spec {
             trainer: true,
             nodes: 3,
             placement: Placement::Spread,
+            append_log: LogOptions::default(),
             port_offset: 0,
             hosts: Vec::new(),
             region: None,
@@ -321,6 +326,10 @@ impl Spec {
             )
         } else if self.placement == Placement::Colocated && self.kind == Kind::Terraform {
             "--placement does not apply to terraform: set the variable placement of the cluster module"
+                .to_owned()
+        } else if !self.append_log.is_unused() && self.kind == Kind::Terraform {
+            "--appendonly and --appendfsync do not apply to terraform: set the variables appendonly and \
+             appendfsync of the cluster module"
                 .to_owned()
         } else if (self.kind, self.port_offset, &self.region)
             != (before.kind, before.port_offset, &before.region)

@@ -247,6 +247,50 @@ fn the_compose_file_follows_the_cache_memory_and_the_trainer_option() {
     assert!(compose.contains("stop_grace_period: 2168s") && !compose.contains("trainer"), "{compose}");
 }
 
+fn with_appendonly(mut spec: Spec, is_on: bool) -> Spec {
+    spec.append_log.request(LogSettings { appendonly: Some(is_on), appendfsync: None });
+    spec
+}
+
+#[test]
+fn disks_grow_for_the_log_and_do_not_shrink_again() {
+    for (kind, path, small, large) in [
+        (Kind::Kubernetes, "values.yaml", "volumeSize: 17Gi", "volumeSize: 49Gi"),
+        (Kind::Aws, "cloudformation.yaml", "VolumeSize: 47}", "VolumeSize: 79}"),
+    ] {
+        let mut spec = spec("acme", kind, Monitoring::None, &"a/b".parse().unwrap());
+        spec.blue.memory_mib = 8 << 10;
+        for (is_on, size) in [(false, small), (true, large), (false, large)] {
+            spec = with_appendonly(spec, is_on);
+            assert!(rendered(&spec, path).contains(size), "{size}");
+        }
+    }
+}
+
+#[test]
+fn only_a_stack_that_uses_the_log_polls_for_its_settings() {
+    let spec = spec("acme", Kind::Aws, Monitoring::None, &"a/b".parse().unwrap());
+    assert!(!rendered(&spec, "cloudformation.yaml").contains("append-log"));
+    let template = rendered(&with_appendonly(spec, true), "cloudformation.yaml");
+    for part in ["parameter/predis/acme-predis/append-log", "enable --now predis-append-log"] {
+        assert!(template.contains(part), "{part}");
+    }
+}
+
+#[test]
+fn an_earlier_folder_remembers_a_request_for_the_log_without_a_rollout() {
+    let fixture = Fixture::new();
+    let stored = || fixture.folder.spec().unwrap().unwrap();
+    fixture.deploy(&docker_spec(), false);
+    fixture.folder.mark_started().unwrap();
+    assert!(!fixture.read("deployment.json").contains("append_log") && stored().append_log.is_unused());
+
+    let changed = fixture.deploy(&with_appendonly(stored(), true), false);
+    assert_eq!(changed, BTreeSet::from(["deployment.json".to_owned()]));
+    assert!(fixture.deploy(&stored(), false).is_empty());
+    assert_eq!(stored(), with_appendonly(docker_spec(), true));
+}
+
 /// Returns a spec with 683 MiB of host memory and 8 GiB of GPU memory on each node.
 fn gpu_spec(kind: Kind) -> Spec {
     let mut spec = spec("acme-corp", kind, Monitoring::None, &"a/b".parse().unwrap());
@@ -339,6 +383,21 @@ fn a_plan_meets_its_demand_and_says_what_latency_costs() {
         .unwrap();
     assert_eq!((near.sites.len(), costs[0].1), (1, plan.month - near.month));
     assert!(Prices::parse(&EXAMPLE.replace("0.75", "nan")).is_err());
+}
+
+#[test]
+fn the_report_mentions_the_log_even_if_no_keys_are_saved() {
+    let mentions_log = |appendonly: &str| {
+        let setting = |name: &str, value: &str| predis_proto::admin::Setting {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            ..Default::default()
+        };
+        let settings = vec![setting("appendonly", appendonly), setting("save", "no")];
+        let findings = compliance::check(Standard::Gdpr, &Facts { settings, ..Facts::default() });
+        findings.iter().any(|finding| finding.evidence.contains("append-only log"))
+    };
+    assert!(mentions_log("yes") && !mentions_log("no"));
 }
 
 #[test]

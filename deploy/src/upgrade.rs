@@ -97,6 +97,18 @@ impl Cluster<'_, '_> {
         }
     }
 
+    /// Applies the settings of the append-only log that are due.
+    pub(crate) fn configure_append_log(&mut self) -> Result<(), Error> {
+        let mut options = self.run.spec.append_log.clone();
+        let status = self.ctl("cluster status")?;
+        let outcome = options.apply(text(&status["cluster"]), |assignments| {
+            assignments.iter().try_for_each(|assignment| {
+                self.ctl(&format!("config set {}", assignment.replace('=', " "))).map(drop)
+            })
+        });
+        self.run.record_append_log(options, outcome)
+    }
+
     /// Ends an upgrade so that only the blue nodes remain. Returns true if the rollout succeeded, and they run green's release.
     fn return_to_blue(&mut self) -> Result<bool, Error> {
         let status = self.ctl("rollouts status")?;

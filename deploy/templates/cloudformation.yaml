@@ -69,6 +69,12 @@ Resources:
                 Action: ["ssm:PutParameter", "ssm:GetParameter"]
                 Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:\
                   parameter/predis/{{ name }}/founder"
+              {% if log_script %}
+              - Effect: Allow
+                Action: ["ssm:GetParameters", "ssm:DeleteParameter"]
+                Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:\
+                  parameter/predis/{{ name }}/append-log"
+              {% endif %}
               - Effect: Allow
                 Action: autoscaling:CompleteLifecycleAction
                 Resource: !Sub "arn:${AWS::Partition}:autoscaling:${AWS::Region}:${AWS::AccountId}:\
@@ -99,7 +105,7 @@ Resources:
         SecurityGroupIds: [!GetAtt Firewall.GroupId]
         MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1}
         BlockDeviceMappings:
-          # 30 GiB are for the operating system and the images, and the rest is for saved keys.
+          # 30 GiB are for the operating system and the images, and the rest is for the data directory.
           - {DeviceName: /dev/xvda, Ebs: {Encrypted: true, VolumeType: gp3, VolumeSize: {{ 30 + blue.volume_gib }}}}
         UserData:
           Fn::Base64: |
@@ -115,6 +121,9 @@ Resources:
             {% endfor %}
             {{ node_script | trim | indent(12) }}
             {{ aws_script | trim | indent(12) }}
+            {% if log_script %}
+            {{ log_script | trim | indent(12) }}
+            {% endif %}
   Balancer:
     Type: AWS::ElasticLoadBalancingV2::LoadBalancer
     Metadata:

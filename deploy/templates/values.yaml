@@ -3,6 +3,9 @@ tlsSecret: predis-tls
 tlsVersion: "{{ certificate_sha256 }}"
 adminSha256: "{{ admin_sha256 }}"
 placement: {{ spec.placement }}
+# `predis deploy` applies --appendonly and --appendfsync itself, so that later runs leave the cluster's settings alone.
+appendonly: ""
+appendfsync: ""
 monitoring: {{ spec.monitoring }}
 trainer:
   enabled: {{ "true" if spec.trainer else "false" }}

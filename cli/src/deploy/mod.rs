@@ -10,8 +10,8 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::output;
 use predis_ctl::{answer::Answer, rollouts::Pace, show, time::parse_duration, words::variant};
 use predis_deploy::{
-    CustomerId, DEFAULT_CACHE_BYTES, DEFAULT_IMAGE, Deployment, Folder, Kind, Monitoring, OPS_TOML, Options,
-    Placement, RolloutPace, Secrets, Spec, Word, render,
+    CustomerId, DEFAULT_CACHE_BYTES, DEFAULT_IMAGE, Deployment, Folder, Kind, LogSettings, Monitoring,
+    OPS_TOML, Options, Placement, RolloutPace, Secrets, Spec, SyncPolicy, Word, render,
 };
 use predis_types::parse_size;
 use serde_json::json;
@@ -68,6 +68,13 @@ pub(crate) struct DeployArgs {
     /// combine any keys. It cannot be changed later [default: spread]
     #[arg(long, value_name = "PLACEMENT", value_parser = variant::<Placement>)]
     placement: Option<Placement>,
+    /// Write every change to an append-only log, so that keys survive a crash of all nodes. Disks are sized for it
+    /// [default: no]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, value_parser = clap::builder::BoolishValueParser::new())]
+    appendonly: Option<bool>,
+    /// When the append-only log is synced to disk: always, everysec or no [default: everysec]
+    #[arg(long, value_name = "POLICY", value_parser = variant::<SyncPolicy>)]
+    appendfsync: Option<SyncPolicy>,
     /// CPUs per node [default: 2]
     #[arg(long, value_name = "N")]
     cpus: Option<f64>,
@@ -169,6 +176,7 @@ impl DeployArgs {
         spec.datadog_site = self.datadog_site.clone().or(spec.datadog_site);
         spec.trainer = self.trainer.unwrap_or(spec.trainer);
         spec.nodes = self.nodes.unwrap_or(spec.nodes);
+        spec.append_log.request(LogSettings { appendonly: self.appendonly, appendfsync: self.appendfsync });
         spec.port_offset = self.port_offset.unwrap_or(spec.port_offset);
         spec.region = self.region.clone().or(spec.region);
         spec.hosts = self.host.clone().unwrap_or(spec.hosts);
@@ -357,6 +365,25 @@ mod tests {
 
     fn new_spec() -> Spec {
         Spec::new("acme".parse().unwrap(), Kind::Docker)
+    }
+
+    #[test]
+    fn the_log_flags_are_kept_by_a_run_without_them() {
+        let spec = apply(&new_spec(), "--appendonly yes --appendfsync everysec");
+        assert_eq!(
+            json!(spec)["append_log"]["pending"],
+            json!({"appendonly": true, "appendfsync": "everysec"})
+        );
+        assert_eq!(apply(&spec, ""), spec);
+    }
+
+    #[test]
+    fn invalid_log_flags_are_rejected() {
+        for flag in ["--appendonly=always", "--appendfsync=yes"] {
+            assert!(Line::try_parse_from(["deploy", "--customer-id=acme", flag]).is_err(), "{flag}");
+        }
+        let spec = apply(&new_spec(), "--appendonly yes --deployment-type terraform");
+        assert!(spec.check(None).unwrap_err().to_string().contains("variables appendonly"));
     }
 
     #[test]

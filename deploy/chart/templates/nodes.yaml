@@ -77,7 +77,8 @@ spec:
 {{- $existingSize = (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
 {{- end }}
 {{- /* These formulas are those of deploy/src/sizes.rs. */}}
-{{- $defaultSize := printf "%dGi" (add1 (div (add (mul 2 $savedMib) 1023) 1024)) }}
+{{- $diskFactor := eq ($.Values.appendonly | default "no") "yes" | ternary 6 2 }}
+{{- $defaultSize := printf "%dGi" (add1 (div (add (mul $diskFactor $savedMib) 1023) 1024)) }}
 {{- $stopSeconds := dig "stopSeconds" (add 120 (div (add $savedMib 49) 50)) $group }}
 ---
 apiVersion: apps/v1

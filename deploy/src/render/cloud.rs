@@ -33,6 +33,10 @@ pub(super) fn render(files: &mut Files<'_>) -> Result<(), Error> {
         files.set("secret_sha256", sha256(&services.to_string()));
         files.set("node_script", include_str!("../../cloud/node.sh"));
         files.set("aws_script", include_str!("../../cloud/auto-scaling.sh"));
+        // Any change of the user data replaces the instances, so only a deployment that needs this script gets it.
+        let log_script =
+            if spec.append_log.is_unused() { "" } else { include_str!("../../cloud/append-log.sh") };
+        files.set("log_script", log_script);
         files.add_templates(STACK)?;
         if spec.monitoring == Monitoring::Prometheus {
             files.add_templates(PROMETHEUS)?;

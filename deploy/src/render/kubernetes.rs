@@ -10,7 +10,7 @@ const VALUES: Texts = embedded!("templates/": "values.yaml");
 const CHART: Texts = embedded!("chart/":
     "Chart.yaml", "values.yaml", "values.schema.json", "templates/_helpers.tpl", "templates/NOTES.txt",
     "templates/console.yaml", "templates/monitor.yaml", "templates/network.yaml", "templates/nodes.yaml",
-    "templates/rollout.yaml", "templates/trainer.yaml");
+    "templates/rollout.yaml", "templates/settings.yaml", "templates/trainer.yaml");
 
 /// In the source tree, the chart's `alerts.yml` is a symbolic link to this file.
 const ALERTS: &str = include_str!("../../../ops/monitoring/alerts.yml");

@@ -102,7 +102,11 @@ impl<'a> GroupView<'a> {
             device_memory_mib: release.device_memory_mib(),
             ring_memory_mib: release.ring_memory_mib(),
             settings: node_settings(release),
-            sizes: Sizes::of(release),
+            sizes: if spec.append_log.is_space_reserved {
+                Sizes::with_log(release)
+            } else {
+                Sizes::of(release)
+            },
             nodes: docker::nodes(spec, name),
         }
     }

@@ -41,6 +41,26 @@ variable "placement" {
   }
 }
 
+variable "appendonly" {
+  description = "Whether the append-only log is on: yes, which also enlarges the disks, or no. If empty, the cluster keeps its setting."
+  type        = string
+  default     = ""
+  validation {
+    condition     = contains(["", "yes", "no"], var.appendonly)
+    error_message = "The value of appendonly must be yes, no or empty."
+  }
+}
+
+variable "appendfsync" {
+  description = "When the append-only log is synced: always, everysec or no. If empty, the cluster keeps its setting."
+  type        = string
+  default     = ""
+  validation {
+    condition     = contains(["", "always", "everysec", "no"], var.appendfsync)
+    error_message = "The value of appendfsync must be always, everysec, no or empty."
+  }
+}
+
 variable "home" {
   description = "The region that holds the primaries. Its first node bootstraps the cluster."
   type        = string
@@ -116,7 +136,7 @@ locals {
   has_gpu = { for name, node in var.nodes : name => var.device_memory != "" && node.region != var.witness }
 
   # These formulas are those of deploy/src/sizes.rs, with 30 GiB for the operating system and the images.
-  disk_gib     = 30 + ceil(2 * local.memory_mib / 1024) + 1
+  disk_gib     = 30 + ceil((var.appendonly == "yes" ? 6 : 2) * local.memory_mib / 1024) + 1
   stop_seconds = 120 + ceil(local.memory_mib / 50)
 }
 
@@ -153,6 +173,12 @@ output "nodes" {
     %{if name == local.founder && var.round_trip_ms > 0}
     ctl config set home-region "${var.home}"
     ctl config set region-copies 1
+    %{endif}
+    %{if name == local.founder && var.appendfsync != ""}
+    retry ctl config set appendfsync "${var.appendfsync}"
+    %{endif}
+    %{if name == local.founder && var.appendonly != ""}
+    retry ctl config set appendonly "${var.appendonly}"
     %{endif}
     touch "$home/started"
     SCRIPT

@@ -127,8 +127,8 @@ fn expand(kubernetes: &Kubernetes<'_>, claim: &Claim, size: &str) {
     let message = match kubernetes.kubectl(&format!("patch pvc/{name} --type merge --patch {patch}")).run() {
         Ok(_) => format!("expanding the volume {name} from {} to {size}", claim.spec.size()),
         Err(error) => format!(
-            "warning: the volume {name} has {} instead of {size}, so saved keys may not fit: {error}; enable \
-             allowVolumeExpansion for its class, or set another storageClass in custom-values.yaml",
+            "warning: the volume {name} has {} instead of {size}, so saved keys or the append-only log may not fit: \
+             {error}; enable allowVolumeExpansion for its class, or set another storageClass in custom-values.yaml",
             claim.spec.size()
         ),
     };
