@@ -23,7 +23,7 @@ pub(crate) fn wait(status: &StatusReply, wait: &Wait) -> [String; 2] {
     let accept = "`predis ctl cluster accept-loss`";
     match (wait.reason(), wait.remaining_ms) {
         (WaitReason::Loading, _) => {
-            [format!("{count} for {nodes} to load saved keys"), "no action is needed".to_owned()]
+            [format!("{count} for {nodes} to load keys from disk"), "no action is needed".to_owned()]
         }
         (WaitReason::Operator, _) => [
             format!("{count} for a decision: only out-of-date replicas are left, on {nodes}"),

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 /// List the partitions with their hash slots, primary and replicas.
 ///
-/// REPLICAS and IN SYNC are node IDs and include the primary. LOST counts how often a partition lost its data.
+/// REPLICAS and IN SYNC are node IDs and include the primary. LOST counts how often a partition restarted empty or
+/// from data that may lack writes.
 #[derive(Debug, Args)]
 pub(crate) struct PartitionsArgs {
     /// Show only partitions with a replica assigned to this node, given by name or ID.
