@@ -27,8 +27,9 @@ pub struct Hunted {
 }
 
 /// Plants every case in turn, under its stored seed and then, until it is caught, under the others; under all of
-/// them if `every`. `jobs` runs are made at once.
+/// them if `every`. `jobs` runs are made at once. Only cases whose scenario begins with `prefix` are planted.
 pub fn hunt(
+    prefix: &str,
     seeds: &[u64],
     every: bool,
     trace: bool,
@@ -64,17 +65,19 @@ pub fn hunt(
             seen(&outcome);
         });
     };
-    round(&mut hunted, (0..CASES.len()).map(|case| job(case, CASES[case].seed)).collect());
+    let chosen = || (0..CASES.len()).filter(move |case| CASES[*case].scenario.starts_with(prefix));
+    round(&mut hunted, chosen().map(|case| job(case, CASES[case].seed)).collect());
     if every {
-        let all = (0..CASES.len()).flat_map(|case| seeds.iter().map(move |seed| job(case, *seed))).collect();
+        let all = chosen().flat_map(|case| seeds.iter().map(move |seed| job(case, *seed))).collect();
         round(&mut hunted, all);
     } else {
         for seed in seeds {
-            let open = (0..CASES.len()).filter(|case| hunted[*case].caught == 0);
+            let open = chosen().filter(|case| hunted[*case].caught == 0);
             let open: Vec<Job> = open.map(|case| job(case, *seed)).collect();
             round(&mut hunted, open);
         }
     }
+    hunted.retain(|case| case.runs > 0);
     hunted
 }
 

@@ -34,7 +34,7 @@ struct Args {
     /// Minimum length of a run, in simulated seconds.
     #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u64).range(4..=3000))]
     seconds: u64,
-    /// Only this scenario.
+    /// Only this scenario. With --planted: only the scenarios whose names begin with this.
     #[arg(long, conflicts_with = "all")]
     scenario: Option<String>,
     /// All scenarios in turn (the default).
@@ -136,7 +136,12 @@ fn scenarios(args: &Args) -> ExitCode {
 fn planted(args: &Args) -> ExitCode {
     let seeds: Vec<u64> = (args.first_seed..args.first_seed + args.seeds).collect();
     let mut watch = Watch::new(args, 0);
-    let hunted = hunt(&seeds, args.every_seed, args.trace, args.jobs, |outcome| watch.seen(outcome));
+    let prefix = args.scenario.as_deref().unwrap_or_default();
+    let hunted = hunt(prefix, &seeds, args.every_seed, args.trace, args.jobs, |outcome| watch.seen(outcome));
+    if hunted.is_empty() {
+        eprintln!("error: --scenario {prefix}: no planted bug uses such a scenario");
+        return ExitCode::from(2);
+    }
     let missed = hunted.iter().filter(|case| case.caught == 0).count();
     if args.json {
         println!("{}", serde_json::to_string(&hunted).unwrap_or_default());
