@@ -64,6 +64,16 @@ pub const CASES: &[Case] = &[
     case(Bug::ScriptRejectedMidway, "no-eviction", &["queue"], 1),
     case(Bug::SlotLocksIgnored, "transfers", &["isolation"], 1),
     case(Bug::SwitchoverBreaksLocks, "transfers", &["isolation"], 3),
+    case(Bug::ReplyBeforeLogSync, "log-always-unreplicated", &["log-durable"], 1),
+    case(Bug::ReplicaAckBeforeLogSync, "log-always", &["log-durable"], 1),
+    case(Bug::LogNeverSynced, "log-everysec-one-node", &["log-durable"], 1),
+    case(Bug::SegmentsDeletedEarly, "log-always-unreplicated", &["log-durable"], 1),
+    case(Bug::LostTailIgnored, "log-everysec", &["durable"], 1),
+    case(Bug::LogDropsQuorumKeys, "log-everysec", &["log-durable"], 1),
+    case(Bug::LogDamageIgnored, "log-damaged-unreplicated", &["log-durable"], 1),
+    case(Bug::ChangeTorn, "log-everysec-one-node", &["transactions"], 1),
+    case(Bug::ChangeTorn, "log-always", &["replicas-equal"], 1),
+    case(Bug::ExpiryRebased, "log-everysec-one-node", &["expiry"], 1),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

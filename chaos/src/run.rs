@@ -145,6 +145,9 @@ impl Run {
 
     fn play(&mut self, scenario: Scenario, seed: u64, length: Duration) -> Result<(), Violation> {
         scenario::begin(&mut self.world, scenario.nodes);
+        if scenario.nodes.layout.log.is_on() {
+            self.wait_for_logs()?;
+        }
         let mut rng = SplitMix64::new(mix64(seed ^ 0x7363_7269_7074));
         let trouble = length.saturating_sub(REST);
         loop {
@@ -164,6 +167,17 @@ impl Run {
         self.until(self.world.elapsed() + CALM)?;
         lock(&self.oracle).hush();
         self.settle()
+    }
+
+    /// Runs without faults until the guarantees of the append-only log apply.
+    fn wait_for_logs(&mut self) -> Result<(), Violation> {
+        while let Err(missing) = self.world.check_logs_ready() {
+            if self.world.elapsed() >= SETTLE {
+                return Err(self.violation("log-starts", missing));
+            }
+            self.until(self.world.elapsed() + Duration::from_millis(ASK_EVERY_TICKS))?;
+        }
+        Ok(())
     }
 
     fn settle(&mut self) -> Result<(), Violation> {

@@ -16,6 +16,7 @@ impl World {
         let nodes: Vec<u64> = self.hosts.keys().copied().collect();
         for node in nodes {
             self.clear_disk(node);
+            self.clear_log_disk(node);
             self.spare_sync(node);
             self.speed_up(node);
             self.resume(node);

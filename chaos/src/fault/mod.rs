@@ -18,6 +18,7 @@ mod heal;
 mod hold;
 mod join;
 mod leave;
+mod log_disk;
 mod long_command;
 mod lost_answer;
 mod one_way;
@@ -85,6 +86,10 @@ pub const LONG_COMMAND: Fault = long_command::FAULT;
 pub const WEIGHT: Fault = weight::FAULT;
 /// Nodes are cut off from the others.
 pub const PARTITION: Fault = partition::FAULT;
+/// A node stops cleanly and starts again.
+pub const STOP: Fault = stop::FAULT;
+/// A sync of the append-only log fails.
+pub const FAILED_LOG_SYNC: Fault = log_disk::FAILED_SYNC;
 
 /// The faults that any layout allows.
 pub const ALL: &[Fault] = &[
@@ -135,6 +140,7 @@ pub const KINDS: &[&str] = &[
     "drop",
     "duplicate",
     "fail-stop",
+    "failed-log-sync",
     "failed-sync",
     "failover",
     "flap",
@@ -142,6 +148,8 @@ pub const KINDS: &[&str] = &[
     "join",
     "leave",
     "left",
+    "log-damage",
+    "log-full",
     "long-command",
     "lose-region",
     "lost-answer",
@@ -151,6 +159,8 @@ pub const KINDS: &[&str] = &[
     "partition",
     "pause",
     "power-loss",
+    "power-loss-in-compaction",
+    "power-loss-in-recovery",
     "recover",
     "release",
     "reorder",
@@ -158,9 +168,11 @@ pub const KINDS: &[&str] = &[
     "retry",
     "rollout",
     "slow-disk",
+    "slow-log",
     "slow-node",
     "stop",
     "stopped",
+    "torn-log",
     "torn-write",
     "upgrade",
     "weight",

@@ -2,7 +2,7 @@
 //! told; its connections are just silent.
 
 use super::{Fault, Victim};
-use crate::world::{Cut, World, host_name};
+use crate::world::{Cut, Host, World, host_name};
 use predis_types::Rng;
 
 pub(super) const FAULT: Fault = Fault {
@@ -14,6 +14,32 @@ pub(super) const FAULT: Fault = Fault {
 impl World {
     /// Switches a machine off.
     pub fn lose_power(&mut self, node: u64) {
+        if !self.layout().log.is_on() {
+            return self.switch_off(node);
+        }
+        self.note_interrupted_work(node);
+        self.switch_off(node);
+        // A process that had already ended may have left unsynced writes too.
+        let Some(disk) = self.hosts.get_mut(&node).map(Host::log_disk_mut) else { return };
+        let before = disk.listing();
+        disk.lose_power();
+        let after = disk.listing();
+        if after != before {
+            self.note(format!("torn-log {node} had [{before}], keeps [{after}]"));
+        }
+    }
+
+    /// Counts the power losses that hit a recovery or a compaction, so that a report shows whether any did.
+    fn note_interrupted_work(&self, node: u64) {
+        let Some(host) = self.hosts.get(&node).filter(|host| host.is_running()) else { return };
+        match host.engine().map(|engine| engine.log.status()).filter(|status| status.loading.is_none()) {
+            None => self.note(format!("power-loss-in-recovery {node}")),
+            Some(status) if status.is_compacting => self.note(format!("power-loss-in-compaction {node}")),
+            Some(_) => {}
+        }
+    }
+
+    fn switch_off(&mut self, node: u64) {
         let Some(host) = self.hosts.get_mut(&node).filter(|host| host.is_running()) else { return };
         let unsynced = host.disk().unsynced() as u64;
         let kept = self.rng.below(unsynced + 1);

@@ -57,15 +57,24 @@ pub(super) struct Failovers {
 impl Failovers {
     /// Looks at what every node has applied.
     pub(super) fn look(&mut self, world: &World) {
+        for (change, id) in self.follow(world) {
+            world.note(format!("{change} {id}"));
+        }
+    }
+
+    /// Like [`Failovers::look`], but returns the failovers and moves instead of counting them as faults.
+    pub(super) fn follow(&mut self, world: &World) -> Vec<(&'static str, PartitionId)> {
+        let mut changes = Vec::new();
         self.round_trip = world.round_trip();
         for host in world.hosts().values() {
             let Some(published) = host.with(|node| node.meta().published()) else { continue };
             for (id, partition) in (0..).map(PartitionId).zip(published.state.partitions()) {
                 if let Some(change) = self.saw(id, partition, world.elapsed()) {
-                    world.note(format!("{change} {id}"));
+                    changes.push((change, id));
                 }
             }
         }
+        changes
     }
 
     /// A primary that gives its partition away stays in sync; one that does not was judged, or has booted anew. Which of

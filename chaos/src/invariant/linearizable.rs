@@ -2,7 +2,8 @@
 //! at one moment. What the checker cannot decide counts as a failure.
 //!
 //! A partition that went on from an asynchronous copy may have lost the end of a key's history: such a history is judged up
-//! to then. Clients go on to fresh keys soon, which are judged from their beginning.
+//! to then. Clients go on to fresh keys soon, which are judged from their beginning. The same applies to a partition that
+//! restarted from its append-only log.
 
 use super::{Invariant, losses::Losses};
 use crate::{
@@ -51,7 +52,12 @@ impl Invariant for Linearizable {
     fn end(&mut self) -> Result<(), String> {
         for (key, history) in &mut self.histories {
             let losses = self.losses.of(key);
-            let recovered = losses.iter().position(|loss| loss.recovered_in.is_some());
+            // A restart from the log does not concern a key that is first used after it.
+            let first_call = history.iter().map(|operation| operation.call).min().unwrap_or_default();
+            let earlier =
+                losses.iter().take_while(|loss| loss.is_from_log && time(loss.by) < first_call).count();
+            let losses = &losses[earlier..];
+            let recovered = losses.iter().position(|loss| loss.recovered_in.is_some() || loss.is_from_log);
             if let Some(at) = recovered {
                 end(history, time(losses[at].after));
             }

@@ -14,6 +14,9 @@ pub(super) struct Loss {
     pub(super) by: Duration,
     /// The region from a copy in which the partition went on; `None`: it began empty.
     pub(super) recovered_in: Option<String>,
+    /// Whether the partition restarted from an append-only log, with the keys of all tenants. `log-durable` limits what
+    /// such a loss may take.
+    pub(super) is_from_log: bool,
     /// Whether the keys of async tenants were restored from an out-of-date replica, without an operator.
     is_restored: bool,
 }
@@ -21,7 +24,7 @@ pub(super) struct Loss {
 impl Loss {
     /// Whether the partition went on from a replica that may have lacked something.
     fn went_on(&self) -> bool {
-        self.recovered_in.is_some() || self.is_restored
+        self.recovered_in.is_some() || self.is_from_log || self.is_restored
     }
 }
 
@@ -42,6 +45,7 @@ pub(super) struct Losses {
     // By the most advanced state that any node has; as many of them as the partition has been lost.
     of: BTreeMap<PartitionId, Vec<Loss>>,
     looked: Duration,
+    has_log: bool,
     // The index of the state that was looked at last at each node: there is nothing new in the same one.
     seen: BTreeMap<u64, u64>,
 }
@@ -50,6 +54,7 @@ impl Losses {
     /// Looks at what every node has applied.
     pub(super) fn look(&mut self, world: &World) {
         let now = world.elapsed();
+        self.has_log = world.layout().log.is_on();
         for host in world.hosts().values() {
             let Some(published) = host.with(|node| node.meta().published()) else { continue };
             if self.seen.insert(host.node(), published.index) == Some(published.index) {
@@ -73,7 +78,13 @@ impl Losses {
     pub(super) fn lost(&mut self, id: PartitionId, count: u64, now: Duration) {
         let losses = self.of.entry(id).or_default();
         while (losses.len() as u64) < count {
-            losses.push(Loss { after: self.looked, by: now, recovered_in: None, is_restored: false });
+            losses.push(Loss {
+                after: self.looked,
+                by: now,
+                recovered_in: None,
+                is_from_log: self.has_log,
+                is_restored: false,
+            });
         }
     }
 

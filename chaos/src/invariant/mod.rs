@@ -14,6 +14,7 @@ mod isolated;
 mod isolation;
 mod lease_fences;
 mod linearizable;
+mod log_durable;
 mod losses;
 mod metadata_linearizable;
 mod models;
@@ -24,6 +25,7 @@ mod one_acknowledger;
 mod one_lease_holder;
 mod queue;
 mod recovered;
+mod replicas_equal;
 mod rollouts;
 mod staleness;
 mod transactions;
@@ -98,5 +100,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(needless_eviction::NoNeedlessEviction::default()),
         Box::new(busy_stays_up::BusyStaysUp),
         Box::new(isolation::Isolation::default()),
+        Box::new(log_durable::LogDurable::default()),
+        Box::new(replicas_equal::ReplicasEqual),
     ]
 }

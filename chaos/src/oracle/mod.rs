@@ -163,6 +163,31 @@ pub enum Observed {
         /// What was taken.
         taken: Vec<i64>,
     },
+    /// A number was appended to a list with one writer, and that was acknowledged.
+    ListAppended {
+        /// When the write began.
+        started: Duration,
+        /// The list's hash tag.
+        key: String,
+        /// The number, which is never used twice.
+        number: u64,
+        /// Whether the list belongs to a quorum tenant.
+        is_quorum: bool,
+    },
+    /// The writer of such a list read it from its primary.
+    ListRead {
+        /// The list's hash tag.
+        key: String,
+        /// Its elements.
+        numbers: Vec<u64>,
+    },
+    /// Such a list was read on all nodes, at rest.
+    ReplicasRead {
+        /// The list's hash tag.
+        key: String,
+        /// Each node that has a replica, and what it replied.
+        values: Vec<(u64, String)>,
+    },
     /// A counter was given its next number, and that was acknowledged.
     Counted {
         /// When it was begun.

@@ -27,6 +27,9 @@ mod killed_after_start;
 mod late_replica_promoted;
 mod leader_crash;
 mod leader_cut_off;
+mod log_bad_disks;
+mod log_outages;
+mod log_under_faults;
 mod long_commands;
 mod long_links;
 mod lossy_network;
@@ -54,7 +57,7 @@ mod weights_change;
 
 use crate::{
     fault::{Action, Episode, Fault},
-    world::{CacheUse, HostSpec, Layout, Transfers, World},
+    world::{CacheUse, HostSpec, Layout, LogMode, Transfers, World},
 };
 use predis_types::{Rng, SplitMix64};
 use std::{ops::RangeInclusive, time::Duration};
@@ -143,6 +146,18 @@ pub const ALL: &[Scenario] = &[
     transfers_under_faults::SCENARIO,
     drain_over_slow_link::SCENARIO,
     late_replica_promoted::SCENARIO,
+    log_outages::ALWAYS,
+    log_outages::ALWAYS_UNREPLICATED,
+    log_outages::EVERYSEC,
+    log_outages::EVERYSEC_ONE_NODE,
+    log_outages::ALL_STOP,
+    log_under_faults::ALWAYS,
+    log_under_faults::EVERYSEC,
+    log_under_faults::POLICY_CHANGES,
+    log_bad_disks::SLOW,
+    log_bad_disks::FULL,
+    log_bad_disks::DAMAGED,
+    log_bad_disks::DAMAGED_UNREPLICATED,
 ];
 
 /// How many nodes most scenarios start with.
@@ -178,8 +193,16 @@ const fn near(count: u64) -> Nodes {
         is_only_busy: false,
         is_async_only: false,
         transfers: Transfers::None,
+        log: LogMode::Off,
         settings: &[],
     };
+    Nodes { count, layout }
+}
+
+/// A cluster with the append-only log and a replication factor of `copies`. It has few partitions, so that each is written often.
+const fn logged(count: u64, copies: u8, log: LogMode) -> Nodes {
+    let usual = near(count).layout;
+    let layout = Layout { partitions: Some(8), copies: Some(copies), log, settings: log.settings(), ..usual };
     Nodes { count, layout }
 }
 

@@ -13,8 +13,14 @@ use std::{
 /// How many of the latest keys are read. They span several seconds, so that most are still read well after they expire.
 const LOOKED_AT: usize = 64;
 
-/// Runs until told to be quiet.
-pub(super) async fn deadlines(who: u64, mut session: Session, seed: u64, oracle: Arc<Mutex<Oracle>>) {
+/// Runs until told to be quiet. Times to live are spread over `ttl_range_ms`.
+pub(super) async fn deadlines(
+    who: u64,
+    mut session: Session,
+    ttl_range_ms: u64,
+    seed: u64,
+    oracle: Arc<Mutex<Oracle>>,
+) {
     let mut rng = SplitMix64::new(seed);
     let mut keys: VecDeque<String> = VecDeque::new();
     let mut count = 0;
@@ -23,7 +29,7 @@ pub(super) async fn deadlines(who: u64, mut session: Session, seed: u64, oracle:
         let started = turmoil::sim_elapsed().unwrap_or_default();
         if rng.below(4) == 0 {
             count += 1;
-            let (key, ttl_ms) = (format!("deadline-{who}-{count}"), 50 + rng.below(3_000));
+            let (key, ttl_ms) = (format!("deadline-{who}-{count}"), 50 + rng.below(ttl_range_ms));
             let set = ["SET", &key, "x", "PX", &ttl_ms.to_string()];
             if let Ending::Answer(Reply::Simple(_)) = session.request(&key, &set).await {
                 keys.push_back(key.clone());

@@ -33,6 +33,9 @@ pub(super) const EVICTED: Lines = Lines { name: "cached", size_bytes: 1000, rere
 /// The same, with all keys in the queue's partition.
 pub(super) const SKEWED: Lines = Lines { name: "{queue}cached", ..EVICTED };
 
+/// Enough data in one partition that its snapshot has several pages.
+pub(super) const LARGE: Lines = Lines { name: "{large}", size_bytes: 1500, reread: false };
+
 /// Runs until told to be quiet, then reads.
 pub(super) async fn journal(
     who: u64,

@@ -10,16 +10,20 @@
 //!         11, 12 pairs: keys written in transactions   tenant q, quorum    transactions
 //!         13, 14 queue: one adds, one waits and takes  tenant q, quorum    queue
 //!         15..19 transfers: transactions across slots  default tenant, async     isolation
+//!         19, 20 lists: numbers appended once          default tenant, and q     log-durable, replicas-equal
+//!         21     journal: large keys in one partition  tenant q, quorum    durable, log-durable
 //! inside nodes   metadata, models; and one of them makes the tenants
 //! ```
 //! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
-//! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers.
+//! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
+//! and 19 to 21 only in one with the append-only log.
 
 mod copies;
 mod deadlines;
 mod journal;
 mod keys;
+mod lists;
 mod metadata;
 mod models;
 mod pairs;
@@ -49,12 +53,14 @@ use std::{
 /// The clients that there are.
 pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
-    let count = if layout.is_async_only { 3 } else { 19 };
+    let count = if layout.is_async_only { 3 } else { 22 };
+    let has_log = layout.log.is_on();
     let has_transfers = layout.transfers != Transfers::None;
     (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
         10 => has_cache,
-        15.. => has_transfers,
+        15..19 => has_transfers,
+        19.. => has_log,
         _ => true,
     })
 }
@@ -76,18 +82,13 @@ async fn read_back<K: AsRef<str>>(
 }
 
 /// What a client does, until told to be quiet and done with its last reads.
-pub(crate) async fn client(
-    client: u64,
-    cache_use: CacheUse,
-    names: Names,
-    seed: u64,
-    oracle: Arc<Mutex<Oracle>>,
-) {
+pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64, oracle: Arc<Mutex<Oracle>>) {
     let who = 1000 + client;
-    let proxied = matches!(client, 2 | 5 | 12 | 14..);
+    let cache_use = layout.cache_use;
+    let proxied = matches!(client, 2 | 5 | 12 | 14..19);
     let port = if proxied { PROXY_PORT } else { RESP_PORT };
     let login = match client {
-        0..3 | 15.. => None,
+        0..3 | 15..20 => None,
         10 => Some(tenant::CACHE),
         13 | 14 if cache_use == CacheUse::Jobs => Some(tenant::CACHE),
         _ => Some(tenant::QUORUM),
@@ -100,11 +101,17 @@ pub(crate) async fn client(
             journal::journal(who, session, journal::EVICTED, seed, oracle).await
         }
         10 => journal::journal(who, session, journal::SKEWED, seed, oracle).await,
-        7 => deadlines::deadlines(who, session, seed, oracle).await,
+        7 => {
+            // With the log, some keys must outlive an outage of the whole cluster.
+            let ttl_range_ms = if layout.log.is_on() { 6_000 } else { 3_000 };
+            deadlines::deadlines(who, session, ttl_range_ms, seed, oracle).await
+        }
         13 => queue::add(who, session, seed, oracle).await,
         14 => queue::take(who, session, cache_use == CacheUse::Jobs, oracle).await,
         11 | 12 => pairs::pairs(who, session, seed, oracle).await,
-        15.. => transfers::transfers(who, session, seed, oracle).await,
+        15..19 => transfers::transfers(who, session, seed, oracle).await,
+        19 | 20 => lists::lists(who, session, login, names, seed, oracle).await,
+        21 => journal::journal(who, session, journal::LARGE, seed, oracle).await,
         8 | 9 => copies::copies(who, session, names, seed, oracle).await,
         _ => registers::registers((who, client == 3), session, seed, oracle).await,
     }

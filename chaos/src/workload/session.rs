@@ -184,8 +184,8 @@ fn is_moved(reply: &Reply) -> bool {
 
 /// What an error says about the command.
 fn error(text: Cow<'static, str>) -> Ending {
-    const REFUSALS: [&str; 7] =
-        ["EXECABORT", "CLUSTERDOWN", "TRYAGAIN", "LOADING", "NOREPLICAS", "NOAUTH", "NOPERM"];
+    const REFUSALS: [&str; 8] =
+        ["EXECABORT", "CLUSTERDOWN", "TRYAGAIN", "LOADING", "NOREPLICAS", "NOAUTH", "NOPERM", "MISCONF"];
     let code = text.split(' ').next().unwrap_or_default();
     match code {
         _ if text == UNACKNOWLEDGED => Ending::Unknown,

@@ -6,11 +6,13 @@ use super::{
     io::SimNet,
     kernel::{self, Call, Egress},
     layout::Map,
+    log_disk::LogDisk,
     orders::{Order, Orders},
     process::{Exit, Process, Thread},
     program::{Boot, Slot},
 };
 use crate::oracle::Oracle;
+use predis_engine::Engine;
 use predis_node::{Damping, Node, Profile};
 use predis_raft::{Disk, DiskFaults, MemoryDisk};
 use predis_replica::StreamConfig;
@@ -55,6 +57,7 @@ pub struct Host {
     seed: u64,
     disk: MemoryDisk,
     disk_latency: Duration,
+    log_disk: LogDisk,
     profile: Profile,
     clock: Arc<SimClock>,
     egress: Egress,
@@ -109,6 +112,7 @@ impl Host {
             seed,
             disk,
             disk_latency,
+            log_disk: LogDisk::new(seed, map.layout.log),
             profile: profile(&mut rng),
             clock: Arc::new(SimClock::new(time, drift_ppm, offset_us, wall_offset_ms)),
             egress: Egress::default(),
@@ -232,6 +236,22 @@ impl Host {
         &self.disk
     }
 
+    /// The disk of its append-only log.
+    pub(crate) fn log_disk(&self) -> &LogDisk {
+        &self.log_disk
+    }
+
+    /// The disk of its append-only log, for injecting a fault.
+    pub(crate) fn log_disk_mut(&mut self) -> &mut LogDisk {
+        &mut self.log_disk
+    }
+
+    /// The engine of its current incarnation, if it has one.
+    pub(crate) fn engine(&self) -> Option<Arc<Engine>> {
+        let running = self.with(|node| node.status().running())??;
+        Some(running.serving.engine.clone())
+    }
+
     /// How often its disk has failed the process that is there now.
     pub fn disk_faults(&self) -> DiskFaults {
         let (now, then) = (self.disk.faults(), self.faults_at_boot);
@@ -273,6 +293,7 @@ impl Host {
     /// Makes a sync take so much longer than it would.
     pub(crate) fn slow_disk(&self, more: Duration) {
         self.disk.slow(self.disk_latency + more);
+        self.log_disk.slow(more);
     }
 
     /// Has its process stand still, or go on.
@@ -314,6 +335,7 @@ impl Host {
             net: SimNet::new(kernel.expect("the machine is on"), self.courier.clone()),
             clock: self.clock.clone(),
             disk: self.disk.clone(),
+            log_directory: self.log_disk.directory(),
             broken_device: self.broken_device.clone(),
             slot: self.slot.clone(),
             orders: self.orders.clone(),

@@ -31,12 +31,14 @@ pub struct Layout {
     pub calculates_ms: u64,
     /// Whether the control plane has a thread of its own. Waking a task of the other plane then takes up to a millisecond.
     pub has_control_thread: bool,
-    /// Whether slow commands are the only faults, so that no node may be declared down.
+    /// Whether slow commands or bad log disks are the only faults until a node is killed, so that none may be declared down.
     pub is_only_busy: bool,
     /// Whether all tenants are async, so that a partition waits for its last holder only for `lost-after`.
     pub is_async_only: bool,
     /// Whether clients transfer amounts between accounts in different slots.
     pub transfers: Transfers,
+    /// Whether the append-only log is on, and when it syncs.
+    pub log: LogMode,
     /// The settings that an operator makes once the cluster is there.
     pub settings: &'static [(&'static str, &'static str)],
 }
@@ -63,6 +65,37 @@ pub enum Transfers {
     WithoutFailures,
     /// Nodes fail, which may leave a transaction partly applied.
     WithFailures,
+}
+
+/// How a cluster uses the append-only log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogMode {
+    /// The log is off.
+    #[default]
+    Off,
+    /// `appendfsync` is `always` throughout.
+    Always,
+    /// `appendfsync` is `everysec` throughout.
+    EverySecond,
+    /// `appendfsync` is `everysec` until the script changes it.
+    Changing,
+}
+
+impl LogMode {
+    /// Whether the log is on.
+    pub fn is_on(self) -> bool {
+        self != LogMode::Off
+    }
+
+    /// The cluster settings for this mode. The log is turned on last, so that it never runs with other settings.
+    pub const fn settings(self) -> &'static [(&'static str, &'static str)] {
+        const COMPACT_EARLY: (&str, &str) = ("auto-aof-rewrite-min-size", "4096");
+        match self {
+            LogMode::Off => &[],
+            LogMode::Always => &[COMPACT_EARLY, ("appendfsync", "always"), ("appendonly", "yes")],
+            LogMode::EverySecond | LogMode::Changing => &[COMPACT_EARLY, ("appendonly", "yes")],
+        }
+    }
 }
 
 /// A layout with all that it left open decided.

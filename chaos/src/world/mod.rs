@@ -15,6 +15,7 @@ mod io;
 mod kernel;
 mod layout;
 mod links;
+mod log_disk;
 mod operator;
 mod orders;
 mod panics;
@@ -27,8 +28,9 @@ pub use clock::{SimClock, WorldTime};
 pub use courier::Odds;
 pub(crate) use host::DAMPING;
 pub use host::{Fate, Host, HostSpec};
-pub use layout::{CacheUse, Layout, Transfers};
+pub use layout::{CacheUse, Layout, LogMode, Transfers};
 pub(crate) use links::Cut;
+pub(crate) use log_disk::OnDamage;
 pub use task_ids::alone;
 
 use crate::{oracle::Oracle, workload};
@@ -153,7 +155,7 @@ impl World {
         let client = |client| {
             workload::client(
                 client,
-                self.map.layout.cache_use,
+                self.map.layout,
                 self.names.clone(),
                 self.rng.next_u64(),
                 self.oracle.clone(),
@@ -236,7 +238,9 @@ impl World {
         let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
         let Some(exit) = host.run() else { return Ok(()) };
         let (left, stopped) = (host.has_left(), host.is_stopping());
-        let was_failed = host.disk_faults() != DiskFaults::default() || host.has_broken_device();
+        let has_log_failed = exit.as_ref().is_err_and(|reason| host.log_disk_mut().excuse_exit(reason));
+        let was_failed =
+            has_log_failed || host.disk_faults() != DiskFaults::default() || host.has_broken_device();
         if stopped && exit.is_ok() {
             host.note_clean_stop();
         }
@@ -319,6 +323,12 @@ impl World {
     /// A number that no node has yet.
     pub fn next_node(&self) -> u64 {
         self.hosts.keys().last().map_or(1, |last| last + 1)
+    }
+
+    /// Whether a fault of one of these kinds has fired.
+    pub(crate) fn has_fired(&self, kinds: &[&str]) -> bool {
+        let oracle = lock(&self.oracle);
+        kinds.iter().any(|kind| oracle.faults().contains_key(*kind))
     }
 
     /// Counts a fault, into the trace too; its first word is its kind.

@@ -32,7 +32,8 @@ impl World {
     /// Looks after the cluster, if it is time to.
     pub(super) fn attend(&mut self) {
         let now = self.elapsed();
-        if now < self.operator.looked + EVERY {
+        // With the append-only log, a cluster whose machines all return must recover by itself.
+        if self.layout().log.is_on() || now < self.operator.looked + EVERY {
             return;
         }
         self.operator.looked = now;

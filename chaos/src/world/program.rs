@@ -14,6 +14,7 @@ use crate::{
     workload,
 };
 use predis_device::{DeviceQueue, Rings};
+use predis_log::MemoryDirectory;
 use predis_node::{ControlRuntime, Ending, Founding, Io, Node, NodeConfig, Profile, Start, Worker, boot};
 use predis_raft::{Disk, MemoryDisk, seeded};
 use predis_types::{PartitionCount, SplitMix64, lock, mix64};
@@ -42,6 +43,7 @@ pub(super) struct Boot {
     pub(super) net: SimNet,
     pub(super) clock: Arc<SimClock>,
     pub(super) disk: MemoryDisk,
+    pub(super) log_directory: MemoryDirectory,
     pub(super) broken_device: Arc<AtomicBool>,
     pub(super) slot: Slot,
     pub(super) orders: Arc<Orders>,
@@ -86,6 +88,7 @@ impl Boot {
             clock: self.clock,
             rng: Mutex::new(Box::new(SplitMix64::new(mix64(seed ^ 1)))),
             disk: Arc::new(self.disk.clone()),
+            log_directory: Arc::new(self.log_directory),
             worker: Arc::new(SimWorker(self.map.layout.calculates_ms)),
             control: self.control.map(ControlRuntime::borrowed),
             device,

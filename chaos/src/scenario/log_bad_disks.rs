@@ -1,0 +1,115 @@
+//! The disks of the append-only log are slow, full or damaged. A slow or full disk must cost no lease, and an outage
+//! afterwards shows whether the log has a gap.
+
+use super::{
+    Nodes, Scenario, Script, any, any_node, at, between,
+    log_outages::{RECOVERY, outage, run_until},
+    logged, numbers,
+};
+use crate::world::{Layout, LogMode, OnDamage, World};
+use predis_types::{Rng, SplitMix64};
+use std::{ops::RangeInclusive, time::Duration};
+
+const ANY_POLICY: Nodes = logged(3, 2, LogMode::Changing);
+
+pub(super) const SLOW: Scenario = Scenario {
+    name: "log-slow-disk",
+    about: "syncs of the append-only log take up to seconds",
+    nodes: Nodes { layout: Layout { is_only_busy: true, ..ANY_POLICY.layout }, ..ANY_POLICY },
+    excuses: &[],
+    script: slow_script,
+};
+
+pub(super) const FULL: Scenario = Scenario {
+    name: "log-full-disk",
+    about: "the disks of the append-only log are full, or nearly so",
+    script: full_script,
+    ..SLOW
+};
+
+pub(super) const DAMAGED: Scenario = Scenario {
+    name: "log-damaged",
+    about: "a bit flips in the log of a node whose partitions have replicas",
+    nodes: logged(3, 2, LogMode::Always),
+    excuses: &[],
+    script: damage_script,
+};
+
+pub(super) const DAMAGED_UNREPLICATED: Scenario = Scenario {
+    name: "log-damaged-unreplicated",
+    about: "a bit flips in the only log that has a partition",
+    nodes: logged(3, 1, LogMode::Always),
+    ..DAMAGED
+};
+
+/// Less free space than the 64 MiB that the log keeps in reserve.
+const NEARLY_FULL_BYTES: u64 = 48 << 20;
+
+/// Starts a script by choosing the sync policy.
+fn with_any_policy(rng: &mut SplitMix64) -> Script {
+    let policy = any(rng, &["always", "everysec"]);
+    vec![at(Duration::ZERO, move |world: &mut World| world.set("appendfsync", policy))]
+}
+
+fn one_or_all(rng: &mut SplitMix64, nodes: u64) -> RangeInclusive<u64> {
+    let node = any_node(rng, nodes);
+    if rng.below(3) == 0 { numbers(nodes) } else { node..=node }
+}
+
+fn slow_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = with_any_policy(rng);
+    let begin = between(rng, 400, 1_000);
+    let end = begin + between(rng, 3_000, 4_500);
+    for node in one_or_all(rng, nodes) {
+        let more = between(rng, 100, 4_000);
+        script.push(at(begin, move |world: &mut World| world.slow_log(node, more)));
+        script.push(at(end, move |world: &mut World| world.quick_disk(node)));
+    }
+    // An outage during a slow sync shows whether writers were made to wait for it.
+    let time = end + Duration::from_millis(any(rng, &[0, 2_000]));
+    let last_start = outage(&mut script, rng, nodes, time);
+    run_until(&mut script, last_start + RECOVERY);
+    script
+}
+
+fn full_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = with_any_policy(rng);
+    let begin = between(rng, 400, 1_000);
+    let end = begin + between(rng, 2_000, 3_500);
+    for node in one_or_all(rng, nodes) {
+        let free_bytes = any(rng, &[NEARLY_FULL_BYTES, NEARLY_FULL_BYTES, 0]);
+        script.push(at(begin, move |world: &mut World| world.fill_log_disk(node, free_bytes)));
+        script.push(at(end, move |world: &mut World| world.clear_log_disk(node)));
+    }
+    let time = end + between(rng, 500, 4_000);
+    let last_start = outage(&mut script, rng, nodes, time);
+    run_until(&mut script, last_start + RECOVERY);
+    script
+}
+
+fn damage_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    // Without compactions, the flipped bit is in a segment that is needed, and many syncs have followed it.
+    let mut script =
+        vec![at(Duration::ZERO, |world: &mut World| world.set("auto-aof-rewrite-percentage", "0"))];
+    let time = between(rng, 1_500, 2_500);
+    let victims = one_or_all(rng, nodes);
+    let is_outage = victims == numbers(nodes);
+    let damaged = if is_outage { any_node(rng, nodes) } else { *victims.start() };
+    for node in victims.clone() {
+        script.push(at(time + between(rng, 10, 3_000), move |world: &mut World| world.restart(node)));
+    }
+    script.push(at(time, move |world: &mut World| {
+        // While a replica is out of sync, damage to the other one could lose writes through no fault of Predis.
+        if world.check_logs_ready().is_err() {
+            return;
+        }
+        let has_replicas = !is_outage && world.layout().copies != Some(1);
+        victims.for_each(|node| world.lose_power(node));
+        world.damage_log(damaged, if has_replicas { OnDamage::MustResync } else { OnDamage::MayExit });
+    }));
+    // The log that was cut must load again. By then the node has had time to find the damage.
+    let again = time + between(rng, 6_000, 7_000);
+    let last_start = outage(&mut script, rng, nodes, again);
+    run_until(&mut script, last_start + RECOVERY);
+    script
+}

@@ -1,0 +1,110 @@
+//! With the append-only log on, all nodes go down: under load, during a compaction, and again while they recover. They
+//! return in any order, and one may be so late that the others decide without it.
+
+use super::{Scenario, Script, all_stop, any, at, between, killed_after_start, logged, numbers};
+use crate::world::{LogMode, World};
+use predis_types::{Rng, SplitMix64};
+use std::time::Duration;
+
+pub(super) const ALWAYS: Scenario = Scenario {
+    name: "log-always",
+    about: "all nodes lose power, with appendfsync always",
+    nodes: logged(3, 2, LogMode::Always),
+    excuses: &[],
+    script,
+};
+
+pub(super) const ALWAYS_UNREPLICATED: Scenario = Scenario {
+    name: "log-always-unreplicated",
+    about: "all nodes lose power, with appendfsync always and a replication factor of 1",
+    nodes: logged(3, 1, LogMode::Always),
+    ..ALWAYS
+};
+
+pub(super) const EVERYSEC: Scenario = Scenario {
+    name: "log-everysec",
+    about: "all nodes lose power, with appendfsync everysec",
+    nodes: logged(3, 2, LogMode::EverySecond),
+    ..ALWAYS
+};
+
+pub(super) const EVERYSEC_ONE_NODE: Scenario = Scenario {
+    name: "log-everysec-one-node",
+    about: "the only node loses power, with appendfsync everysec",
+    nodes: logged(1, 1, LogMode::EverySecond),
+    ..ALWAYS
+};
+
+pub(super) const ALL_STOP: Scenario = Scenario {
+    name: "log-all-stop",
+    about: "all nodes stop cleanly, and resume from their logs",
+    script: stop_script,
+    ..EVERYSEC
+};
+
+/// About how long a cluster takes to serve again once its nodes have started.
+pub(super) const RECOVERY: Duration = Duration::from_millis(2_500);
+
+fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    // A compaction also syncs, so only runs without any show that the sync policy works.
+    let percentage = any(rng, &["0", "10", "100"]);
+    let mut script = vec![at(Duration::ZERO, move |world: &mut World| {
+        world.set("auto-aof-rewrite-percentage", percentage)
+    })];
+    let mut time = between(rng, 300, 1_000);
+    for _ in 0..2 {
+        time += between(rng, 0, 2_000);
+        if rng.below(2) == 0 {
+            script.push(at(time, World::compact_logs));
+            let latest_ms = any(rng, &[10, 50, 200]);
+            time += between(rng, 1, latest_ms);
+        }
+        time = outage(&mut script, rng, nodes, time);
+        if rng.below(2) == 0 {
+            let latest_ms = any(rng, &[100, 1_500, 2_500]);
+            time += between(rng, 1, latest_ms);
+            time = outage(&mut script, rng, nodes, time);
+        }
+        time += RECOVERY;
+    }
+    run_until(&mut script, time);
+    script
+}
+
+fn stop_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let scenario = any(rng, &[all_stop::SCENARIO, killed_after_start::SCENARIO]);
+    let mut script = (scenario.script)(rng, nodes);
+    // Both scripts have stopped the nodes by then, and start them later. A stop that did not sync loses its tail here.
+    script.push(at(Duration::from_millis(5_900), move |world: &mut World| {
+        for node in numbers(nodes) {
+            if !world.hosts()[&node].is_running() {
+                world.lose_power(node);
+            }
+        }
+    }));
+    script
+}
+
+/// Takes all nodes down from `time` on, mostly by a power loss, and starts them again. Returns when the last one starts.
+pub(super) fn outage(script: &mut Script, rng: &mut SplitMix64, nodes: u64, time: Duration) -> Duration {
+    let end = if rng.below(5) == 0 { World::crash } else { World::lose_power };
+    let down_within_ms = any(rng, &[0, 0, 20, 600]);
+    let back_within_ms = any(rng, &[20, 300, 1_000]);
+    // In two of three outages, this is the number of no node.
+    let late_node = 1 + rng.below(3 * nodes);
+    let all_down = time + Duration::from_millis(down_within_ms);
+    let mut last_start = all_down;
+    for node in numbers(nodes) {
+        script.push(at(time + between(rng, 0, down_within_ms), move |world: &mut World| end(world, node)));
+        let delay =
+            if node == late_node { between(rng, 3_000, 5_500) } else { between(rng, 10, back_within_ms) };
+        script.push(at(all_down + delay, move |world: &mut World| world.restart(node)));
+        last_start = last_start.max(all_down + delay);
+    }
+    last_start
+}
+
+/// Makes the script last until `time`, so that clients use the recovered cluster.
+pub(super) fn run_until(script: &mut Script, time: Duration) {
+    script.push(at(time, |_: &mut World| {}));
+}

@@ -1,0 +1,156 @@
+//! The disk that holds a machine's append-only log, and the faults that were injected into it.
+//!
+//! It draws nothing from the world's random numbers, and takes no time while the log is off. So it has no effect on
+//! scenarios without a log.
+
+use super::{DAMPING, Host, LogMode, World};
+use predis_log::MemoryDirectory;
+use predis_node::is_settled;
+use predis_types::{Clock, Rng, SplitMix64, mix64};
+use std::time::Duration;
+
+/// The latencies of healthy disks. Some exceed a network round trip, so that a reply could overtake a sync.
+const LATENCIES_MS: [u64; 4] = [1, 3, 8, 20];
+
+/// What a node may do when it finds its log damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    /// Running nodes have all of its partitions, so it must resync from them.
+    MustResync,
+    /// It may also exit and name the damage.
+    MayExit,
+}
+
+/// A flipped bit.
+struct Damage {
+    file: String,
+    offset: usize,
+}
+
+/// One machine's log disk.
+pub(crate) struct LogDisk {
+    directory: MemoryDirectory,
+    rng: SplitMix64,
+    /// The latency while it is healthy; `None` if the log is off.
+    latency: Option<Duration>,
+    is_full: bool,
+    /// The number of injected sync failures that no process has exited for yet.
+    failed_syncs: u64,
+    /// The damage that a process may exit for.
+    fatal_damage: Option<Damage>,
+}
+
+impl LogDisk {
+    /// An empty disk, whose latency and torn writes follow from its machine's `seed`.
+    pub(super) fn new(seed: u64, mode: LogMode) -> LogDisk {
+        let mut rng = SplitMix64::new(mix64(seed ^ 0x006c_6f67));
+        let latency = Duration::from_millis(LATENCIES_MS[rng.below(LATENCIES_MS.len() as u64) as usize]);
+        let disk = LogDisk {
+            directory: MemoryDirectory::default(),
+            rng,
+            latency: mode.is_on().then_some(latency),
+            is_full: false,
+            failed_syncs: 0,
+            fatal_damage: None,
+        };
+        disk.slow(Duration::ZERO);
+        disk
+    }
+
+    /// The directory for a process to use.
+    pub(super) fn directory(&self) -> MemoryDirectory {
+        self.directory.clone()
+    }
+
+    /// Makes its operations take `more` than they do while it is healthy.
+    pub(crate) fn slow(&self, more: Duration) {
+        if let Some(latency) = self.latency {
+            self.directory.slow(latency + more);
+        }
+    }
+
+    /// Drops or tears what was not synced.
+    pub(crate) fn lose_power(&mut self) {
+        self.directory.power_loss(self.rng.next_u64());
+    }
+
+    /// Leaves too little free space for writes. `None` frees the space again.
+    pub(crate) fn set_free_bytes(&mut self, bytes: Option<u64>) {
+        self.is_full = bytes.is_some();
+        self.directory.set_free_bytes(bytes);
+    }
+
+    /// Whether it has too little free space for writes.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Makes its next sync fail.
+    pub(crate) fn fail_next_sync(&mut self) {
+        self.failed_syncs += 1;
+        self.directory.fail_next_sync();
+    }
+
+    /// Flips a bit and returns where. The bit is in the first half of the largest segment, because damage at the end of a
+    /// log cannot be told from a torn write.
+    pub(crate) fn flip_bit(&mut self, on_damage: OnDamage) -> Option<String> {
+        let segments = self.directory.files().into_iter().filter(|(name, _)| name.ends_with(".log"));
+        let (file, bytes) =
+            segments.max_by_key(|(_, bytes)| bytes.len()).filter(|(_, bytes)| bytes.len() > 1)?;
+        let offset = self.rng.below(bytes.len() as u64 / 2) as usize;
+        self.directory.flip_bit(&file, offset);
+        let place = format!("{file}, offset {offset} of {}", bytes.len());
+        self.fatal_damage = (on_damage == OnDamage::MayExit).then_some(Damage { file, offset });
+        Some(place)
+    }
+
+    /// Returns true if an injected fault explains that a process exited with this reason. Each fault explains one exit.
+    /// A flipped bit is then restored, so the run goes on to show that the node left the rest of its log intact.
+    pub(super) fn excuse_exit(&mut self, reason: &str) -> bool {
+        if reason.contains("the append-only log is damaged") {
+            let damage = self.fatal_damage.take().filter(|damage| reason.contains(&damage.file));
+            let Some(Damage { file, offset }) = damage else { return false };
+            self.directory.flip_bit(&file, offset);
+            return true;
+        }
+        let is_failed_sync = self.failed_syncs > 0 && reason.contains("append-only log");
+        self.failed_syncs -= u64::from(is_failed_sync);
+        is_failed_sync
+    }
+
+    /// The names and sizes of its files, for traces.
+    pub(crate) fn listing(&self) -> String {
+        let files = self.directory.files();
+        let sizes: Vec<String> =
+            files.iter().map(|(name, bytes)| format!("{name}:{}", bytes.len())).collect();
+        sizes.join(" ")
+    }
+}
+
+impl World {
+    /// Checks that all replicas are in sync and that every node's log has its first snapshot. The log's guarantees apply
+    /// from then on.
+    ///
+    /// # Errors
+    /// What is still missing.
+    pub(crate) fn check_logs_ready(&self) -> Result<(), String> {
+        self.hosts.values().try_for_each(check_log_ready)
+    }
+}
+
+fn check_log_ready(host: &Host) -> Result<(), String> {
+    let node = host.node();
+    let Some(engine) = host.engine().filter(|_| host.has_lease()) else {
+        return Err(format!("node {node} has no lease"));
+    };
+    let status = engine.log.status();
+    let is_first_snapshot = status.is_compacting && status.compactions == 0;
+    if !status.is_enabled || status.loading.is_some() || status.write_error.is_some() || is_first_snapshot {
+        return Err(format!("the log of node {node} is not ready: {status:?}"));
+    }
+    let state = host.with(|node| node.meta().published().state);
+    if !state.is_some_and(|state| is_settled(&state, &DAMPING, host.clock().wall_ms())) {
+        return Err(format!("node {node} knows of replicas that are missing or not in sync"));
+    }
+    Ok(())
+}
