@@ -392,4 +392,5 @@ commands! {
     ClientUnblock = "client|unblock",
     AclSetuser = "acl|setuser",
     AclDeluser = "acl|deluser",
+    Bgrewriteaof = "bgrewriteaof",
 }

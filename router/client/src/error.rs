@@ -49,7 +49,8 @@ pub enum CallError {
 }
 
 /// Codes of errors that pass.
-const PASSING: [&str; 7] = ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOREPLICAS", "OOM", "TRYAGAIN"];
+const PASSING: [&str; 8] =
+    ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "NOREPLICAS", "OOM", "TRYAGAIN"];
 
 impl CallError {
     /// Whether making the same call again is harmless and may help.
@@ -135,6 +136,7 @@ mod tests {
         for (error, may) in [
             (CallError::Server("OOM command not allowed".into()), true),
             (CallError::Server("TRYAGAIN".into()), true),
+            (CallError::Server("MISCONF Errors writing to the AOF file".into()), true),
             (CallError::Server("WRONGTYPE no".into()), false),
             (CallError::Deadline { limit, last: None }, true),
             (CallError::Unavailable { cause: cause.clone() }, true),

@@ -72,10 +72,9 @@ pub(super) fn danger(spec: &CommandSpec) -> Option<&'static str> {
 pub(super) fn is_change(spec: &CommandSpec, args: &Args) -> bool {
     use CommandId::*;
     match spec.id {
-        Bgsave | ClientUnblock | ClientUnpause | FunctionKill | FunctionLoad | LatencyReset
-        | PartitionExec | PredisHint | Publish | Save | ScriptKill | ScriptLoad | SlowlogReset | Spublish => {
-            true
-        }
+        Bgrewriteaof | Bgsave | ClientUnblock | ClientUnpause | FunctionKill | FunctionLoad
+        | LatencyReset | PartitionExec | PredisHint | Publish | Save | ScriptKill | ScriptLoad
+        | SlowlogReset | Spublish => true,
         AclLog => args.last().is_some_and(|arg| arg.eq_ignore_ascii_case(b"RESET")),
         _ => spec.may_write() || danger(spec).is_some(),
     }

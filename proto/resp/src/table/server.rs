@@ -69,6 +69,10 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .summary("Saves the node's keys to disk in the background")
         .complexity("O(1)")
         .flags(&[Flag::Admin, Flag::Noscript, Flag::NoAsyncLoading]),
+    CommandSpec::new(CommandId::Bgrewriteaof, 1, Group::Server, "1.0.0")
+        .summary("Compacts the append-only log in the background")
+        .complexity("O(1)")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::NoAsyncLoading]),
     CommandSpec::new(CommandId::Lastsave, 1, Group::Server, "1.0.0")
         .summary("Returns the Unix time of the node's last save")
         .complexity("O(1)")
@@ -104,8 +108,8 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Keyspace, Category::Dangerous]),
     CommandSpec::new(CommandId::Waitaof, 4, Group::Generic, "7.2.0")
-        .summary("Always fails, because there is no append-only file")
-        .complexity("O(1)")
+        .summary("Waits until the connection's writes are synced to the append-only logs of primaries and replicas")
+        .complexity("O(N), where N is the number of partitions that the connection wrote to")
         .flags(&[Flag::Blocking])
         .categories(&[Category::Blocking, Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
