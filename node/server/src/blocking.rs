@@ -6,6 +6,7 @@
 //! because an `async fn` that takes one by value stores it twice.
 
 use crate::{
+    commands::wait::Blocking,
     connection::Connection,
     error::Error,
     insight::{self, Executed},
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 pub(crate) enum Deferred {
     /// A command that waits for data.
     OnKeys(Blocked),
-    /// WAIT, which waits for replicas.
+    /// WAIT or WAITAOF, which wait for replicas or for the disk.
     Wait(OwnedCommand),
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn defer(
     connection.deferred = Some(Box::new(Deferred::OnKeys(blocked)));
 }
 
-/// Defers a WAIT.
+/// Defers a WAIT or a WAITAOF.
 pub(crate) fn defer_wait(connection: &mut Connection, command: OwnedCommand) {
     connection.deferred = Some(Box::new(Deferred::Wait(detach(command))));
 }
@@ -71,7 +72,9 @@ pub(crate) async fn execute_deferred(connection: &mut Connection) -> io::Result<
     let Some(mut deferred) = connection.deferred.take() else { return Ok(()) };
     match &mut *deferred {
         Deferred::OnKeys(blocked) => execute(connection, blocked).await,
-        Deferred::Wait(command) => Box::pin(single::execute_on_node(connection, command)).await,
+        Deferred::Wait(command) => {
+            Box::pin(single::execute_on_node(connection, command, Blocking::Allowed)).await
+        }
     }
 }
 

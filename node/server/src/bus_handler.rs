@@ -1,6 +1,6 @@
 //! Handles [cluster bus](crate::cluster_bus) messages, whether they come from another node or from this one.
 
-use crate::{Server, cluster_bus::bus_message};
+use crate::{Server, append_log, cluster_bus::bus_message, session::pending_writes::Goal};
 use predis_proto::replica::{Note, NoteAnswer, Topic};
 use predis_resp::parse_integer;
 use predis_types::TenantId;
@@ -49,7 +49,11 @@ impl Server {
             (Topic::Invalidate, _) => context.tracking.on_remote_change(tenant, &message.args),
 
             // Replication.
-            (Topic::Acknowledged, _) => reply.counts = self.count_acknowledgements(&message.args),
+            (Topic::Acknowledged, _) => reply.counts = self.report_holders(Goal::Replicated, &message.args),
+
+            // The append-only log.
+            (Topic::Synced, _) => reply.counts = self.report_holders(Goal::Synced, &message.args),
+            (Topic::Compact, _) => reply.counts.push(append_log::start_compaction(context).into()),
 
             // Settings, snapshots and metadata.
             (Topic::Configure, _) => reply.counts.push(self.configure_for_peer(&message.args).await.into()),

@@ -13,6 +13,7 @@
 //! Time, randomness and the network come in through [`NodeContext`] and [`listener::Listener`], so the simulator runs this crate
 //! unchanged.
 
+pub mod append_log;
 mod blocking;
 mod buffers;
 mod bus_handler;

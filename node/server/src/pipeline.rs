@@ -234,8 +234,8 @@ impl<'p> Pipeline<'p> {
         let mut batch = context.engine.executor.batch(session.caller_as(identity), now_us);
 
         // At the cluster port every command goes to the engine, which rejects it with MOVED if need be. The proxy batches only
-        // commands on its own partitions. A sharded quorum tenant's commands go to `proxy::execute_pipeline` instead, which waits
-        // for the replicas of all partitions concurrently.
+        // commands on its own partitions. Under quorum or `appendfsync always`, a sharded tenant's commands go to
+        // `proxy::execute_pipeline` instead, which waits for the commits of all partitions concurrently.
         let partitions = context.engine.partitions.count();
         let colocated = identity.and_then(|identity| identity.tenant_state.colocated);
         let listener = session.listener;
@@ -243,7 +243,7 @@ impl<'p> Pipeline<'p> {
         let local_partition = |batch: &Batch<'_>, slot| {
             let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
             let Some(topology) = &proxy_topology else { return Some(partition) };
-            let may_batch = colocated.is_some() || !batch.is_quorum();
+            let may_batch = colocated.is_some() || !batch.waits_for_commits();
             (may_batch && topology.primary(partition) == Some(context.node())).then_some(partition)
         };
 

@@ -115,7 +115,7 @@ impl Server {
     }
 
     /// Returns true if the user's port of standalone mode replies LOADING: the node is importing a dump, or it is loading saved
-    /// keys that no other node serves.
+    /// keys or an append-only log whose keyspace no other node serves.
     pub fn is_loading(&self) -> bool {
         let context = &self.context;
         let is_served = || {

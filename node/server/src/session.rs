@@ -23,10 +23,9 @@ use futures_util::task::AtomicWaker;
 use pending_writes::PendingWrites;
 use predis_access::{ConnectionPermit, Identity, OverQuota};
 use predis_device::Ring;
-use predis_engine::{Caller, ChangePosition, ReplyBuffer};
+use predis_engine::{Caller, ReplyBuffer};
 use predis_resp::{CommandId, Protocol, Reply, Role};
 use predis_types::{Database, PartitionId, Secret, TenantId, lock};
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -649,9 +648,9 @@ impl Session {
         self.has_overflowed.load(Relaxed)
     }
 
-    // ---- Writes that WAIT must cover ----
+    // ---- Writes that WAIT and WAITAOF must cover ----
 
-    /// Locks and returns the writes that the next WAIT must cover.
+    /// Locks and returns the writes that the next WAIT or WAITAOF must cover.
     pub(crate) fn pending_writes(&self) -> MutexGuard<'_, PendingWrites> {
         lock(&self.pending_writes)
     }
@@ -664,17 +663,6 @@ impl Session {
             let mut pending = lock(&self.pending_writes);
             partitions.for_each(|partition| pending.add(partition));
         }
-    }
-
-    /// Removes and returns the partitions in which the client's writes may not have reached every replica. Each comes with
-    /// the position that an earlier WAIT waited for, or with `None` if the client has written to the partition since.
-    pub(crate) fn take_pending_writes(&self) -> BTreeMap<PartitionId, Option<ChangePosition>> {
-        std::mem::take(&mut *lock(&self.pending_writes)).partitions()
-    }
-
-    /// Records for the next WAIT that some replica of `partition` has not reached `position` yet.
-    pub(crate) fn record_unreplicated(&self, partition: PartitionId, position: ChangePosition) {
-        lock(&self.pending_writes).add_unreplicated(partition, position);
     }
 
     // ---- Activity and timeouts ----

@@ -22,7 +22,7 @@ pub trait Snapshots: Send + Sync + 'static {
 /// The state of a node's snapshots.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotStatus {
-    /// Whether saved keys are still being loaded.
+    /// Whether saved keys or the append-only log are still being loaded.
     pub is_loading: bool,
     /// Whether a snapshot is scheduled or running.
     pub is_in_progress: bool,
@@ -39,7 +39,7 @@ pub fn period_s(state: &ClusterState) -> Option<u64> {
     state.config().get(SAVE)?.parse().ok()
 }
 
-/// Checks that the cluster allows keys to be written to disk.
+/// Checks that the cluster allows snapshots.
 ///
 /// # Errors
 /// The reason, if it does not.

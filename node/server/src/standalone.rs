@@ -16,6 +16,7 @@ pub use settings::{
     BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings,
 };
 
+use crate::append_log::{self, LOG_PARAMETERS};
 use crate::commands::parameters::Change;
 use crate::tunables::Tunables;
 use crate::{Server, notifications};
@@ -71,6 +72,8 @@ pub struct Standalone {
     policy: Option<PolicyKind>,
     /// The `notify-keyspace-events` that the node was started with, if it was given.
     notifications: Option<notifications::EventClasses>,
+    /// The settings of the append-only log that the node was started with, by name.
+    log_settings: BTreeMap<&'static str, String>,
     is_importing: AtomicBool,
     shutdown: watch::Sender<Option<ShutdownMode>>,
 }
@@ -88,6 +91,7 @@ impl Standalone {
             incarnation_parameters: Mutex::default(),
             policy: None,
             notifications: None,
+            log_settings: BTreeMap::new(),
             is_importing: AtomicBool::new(config.is_loading),
             shutdown: watch::Sender::new(None),
         };
@@ -95,6 +99,9 @@ impl Standalone {
             match change {
                 Change::Policy(policy) => standalone.policy = Some(policy),
                 Change::Notify(classes) => standalone.notifications = Some(classes),
+                Change::AppendLog(value) => {
+                    standalone.log_settings.insert(name, value);
+                }
                 Change::Tunable(change) => change.apply(tunables),
                 Change::MaxMemory(bytes) => tunables.set_memory_bytes(bytes),
                 change => standalone.remember(name, change),
@@ -149,8 +156,19 @@ impl Standalone {
         }
     }
 
-    /// Returns the next change that gives the cluster the eviction policy and the notifications that this node was started
-    /// with, or `None` if it has them.
+    /// Checks that the cluster can honour the settings that this node was started with.
+    ///
+    /// # Errors
+    /// The setting that it cannot honour, and the reason.
+    pub fn ensure_supported(&self, state: &ClusterState) -> Result<(), String> {
+        self.log_settings.iter().try_for_each(|(name, value)| {
+            append_log::ensure_supported(state.level(), name, value)
+                .map_err(|reason| format!("{name}: {reason}"))
+        })
+    }
+
+    /// Returns the next change that gives the cluster the eviction policy, the settings of the append-only log and the
+    /// notifications that this node was started with, or `None` if it has them.
     ///
     /// If the node was not given one of them, it keeps the cluster's value, so that `--join` alone changes nothing. Only the
     /// sole member of a cluster returns to Redis's default, as a restarted Redis does.
@@ -162,6 +180,13 @@ impl Standalone {
         if let Some(policy) = policy.filter(|policy| current.policy.parse() != Ok(*policy)) {
             let settings = TenantSettings { policy: policy.name().to_owned(), ..current.clone() };
             return Some(Action::UpdateTenant { tenant, settings, expect: Some(current.clone()) });
+        }
+        for parameter in LOG_PARAMETERS {
+            let given = self.log_settings.get(parameter.name).cloned();
+            let value = given.or_else(|| is_alone.then(|| parameter.default_value()));
+            if let Some(action) = value.and_then(|value| parameter.action_to_set(state, &value)) {
+                return Some(action);
+            }
         }
         let classes = self.notifications.clone().or(is_alone.then(Default::default))?;
         let key = notifications::setting_name(tenant);

@@ -28,7 +28,7 @@ const STRIPES: usize = 8;
 const INTERNAL_STRIPES: usize = 4;
 
 /// The error codes that have a counter of their own. Any other code is counted under the last one, `OTHER`.
-const ERROR_CODES: [&str; 22] = [
+const ERROR_CODES: [&str; 23] = [
     "AMBIGUOUS",
     "BUSY",
     "BUSYGROUP",
@@ -37,6 +37,7 @@ const ERROR_CODES: [&str; 22] = [
     "ERR",
     "EXECABORT",
     "MASTERDOWN",
+    "MISCONF",
     "MOVED",
     "NOAUTH",
     "NOGROUP",

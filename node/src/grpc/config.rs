@@ -16,6 +16,7 @@ use predis_proto::{
     admin::{self, GetConfigReply, GetConfigRequest, SetConfigReply, SetConfigRequest, config_server},
     node::HeardReply,
 };
+use predis_server::append_log;
 use predis_types::NodeId;
 use tonic::{Request, Response, Status};
 
@@ -84,6 +85,8 @@ impl config_server::Config for Config {
                 return Ok(None);
             }
             ensure_nothing_waits(state, &name)?;
+            append_log::ensure_supported(state.level(), &name, value.as_deref().unwrap_or(setting.default))
+                .map_err(|reason| Status::failed_precondition(format!("{name}: {reason}")))?;
             if name == ROUND_TRIP {
                 check_round_trip(state, value.as_deref(), shared.round_trip_ms, &heard)?;
             }

@@ -13,6 +13,7 @@ use crate::supervisor::LOST_AFTER;
 use predis_access::REQUIRE_AUTH;
 use predis_meta::limits;
 use predis_model::drift::Thresholds;
+use predis_server::append_log::{APPENDFSYNC, APPENDONLY, REWRITE_MIN_SIZE, REWRITE_PERCENTAGE};
 use predis_types::parse_size;
 use tonic::Status;
 
@@ -28,7 +29,37 @@ pub(super) struct Setting {
 }
 
 /// All of them, by name.
-pub(super) const SETTINGS: [Setting; 14] = [
+pub(super) const SETTINGS: [Setting; 18] = [
+    Setting {
+        name: APPENDFSYNC.name,
+        default: APPENDFSYNC.default,
+        rule: "always, everysec or no",
+        summary: "When the append-only log is synced to disk: before each write's reply (always), every second \
+             (everysec), or every 30 seconds (no).",
+        accepts: |value| matches!(value, "always" | "everysec" | "no"),
+    },
+    Setting {
+        name: APPENDONLY.name,
+        default: APPENDONLY.default,
+        rule: "yes or no",
+        summary: "Whether every node records writes in an append-only log, from which it recovers after a crash.",
+        accepts: |value| matches!(value, "yes" | "no"),
+    },
+    Setting {
+        name: REWRITE_MIN_SIZE.name,
+        default: REWRITE_MIN_SIZE.default,
+        rule: "a size, such as 64mb",
+        summary: "The size below which a node's append-only log is not compacted automatically.",
+        accepts: |value| REWRITE_MIN_SIZE.normalize(value).is_ok(),
+    },
+    Setting {
+        name: REWRITE_PERCENTAGE.name,
+        default: REWRITE_PERCENTAGE.default,
+        rule: "0 to 2147483647",
+        summary: "The percentage by which a node's append-only log may outgrow its compacted size before it is \
+             compacted again; 0 turns automatic compaction off.",
+        accepts: |value| REWRITE_PERCENTAGE.normalize(value).is_ok(),
+    },
     Setting {
         name: BUSY_TIMEOUT,
         default: "60s",
@@ -136,8 +167,8 @@ pub(super) const SETTINGS: [Setting; 14] = [
         name: crate::saving::SAVE,
         default: "stop",
         rule: "no, stop or a number of seconds",
-        summary: "When nodes save keys to disk: never (no), at a clean stop (stop), or also at this interval in \
-             seconds.",
+        summary: "When nodes save snapshots: never (no), at a clean stop (stop), or also at this interval in \
+             seconds; it does not affect the append-only log.",
         accepts: |value| matches!(value, "no" | "stop") || matches!(value.parse::<u32>(), Ok(1..)),
     },
 ];

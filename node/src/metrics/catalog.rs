@@ -178,6 +178,37 @@ catalog! {
              and this node did not when it was promoted.";
     }
 
+    "Append-only log" {
+        APPEND_LOG_ENABLED = Gauge("predis_append_log_enabled", "0 or 1", [])
+            "1 if the cluster setting appendonly is yes.";
+        APPEND_LOG_FAILING = Gauge("predis_append_log_failing", "0 or 1", [])
+            "1 while this node rejects writes because its log cannot be written or its disk is nearly full.";
+        APPEND_LOG_LOADING = Gauge("predis_append_log_loading", "0 or 1", [])
+            "1 while this node loads its log after a start.";
+        APPEND_LOG_SIZE_BYTES = Gauge("predis_append_log_size_bytes", "bytes", [])
+            "Size of the log on disk.";
+        APPEND_LOG_BASE_BYTES = Gauge("predis_append_log_base_bytes", "bytes", [])
+            "Size against which auto-aof-rewrite-percentage measures the log's growth.";
+        APPEND_LOG_QUEUED_BYTES = Gauge("predis_append_log_queued_bytes", "bytes", [])
+            "Size of the records that wait in memory to be written.";
+        APPEND_LOG_FREE_BYTES = Gauge("predis_append_log_free_bytes", "bytes", [])
+            "Free space on the log's disk. Absent while the log is off.";
+        APPEND_LOG_WRITTEN_BYTES_TOTAL = Counter("predis_append_log_written_bytes_total", "bytes", [])
+            "Bytes written to the log, including those of compactions.";
+        APPEND_LOG_SYNCS_TOTAL = Counter("predis_append_log_syncs_total", "events", [])
+            "Times that the log was synced to disk.";
+        APPEND_LOG_SYNC_SECONDS_TOTAL = Counter("predis_append_log_sync_seconds_total", "seconds", [])
+            "Time spent syncing the log.";
+        APPEND_LOG_DELAYED_SYNCS_TOTAL = Counter("predis_append_log_delayed_syncs_total", "events", [])
+            "Times that writers had to wait because a sync was overdue.";
+        APPEND_LOG_COMPACTING = Gauge("predis_append_log_compacting", "0 or 1", [])
+            "1 during a compaction, or during the first snapshot after the log is turned on.";
+        APPEND_LOG_COMPACTION_FAILED = Gauge("predis_append_log_compaction_failed", "0 or 1", [])
+            "1 if the last compaction failed.";
+        APPEND_LOG_COMPACTIONS_TOTAL = Counter("predis_append_log_compactions_total", "events", [])
+            "Compactions of the log.";
+    }
+
     "Clients" {
         CONNECTED_CLIENTS = Gauge("predis_connected_clients", "connections", [])
             "Open client connections.";

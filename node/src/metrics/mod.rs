@@ -41,6 +41,7 @@ pub fn render(status: &Status) -> String {
     if let Some(running) = status.running() {
         serving(&mut page, &running);
         replication(&mut page, &running);
+        append_log(&mut page, &running);
         keys(&mut page, &running);
         learning::write(&mut page, &running, &mut lock(&status.continued_counters));
         models::write(&mut page, &running);
@@ -173,6 +174,32 @@ fn replication(page: &mut Page, running: &Running) {
         &catalog::REPLICATION_LONGEST_PAGE_SECONDS,
         &[(&[][..], counts.longest_page_us.load(Relaxed) as f64 / 1e6)],
     );
+}
+
+fn append_log(page: &mut Page, running: &Running) {
+    let log = predis_server::append_log::status(&running.serving);
+    let values = [
+        (&catalog::APPEND_LOG_ENABLED, u64::from(log.is_enabled)),
+        (&catalog::APPEND_LOG_FAILING, u64::from(log.write_error.is_some())),
+        (&catalog::APPEND_LOG_LOADING, u64::from(log.loading.is_some())),
+        (&catalog::APPEND_LOG_SIZE_BYTES, log.size_bytes),
+        (&catalog::APPEND_LOG_BASE_BYTES, log.base_bytes),
+        (&catalog::APPEND_LOG_QUEUED_BYTES, log.queued_bytes),
+        (&catalog::APPEND_LOG_WRITTEN_BYTES_TOTAL, log.written_bytes),
+        (&catalog::APPEND_LOG_SYNCS_TOTAL, log.syncs),
+        (&catalog::APPEND_LOG_DELAYED_SYNCS_TOTAL, log.delayed_syncs),
+        (&catalog::APPEND_LOG_COMPACTING, u64::from(log.is_compacting)),
+        (&catalog::APPEND_LOG_COMPACTION_FAILED, u64::from(log.has_compaction_failed)),
+        (&catalog::APPEND_LOG_COMPACTIONS_TOTAL, log.compactions),
+    ];
+    for (metric, value) in values {
+        page.family(metric, &[(&[][..], value)]);
+    }
+    page.family(&catalog::APPEND_LOG_SYNC_SECONDS_TOTAL, &[(&[][..], log.sync_us as f64 / 1e6)]);
+    // The engine measures the disk only once it has applied the setting.
+    if running.serving.engine.log.status().is_enabled {
+        page.family(&catalog::APPEND_LOG_FREE_BYTES, &[(&[][..], log.free_bytes)]);
+    }
 }
 
 fn keys(page: &mut Page, running: &Running) {

@@ -7,10 +7,11 @@ use predis_kernels::{Layout, Twin};
 use predis_types::PartitionCount;
 use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
 
-/// Prefixes of the families that the node in this test cannot export: they need TLS, a second node, NVML or the policy
-/// `learned`.
+/// Prefixes of the families that the node in this test cannot export: they need TLS, a second node, NVML, the
+/// append-only log or the policy `learned`.
 const CONDITIONAL: &[&str] = &[
     "predis_tls_",
+    "predis_append_log_free_bytes",
     "predis_clock_offset_",
     "predis_round_trip_",
     "predis_replica_",

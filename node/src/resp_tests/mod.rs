@@ -5,6 +5,7 @@
 //!                           |---> MetaRaft, a group of one member on a disk in memory
 //! ```
 
+mod append_log;
 mod blocking;
 mod client_memory;
 mod clients;

@@ -9,6 +9,7 @@ use super::parameters::{
 };
 use super::{Request, is_keyword};
 use crate::Server;
+use crate::append_log::{self, LOG_PARAMETERS};
 use crate::cluster_bus::bus_message;
 use crate::error::{Error, quoted};
 use crate::glob;
@@ -53,6 +54,14 @@ impl Assignment {
     /// Returns true if the value belongs to the client's tenant in the cluster metadata, whatever the mode.
     fn is_tenant_setting(&self) -> bool {
         matches!(self.change(), Some(Change::Policy(_) | Change::Notify(_)))
+    }
+
+    /// Returns the normalized value, if this is a setting of the append-only log.
+    fn log_value(&self) -> Option<&str> {
+        match self.change() {
+            Some(Change::AppendLog(value)) => Some(value.as_str()),
+            _ => None,
+        }
     }
 
     fn affects_sockets(&self) -> bool {
@@ -130,6 +139,13 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) && !may_access_password(request) {
         return Err(Error::NoPermission { user: request.session.user(), command: "config|set requirepass" });
     }
+    let level = server.context.meta.published().state.level();
+    for assignment in &assignments {
+        let Some(value) = assignment.log_value() else { continue };
+        let name = assignment.name;
+        append_log::ensure_supported(level, name, value)
+            .map_err(|reason| Error::InvalidParameter { name, reason })?;
+    }
 
     let (for_sockets, assignments): (Vec<_>, Vec<_>) =
         assignments.into_iter().partition(Assignment::affects_sockets);
@@ -143,6 +159,7 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     };
     let in_tenant: Vec<&Change> = changes.iter().copied().filter(is_in_tenant).collect();
     update_tenant(request, &in_tenant).await?;
+    update_append_log(request, &assignments).await?;
     for change in changes {
         match change {
             Change::Notify(classes) => {
@@ -164,8 +181,10 @@ async fn set(request: &Request<'_>) -> Result<Reply, Error> {
         }
     }
 
-    let for_nodes: Vec<Assignment> =
-        assignments.into_iter().filter(|assignment| !assignment.is_tenant_setting()).collect();
+    let for_nodes: Vec<Assignment> = assignments
+        .into_iter()
+        .filter(|assignment| !assignment.is_tenant_setting() && assignment.log_value().is_none())
+        .collect();
     server.assign_locally(&for_nodes).await?;
     if is_standalone && !for_nodes.is_empty() {
         send_to_peers(request, &for_nodes).await?;
@@ -227,7 +246,11 @@ impl Server {
                 lock(&self.ignored_parameters).insert(name, value);
             }
             // These are in the cluster metadata.
-            Change::MaxMemory(_) | Change::Policy(_) | Change::Notify(_) | Change::Save(_) => {}
+            Change::MaxMemory(_)
+            | Change::Policy(_)
+            | Change::Notify(_)
+            | Change::Save(_)
+            | Change::AppendLog(_) => {}
         }
     }
 
@@ -333,6 +356,16 @@ async fn update_tenant(request: &Request<'_>, changes: &[&Change]) -> Result<(),
         Ok(Some(Action::UpdateTenant { tenant, settings, expect: Some(current) }))
     });
     proposal.await.map(drop)
+}
+
+/// Commits those of `assignments` that are settings of the append-only log, in the order of [`LOG_PARAMETERS`].
+async fn update_append_log(request: &Request<'_>, assignments: &[Assignment]) -> Result<(), Error> {
+    for parameter in LOG_PARAMETERS {
+        let assignment = assignments.iter().find(|assignment| assignment.name == parameter.name);
+        let Some(value) = assignment.and_then(Assignment::log_value) else { continue };
+        request.propose(|state| Ok(parameter.action_to_set(state, value))).await?;
+    }
+    Ok(())
 }
 
 /// Sets the cluster setting `key` to the result of `new_value`, which receives the current value. `None` stands for an

@@ -141,7 +141,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Monitor => Ok(insight::monitor(request)),
         MemoryStats => Ok(insight::memory_stats(request)),
         PredisTrace => insight::trace_parent(request.args).map(|_| Reply::ok()),
-        Time | Role | Save | Bgsave | Lastsave | Debug | Swapdb | Waitaof | Lolwut | ModuleList
+        Time | Role | Save | Bgsave | Lastsave | Debug | Swapdb | Bgrewriteaof | Lolwut | ModuleList
         | Shutdown | ConfigRewrite => server::run(request).await,
         AclSetuser => users::set(request).await,
         AclDeluser => users::delete(request).await,
@@ -150,7 +150,6 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | FunctionStats => function::run(request).await,
         Publish | Spublish | PubsubChannels | PubsubNumpat | PubsubNumsub | PubsubShardchannels
         | PubsubShardnumsub => pubsub::run(request).await,
-        Wait => wait::run(request).await,
         _ if request.spec.short_name() == "help" => help(request.spec),
         _ => Err(Error::Unsupported(request.spec.name)),
     }

@@ -5,6 +5,7 @@
 //! changes. Standalone mode has further parameters, in `standalone::directives`, which take precedence over these.
 
 use super::Request;
+use crate::append_log::{APPENDFSYNC, APPENDONLY, LogParameter, REWRITE_MIN_SIZE, REWRITE_PERCENTAGE};
 use crate::client_limits::{ClientMemoryLimit, OutputLimitsUpdate};
 use crate::context::NodeContext;
 use crate::notifications::EventClasses;
@@ -41,6 +42,8 @@ pub(crate) enum Change {
     /// The interval between automatic snapshots in seconds, or `None` for no periodic snapshots. Cluster-wide. Standalone mode
     /// has its own `save`.
     Save(Option<u64>),
+    /// The normalized value of a setting of the append-only log. Cluster-wide.
+    AppendLog(String),
     /// The name and new value of one of [`IGNORED_PARAMETERS`].
     Ignored(&'static str, i64),
 }
@@ -137,7 +140,26 @@ const fn busy_threshold(name: &'static str) -> Parameter {
 
 /// All parameters except [`IGNORED_PARAMETERS`], sorted by name.
 pub(super) static PARAMETERS: &[Parameter] = &[
-    Parameter::read_only("appendonly", |_| "no".to_owned()),
+    Parameter {
+        name: APPENDFSYNC.name,
+        get: |request| log_setting(request, APPENDFSYNC),
+        parse: Some(|value| APPENDFSYNC.normalize(value).map(Change::AppendLog)),
+    },
+    Parameter {
+        name: APPENDONLY.name,
+        get: |request| log_setting(request, APPENDONLY),
+        parse: Some(|value| APPENDONLY.normalize(value).map(Change::AppendLog)),
+    },
+    Parameter {
+        name: REWRITE_MIN_SIZE.name,
+        get: |request| log_setting(request, REWRITE_MIN_SIZE),
+        parse: Some(|value| REWRITE_MIN_SIZE.normalize(value).map(Change::AppendLog)),
+    },
+    Parameter {
+        name: REWRITE_PERCENTAGE.name,
+        get: |request| log_setting(request, REWRITE_PERCENTAGE),
+        parse: Some(|value| REWRITE_PERCENTAGE.normalize(value).map(Change::AppendLog)),
+    },
     Parameter::read_only("bind", |request| listen_address(request).host),
     busy_threshold("busy-reply-threshold"),
     Parameter {
@@ -330,6 +352,10 @@ pub(super) fn max_memory(request: &Request<'_>) -> Option<u64> {
 pub(super) fn policy_name(request: &Request<'_>) -> String {
     let name = tenant_settings(request).map(|settings| settings.policy).unwrap_or_default();
     name.parse().map_or(name, |kind: PolicyKind| kind.redis_name().to_owned())
+}
+
+fn log_setting(request: &Request<'_>, parameter: LogParameter) -> String {
+    parameter.value(&request.server.context.meta.published().state)
 }
 
 fn parse_policy(value: &str) -> Result<Change, String> {

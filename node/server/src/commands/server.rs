@@ -1,13 +1,13 @@
-//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, DEBUG SLEEP, LOLWUT, MODULE LIST and SHUTDOWN, and the errors for server
-//! commands that Predis does not support.
+//! TIME, ROLE, SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF, DEBUG SLEEP, LOLWUT, MODULE LIST and SHUTDOWN, and the errors
+//! for server commands that Predis does not support.
 
 use super::{Request, is_keyword, verbatim};
 use crate::cluster_bus::bus_message;
-use crate::snapshots;
 use crate::standalone::{ShutdownMode, Standalone};
 use crate::{ListenerKind, bus_handler::sum_counts, error::Error};
+use crate::{append_log, snapshots};
 use predis_engine::time_reply;
-use predis_proto::replica::Topic;
+use predis_proto::replica::{NoteAnswer, Topic};
 use predis_resp::{CommandId, Reply, parse_double};
 use predis_script::REDIS_VERSION;
 use std::time::Duration;
@@ -59,9 +59,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         )),
         // SWAPDB of a colocated tenant is executed by its partition and does not get here.
         (CommandId::Swapdb, _) => Err(Error::Message("SWAPDB is not allowed in cluster mode")),
-        (CommandId::Waitaof, _) => {
-            Err(Error::Message("WAITAOF cannot be used when numlocal is set but appendonly is disabled."))
-        }
+        (CommandId::Bgrewriteaof, _) => compact_log(request).await,
         _ => Err(Error::Syntax),
     }
 }
@@ -95,17 +93,9 @@ async fn save(request: &Request<'_>) -> Result<Reply, Error> {
     let is_cluster_wide = request.session.listener == ListenerKind::Proxy;
     request.require_cluster_scope()?;
     snapshots::ensure_allowed(&context.meta.published().state).map_err(|reason| request.failure(&reason))?;
-    let ask_others = async |topic| {
-        let replies = context.channels.bus.query(&bus_message(request.session.tenant(), topic, &[])).await;
-        request
-            .server
-            .all_peers_replied(&replies)
-            .then_some(replies)
-            .ok_or_else(|| request.failure(&"another node did not reply, or runs an older version"))
-    };
     // Start the other nodes first, so that all nodes save in parallel. If that fails, this node still saves, and the
     // error is reported afterwards.
-    let others = if is_cluster_wide { ask_others(Topic::Save).await } else { Ok(Vec::new()) };
+    let others = if is_cluster_wide { ask_others(request, Topic::Save).await } else { Ok(Vec::new()) };
     if request.spec.id == CommandId::Bgsave {
         request.server.snapshots.schedule();
         return others.map(|_| Reply::simple("Background saving started"));
@@ -114,11 +104,38 @@ async fn save(request: &Request<'_>) -> Result<Reply, Error> {
     let mut others = others?;
     while sum_counts(&others, SAVE_IN_PROGRESS) > 0 {
         tokio::time::sleep(SAVE_POLL_INTERVAL).await;
-        others = ask_others(Topic::Saving).await?;
+        others = ask_others(request, Topic::Saving).await?;
     }
     if sum_counts(&others, SAVE_FAILED) == 0 {
         Ok(Reply::ok())
     } else {
         Err(request.failure(&"another node could not save its keys: see that node's log"))
     }
+}
+
+/// Executes BGREWRITEAOF. On the cluster listener only this node compacts its log. On the proxy listener every node does, unless
+/// it is already compacting.
+async fn compact_log(request: &Request<'_>) -> Result<Reply, Error> {
+    let context = &request.server.context;
+    request.require_cluster_scope()?;
+    if !append_log::is_enabled(&context.meta.published().state) {
+        return Err(request.failure(&"appendonly is disabled: turn it on, or take a snapshot with BGSAVE"));
+    }
+    if !append_log::start_compaction(context) {
+        return Err(Error::Message("Background append only file rewriting already in progress"));
+    }
+    if request.session.listener == ListenerKind::Proxy {
+        ask_others(request, Topic::Compact).await?;
+    }
+    Ok(Reply::simple("Background append only file rewriting started"))
+}
+
+/// Sends a message without arguments to all other nodes that are up. Fails unless all of them reply.
+async fn ask_others(request: &Request<'_>, topic: Topic) -> Result<Vec<NoteAnswer>, Error> {
+    let message = bus_message(request.session.tenant(), topic, &[]);
+    let replies = request.server.context.channels.bus.query(&message).await;
+    if !request.server.all_peers_replied(&replies) {
+        return Err(request.failure(&"another node did not reply, or runs an older version"));
+    }
+    Ok(replies)
 }

@@ -6,7 +6,7 @@
 use super::{Pipeline, Requests, ordered};
 use crate::{
     blocking,
-    commands::{self, Request, pubsub::subscription},
+    commands::{self, Request, pubsub::subscription, wait::Blocking},
     connection::Connection,
     dispatch::Plan,
     error::Error,
@@ -91,10 +91,10 @@ pub(crate) async fn execute_plan(
 ) -> io::Result<()> {
     let keeps_caching_override = plan.keeps_caching_override();
     match plan {
-        Plan::Node(spec) if spec.id == CommandId::Wait => {
-            blocking::defer_wait(connection, OwnedCommand { spec, args })
+        Plan::Node(spec) if is_wait(spec.id) => blocking::defer_wait(connection, OwnedCommand { spec, args }),
+        Plan::Node(spec) => {
+            execute_on_node(connection, &OwnedCommand { spec, args }, Blocking::Allowed).await?
         }
-        Plan::Node(spec) => execute_on_node(connection, &OwnedCommand { spec, args }).await?,
         Plan::Unbatched(spec, slot) => {
             execute_unbatched(connection, OwnedCommand { spec, args }, slot).await?
         }
@@ -109,6 +109,10 @@ pub(crate) async fn execute_plan(
         connection.session.clear_caching_override();
     }
     Ok(())
+}
+
+fn is_wait(id: CommandId) -> bool {
+    matches!(id, CommandId::Wait | CommandId::Waitaof)
 }
 
 /// Defers a blocking command, or else runs a script or a similar command as a transaction of one.
@@ -129,7 +133,11 @@ async fn execute_unbatched(
 }
 
 /// Executes a command that needs no partition, such as PING, INFO or CLIENT LIST, and buffers its reply.
-pub(crate) async fn execute_on_node(connection: &mut Connection, command: &OwnedCommand) -> io::Result<()> {
+pub(crate) async fn execute_on_node(
+    connection: &mut Connection,
+    command: &OwnedCommand,
+    blocking: Blocking,
+) -> io::Result<()> {
     let OwnedCommand { spec, args } = command;
     connection.session.record_command(spec.id);
     if spec.id == CommandId::Reset {
@@ -150,9 +158,10 @@ pub(crate) async fn execute_on_node(connection: &mut Connection, command: &Owned
             result.map(|()| None)
         }
         // These can take arbitrarily long, so they end when the client disconnects.
-        CommandId::Wait => {
-            connection.wait_while_connected(false, Box::pin(commands::wait::run(&request))).await?.map(Some)
-        }
+        id if is_wait(id) => connection
+            .wait_while_connected(false, Box::pin(commands::wait::run(&request, blocking)))
+            .await?
+            .map(Some),
         id if id == CommandId::Debug || commands::consumer::waits_for_consumer(id) => {
             connection.wait_while_connected(false, Box::pin(commands::run(&request))).await?.map(Some)
         }
@@ -162,8 +171,8 @@ pub(crate) async fn execute_on_node(connection: &mut Connection, command: &Owned
         .inspect_err(|error| server.audit(&session, error))
         .unwrap_or_else(|error| Some(Reply::from(error)));
 
-    // As for blocking commands, the time that WAIT waits is not latency.
-    if spec.id == CommandId::Wait {
+    // As for blocking commands, the time that WAIT or WAITAOF waits is not latency.
+    if is_wait(spec.id) {
         connection.restart_timer();
     }
     let nanos = connection.lap_ns(connection.now_us());

@@ -5,12 +5,12 @@
 
 use crate::{
     Server,
-    commands::{self, Request, info, pubsub},
+    commands::{self, Request, info, pubsub, wait},
     error::Error,
     session::Session,
 };
 use predis_engine::OwnedCommand;
-use predis_resp::{CommandId, Reply, parse_integer};
+use predis_resp::{CommandId, Reply};
 use std::sync::Arc;
 
 /// Executes a command that a script of `session` has called. The engine has checked its arity and the user's role.
@@ -34,13 +34,11 @@ async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         PubsubChannels | PubsubNumpat | PubsubNumsub | PubsubShardchannels | PubsubShardnumsub => {
             pubsub::inspect_without_waiting(server, session.tenant(), spec, request.args)
         }
-        // A script cannot block, and no node has an append-only file.
-        Waitaof if parse_integer(&request.args[1]) == Some(0) => Ok(Reply::Array(vec![Reply::Integer(0); 2])),
+        Waitaof => wait::run_in_script(request),
         Info => Ok(info::run_on_this_node(request)),
         Lastsave
         | Lolwut
         | MemoryStats
-        | Waitaof
         | SlowlogGet
         | SlowlogLen
         | SlowlogReset

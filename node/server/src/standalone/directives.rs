@@ -158,7 +158,8 @@ fn path_text(path: Option<&Path>) -> Bytes {
     path.map(|path| path.display().to_string()).unwrap_or_default().into()
 }
 
-fn parse_choice<T: Copy>(value: &[u8], choices: &[(&str, T)]) -> Result<T, String> {
+/// Parses one of the keywords in `choices`, ignoring case.
+pub(crate) fn parse_choice<T: Copy>(value: &[u8], choices: &[(&str, T)]) -> Result<T, String> {
     let found = choices.iter().find(|(name, _)| name.as_bytes().eq_ignore_ascii_case(value));
     found.map(|(_, choice)| *choice).ok_or_else(|| {
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
@@ -166,7 +167,8 @@ fn parse_choice<T: Copy>(value: &[u8], choices: &[(&str, T)]) -> Result<T, Strin
     })
 }
 
-fn parse_integer<T>(value: &[u8], range: RangeInclusive<T>) -> Result<T, String>
+/// Parses an integer within `range`.
+pub(crate) fn parse_integer<T>(value: &[u8], range: RangeInclusive<T>) -> Result<T, String>
 where
     T: TryFrom<i64> + PartialOrd + std::fmt::Display,
 {

@@ -2,7 +2,7 @@
 
 use crate::{
     Server, Session,
-    commands::pubsub::subscription,
+    commands::{pubsub::subscription, wait::Blocking},
     connection::Connection,
     error::Error,
     insight::{self, Executed},
@@ -152,7 +152,7 @@ pub(super) async fn complete_unit(
 /// Executes one of a transaction's node commands, and buffers its reply as the next element of EXEC's reply.
 async fn execute_node_command(connection: &mut Connection, command: &OwnedCommand) -> io::Result<()> {
     let Some((source, _)) = subscription(command.spec.id) else {
-        return Box::pin(execute_on_node(connection, command)).await;
+        return Box::pin(execute_on_node(connection, command, Blocking::Denied)).await;
     };
     // Only unsubscribing from one name can be queued. Its confirmation bypasses the push queue to become an element of the array.
     let Connection { server, session, output, .. } = connection;

@@ -251,7 +251,8 @@ async fn settings_are_named_explained_and_checked() {
         unknown,
         is(
             Code::NotFound,
-            "name: must be one of busy-timeout copy-rate drift-thresholds evict-for-moves home-region lost-after max-staleness-ms \
+            "name: must be one of appendfsync appendonly auto-aof-rewrite-min-size auto-aof-rewrite-percentage \
+         busy-timeout copy-rate drift-thresholds evict-for-moves home-region lost-after max-staleness-ms \
          min-in-sync model-signers proxy-disconnect region-copies \
          require-auth round-trip-ms save, got \"colour\""
         )

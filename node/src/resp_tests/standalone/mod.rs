@@ -4,12 +4,14 @@
 mod access;
 mod limits;
 mod nodes;
+mod persistence;
 mod settings;
 
 use super::*;
 use crate::config::{DEFAULT_GROUP, DEFAULT_QUERY_BUFFER_BYTES, StandaloneConfig};
 use crate::io::Binder;
 use crate::{BootError, ControlRuntime, Founding, Io, Node, NodeConfig, Profile, Start, boot, system};
+use predis_log::MemoryDirectory;
 use predis_types::{Secret, lock};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
@@ -59,6 +61,7 @@ struct Instance {
 struct Launch {
     start: Start,
     config: StandaloneConfig,
+    log: MemoryDirectory,
     internal_token: Secret,
 }
 
@@ -81,7 +84,12 @@ impl Launch {
             let (name, value) = line.split_once(' ').unwrap_or((line, ""));
             config.set(name, value.as_bytes()).unwrap();
         }
-        Launch { start: Start::Bootstrap(founding()), config, internal_token }
+        Launch {
+            start: Start::Bootstrap(founding()),
+            config,
+            log: MemoryDirectory::default(),
+            internal_token,
+        }
     }
 
     fn joining(self, member: &Instance) -> Launch {
@@ -121,6 +129,7 @@ impl Launch {
             clock: Arc::new(system::SystemClock),
             rng: Mutex::new(Box::new(SplitMix64::new(seed))),
             disk: disk.clone(),
+            log_directory: Arc::new(self.log),
             worker: Arc::new(system::Threads),
             control: Some(ControlRuntime::start().unwrap()),
             device: None,

@@ -4,7 +4,7 @@ use super::*;
 use crate::{Ending, is_settled};
 use predis_meta::Mode;
 
-async fn pair(first: &[&str], second: &[&str]) -> [Instance; 2] {
+pub(super) async fn pair(first: &[&str], second: &[&str]) -> [Instance; 2] {
     let first = Launch::new(first).run(&disk()).await;
     let second = Launch::new(second).joining(&first).run(&disk()).await;
     settle(&[&first, &second]).await;
@@ -27,7 +27,7 @@ fn is_primary(instance: &Instance) -> bool {
     serving.topology.load().primary(partition) == Some(serving.node())
 }
 
-async fn stop_both([first, second]: [Instance; 2]) {
+pub(super) async fn stop_both([first, second]: [Instance; 2]) {
     tokio::join!(first.stop(), second.stop());
 }
 

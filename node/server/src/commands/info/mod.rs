@@ -6,6 +6,7 @@
 mod device;
 mod node;
 mod other_nodes;
+mod persistence;
 mod shadows;
 mod statistics;
 
@@ -66,7 +67,7 @@ static SECTIONS: [Section; 14] = [
         name: "persistence",
         heading: "Persistence",
         is_default: true,
-        write: Writer::Local(node::persistence),
+        write: Writer::Local(persistence::write),
     },
     Section {
         needs_cluster_scope: false,

@@ -1,4 +1,4 @@
-//! The INFO sections on the node's state: server, clients, memory, persistence, replication, cpu and cluster.
+//! The INFO sections on the node's state: server, clients, memory, replication, cpu and cluster.
 
 use super::{Fields, OtherNodes, Request, human_size};
 use crate::commands::{cluster, connection, parameters};
@@ -93,25 +93,6 @@ pub(super) fn memory(request: &Request<'_>, others: &OtherNodes, fields: &mut Fi
     fields.put("maxmemory_human", human_size(limit));
     fields.put("maxmemory_copies", budget.and_then(|budget| budget.replica_limit_bytes).unwrap_or(0));
     fields.put("maxmemory_policy", parameters::policy_name(request));
-}
-
-/// Writes the `persistence` section.
-pub(super) fn persistence(request: &Request<'_>, fields: &mut Fields) {
-    let context = &request.server.context;
-    // The number of changes covers all tenants, so it is hidden from users without cluster scope.
-    let effects = request.has_cluster_scope().then(|| context.engine.replication.effect_counts().total());
-    let status = request.server.snapshots.status();
-    let is_loading = if context.is_standalone() { request.server.is_loading() } else { status.is_loading };
-    fields.put("loading", u8::from(is_loading));
-    fields.put("rdb_bgsave_in_progress", u8::from(status.is_in_progress));
-    fields.put("rdb_last_save_time", status.last_save_s);
-    fields.put("rdb_last_bgsave_status", if status.has_failed { "err" } else { "ok" });
-    if let Some(effects) = effects {
-        fields.put("rdb_changes_since_last_save", effects.saturating_sub(status.effects_at_last_save));
-    }
-    for name in ["async_loading", "aof_enabled", "aof_rewrite_in_progress"] {
-        fields.put(name, 0);
-    }
 }
 
 /// Writes the `replication` section.

@@ -1,4 +1,5 @@
-//! WAIT for writes that the proxy has forwarded. Only a partition's primary knows what its replicas have, so the proxy polls it.
+//! WAIT and WAITAOF for writes that the proxy has forwarded. Only a partition's primary knows which nodes have them, so the
+//! proxy polls it.
 //!
 //! ```text
 //! before a write is forwarded:   remember the partition and its epoch
@@ -6,14 +7,17 @@
 //! ```
 //! The primary replies at once, because a message that waited would hold up all others on the bus.
 
-use super::Request;
+use super::{Holders, Request, is_unconfirmed};
 use crate::{
-    Server, Session, cluster_bus::bus_message, connection::Connection, error::Error,
-    session::pending_writes::ForwardedWrites,
+    Server, Session,
+    cluster_bus::bus_message,
+    connection::Connection,
+    error::Error,
+    session::pending_writes::{ForwardedWrites, Goal},
 };
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::join_all;
-use predis_engine::{AckCount, OwnedCommand};
+use predis_engine::{ChangePosition, OwnedCommand};
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, parse_integer};
 use predis_types::{Epoch, NodeId, PartitionId, Sequence, key_slot};
@@ -33,7 +37,9 @@ enum Status {
     /// Some replica lacks the change.
     Pending = 1,
     /// Every replica has the change.
-    Replicated = 2,
+    Complete = 2,
+    /// The primary has not synced the change. Only [`Topic::Synced`] gets this reply.
+    Unsynced = 3,
 }
 
 impl Connection {
@@ -67,55 +73,70 @@ impl Server {
         }
     }
 
-    /// Replies to [`Topic::Acknowledged`], with three counts for each argument.
-    pub(crate) fn count_acknowledgements(&self, args: &[Bytes]) -> Vec<u64> {
-        let replication = &self.context.engine.replication;
+    /// Replies to [`Topic::Acknowledged`] or [`Topic::Synced`], with three counts for each argument.
+    pub(crate) fn report_holders(&self, goal: Goal, args: &[Bytes]) -> Vec<u64> {
+        let engine = &self.context.engine;
         let count = |arg: &Bytes| {
             let (partition, ForwardedWrites { epoch, sequence }) = decode(arg)?;
-            let sequence = sequence.or_else(|| Some(replication.last_change(partition)?.sequence))?;
-            let acks = replication.ack_count(partition, epoch, sequence)?;
-            let status = if acks.all_acknowledged { Status::Replicated } else { Status::Pending };
-            Some([status as u64, sequence.0, acks.count as u64])
+            let sequence = sequence.or_else(|| Some(engine.replication.last_change(partition)?.sequence))?;
+            let holders = Holders::of(engine, goal, partition, ChangePosition { epoch, sequence })?;
+            let status = if holders.is_complete {
+                Status::Complete
+            } else if holders.has_primary {
+                Status::Pending
+            } else {
+                engine.log.request_sync();
+                Status::Unsynced
+            };
+            Some([status as u64, sequence.0, holders.replicas as u64])
         };
         // Send pending changes now instead of waiting for more to accumulate.
-        replication.request_flush();
+        engine.replication.request_flush();
         args.iter().flat_map(|arg| count(arg).unwrap_or([Status::Moved as u64, 0, 0])).collect()
     }
 }
 
-/// What one WAIT knows about the forwarded writes in one partition.
+/// What one wait knows about the forwarded writes in one partition.
 struct Progress {
     writes: ForwardedWrites,
     /// `None` if the partition has changed its primary, so that the writes may be lost.
-    acks: Option<AckCount>,
+    holders: Option<Holders>,
 }
 
-/// The part of a WAIT that concerns forwarded writes.
+/// The part of a wait that concerns forwarded writes.
 pub(super) struct ForwardedWait<'a> {
     server: &'a Server,
     session: &'a Session,
+    goal: Goal,
     partitions: BTreeMap<PartitionId, Progress>,
     polls: usize,
     next_poll_at: Instant,
 }
 
 impl<'a> ForwardedWait<'a> {
-    /// Takes the client's forwarded writes out of its session.
-    pub(super) fn take(request: &Request<'a>) -> ForwardedWait<'a> {
-        let forwarded = request.session.pending_writes().take_forwarded();
-        let acks = Some(AckCount { count: 0, all_acknowledged: false });
+    /// Begins to wait until the `forwarded` writes have reached `goal`.
+    pub(super) fn new(
+        request: &Request<'a>,
+        goal: Goal,
+        forwarded: BTreeMap<PartitionId, ForwardedWrites>,
+    ) -> ForwardedWait<'a> {
+        let holders = Some(Holders::default());
         ForwardedWait {
             server: request.server,
             session: request.session,
-            partitions: forwarded.into_iter().map(|(id, writes)| (id, Progress { writes, acks })).collect(),
+            goal,
+            partitions: forwarded
+                .into_iter()
+                .map(|(id, writes)| (id, Progress { writes, holders }))
+                .collect(),
             polls: 0,
             next_poll_at: Instant::now(),
         }
     }
 
-    /// Returns the replicas of each partition that are known to have the writes, or `None` for a partition that has moved.
-    pub(super) fn acks(&self) -> impl Iterator<Item = Option<AckCount>> {
-        self.partitions.values().map(|progress| progress.acks)
+    /// Returns the nodes of each partition that are known to have the writes, or `None` for a partition that has moved.
+    pub(super) fn holders(&self) -> impl Iterator<Item = Option<Holders>> {
+        self.partitions.values().map(|progress| progress.holders)
     }
 
     /// Resolves when the next poll is due, and never if there are no forwarded writes.
@@ -138,13 +159,18 @@ impl<'a> ForwardedWait<'a> {
             return Ok(());
         }
         let server = self.server;
+        let goal = self.goal;
+        let topic = match goal {
+            Goal::Replicated => Topic::Acknowledged,
+            Goal::Synced => Topic::Synced,
+        };
         let queries = self.by_primary().into_iter().map(|(node, partitions)| {
             let args: Vec<Bytes> =
                 partitions.iter().map(|id| encode(*id, self.partitions[id].writes)).collect();
-            let message = bus_message(self.session.tenant(), Topic::Acknowledged, &args);
+            let message = bus_message(self.session.tenant(), topic, &args);
             async move {
                 if node == server.context.node() {
-                    return Some((partitions, server.count_acknowledgements(&message.args)));
+                    return Some((partitions, server.report_holders(goal, &message.args)));
                 }
                 Some((partitions, server.context.channels.bus.query_member(node, &message).await?.counts))
             }
@@ -152,16 +178,18 @@ impl<'a> ForwardedWait<'a> {
         let queries: Vec<_> = queries.collect();
         for (partitions, counts) in join_all(queries).await.into_iter().flatten() {
             if counts.len() != 3 * partitions.len() {
-                return Err(Error::Message(
-                    "WAIT cannot cover forwarded writes until all nodes are upgraded",
-                ));
+                return Err(Error::Message(match goal {
+                    Goal::Replicated => "WAIT cannot cover forwarded writes until all nodes are upgraded",
+                    Goal::Synced => "WAITAOF cannot cover forwarded writes until all nodes are upgraded",
+                }));
             }
             for (id, counts) in partitions.iter().zip(counts.chunks_exact(3)) {
                 let Some(progress) = self.partitions.get_mut(id) else { continue };
                 progress.writes.sequence = Some(Sequence(counts[1]));
-                progress.acks = (counts[0] != Status::Moved as u64).then_some(AckCount {
-                    count: counts[2] as usize,
-                    all_acknowledged: counts[0] == Status::Replicated as u64,
+                progress.holders = (counts[0] != Status::Moved as u64).then_some(Holders {
+                    has_primary: counts[0] != Status::Unsynced as u64,
+                    replicas: counts[2] as usize,
+                    is_complete: counts[0] == Status::Complete as u64,
                 });
             }
         }
@@ -179,24 +207,20 @@ impl<'a> ForwardedWait<'a> {
             let owner = topology.owner(*id).filter(|owner| owner.epoch == progress.writes.epoch);
             match owner.and_then(|owner| owner.primary) {
                 Some(primary) => groups.entry(primary).or_default().push(*id),
-                None => progress.acks = None,
+                None => progress.holders = None,
             }
         }
         groups
     }
 
-    /// Gives the writes that some replica still lacks back to the session, for the next WAIT.
-    pub(super) fn keep_unreplicated(&self) {
-        let mut pending = self.session.pending_writes();
-        for (id, progress) in &self.partitions {
-            if progress.acks.is_some_and(|acks| !acks.all_acknowledged) {
-                pending.keep_forwarded(*id, progress.writes);
-            }
-        }
+    /// Returns the writes that some node still lacks, for the next wait.
+    pub(super) fn unconfirmed(&self) -> BTreeMap<PartitionId, ForwardedWrites> {
+        let kept = self.partitions.iter().filter(|(_, progress)| is_unconfirmed(progress.holders));
+        kept.map(|(id, progress)| (*id, progress.writes)).collect()
     }
 }
 
-/// Encodes one argument of [`Topic::Acknowledged`]: the partition, the epoch and, if it is known, the sequence number.
+/// Encodes one argument of a poll: the partition, the epoch and, if it is known, the sequence number.
 fn encode(partition: PartitionId, writes: ForwardedWrites) -> Bytes {
     let mut arg = Vec::new();
     arg.put_u16(partition.0);
