@@ -70,15 +70,6 @@ const RULES: &[Rule] = &[
         ),
     },
     Rule {
-        names: &["appendonly"],
-        is_satisfied: is_no,
-        otherwise: Verdict::Rejected(
-            "Predis has no append-only file, so a crash would lose the writes since the last snapshot. Use `appendonly \
-             no` with frequent snapshots, such as `save 60 1`, or add replicas with --join. To keep \
-             the data of an existing Redis, run SAVE there first",
-        ),
-    },
-    Rule {
         names: &["aclfile"],
         is_satisfied: is_empty,
         otherwise: Verdict::Rejected(
@@ -174,7 +165,6 @@ const TUNING_PREFIXES: &[&str] = &[
     "active-defrag-",
     "aof-",
     "array-",
-    "auto-aof-",
     "cluster-",
     "commandlog-",
     "crash-",
@@ -210,7 +200,6 @@ const TUNING: &[&str] = &[
     "aof_rewrite_cpulist",
     "appenddirname",
     "appendfilename",
-    "appendfsync",
     "availability-zone",
     "bgsave-cpulist",
     "bgsave_cpulist",

@@ -111,7 +111,7 @@ impl RedisConf {
             let outcome = catalog::evaluate(directive).and_then(|verdict| match verdict {
                 None => conf.apply(directive, &support),
                 Some(Verdict::Satisfied) => Ok(()),
-                // `--appendonly no` corrects a file's `appendonly yes`.
+                // `--cluster-enabled no` corrects a file's `cluster-enabled yes`.
                 Some(_) if is_overridden() => Ok(()),
                 Some(Verdict::Warning(reason)) => {
                     conf.warnings.push(directive.error(format_args!("has no effect: {reason}")).to_string());

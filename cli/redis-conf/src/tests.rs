@@ -91,8 +91,8 @@ fn flags_are_parsed_as_by_redis_server() {
 fn flags_override_standard_input_which_overrides_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("redis.conf");
-    fs::write(&file, "port 1\nmaxmemory 1\nrequirepass a\nsave 900 1\nappendonly yes").unwrap();
-    let args = [file.to_str().unwrap(), "--port", "3", "--save", "60", "5", "--appendonly", "no", "-"];
+    fs::write(&file, "port 1\nmaxmemory 1\nrequirepass a\nsave 900 1\ncluster-enabled yes").unwrap();
+    let args = [file.to_str().unwrap(), "--port", "3", "--save", "60", "5", "--cluster-enabled", "no", "-"];
     assert!(Arguments::parse(&args.map(OsString::from), &[]).unwrap().reads_stdin);
     let conf = read(&args, "port 2\nmaxmemory 2").unwrap();
     let values = ["port", "maxmemory", "requirepass", "save"].map(|name| value(&conf, name));
@@ -155,7 +155,7 @@ fn process_directives_are_typed() {
 #[test]
 fn tuning_is_listed_without_secrets() {
     let text = "hz 20\nlazyfree-lazy-expire yes\noom-score-adj-values 0 200 800\nmasterauth hunter2\n\
-                appendonly no\nreplicaof no one\ntls-ciphers DEFAULT";
+                cluster-enabled no\nreplicaof no one\ntls-ciphers DEFAULT";
     let conf = read(&[], text).unwrap();
     let ignored: Vec<String> = conf.ignored.iter().map(|(name, value)| format!("{name}={value}")).collect();
     assert_eq!(
@@ -172,7 +172,6 @@ fn unkept_promises_are_all_rejected_with_an_alternative() {
         ("loadmodule /a.so", "Lua"),
         ("replicaof 127.0.0.1 6379", "--join"),
         ("rename-command FLUSHALL \"\"", "predis ctl users"),
-        ("appendonly yes", "save 60 1"),
         ("aclfile users.acl", "requirepass"),
         ("cluster-enabled yes", "predis server"),
         ("min-replicas-to-write 1", "--ack quorum"),

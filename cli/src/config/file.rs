@@ -76,6 +76,10 @@ pub(crate) struct File {
     /// by this node.
     #[schemars(length(min = 1), extend("x-value" = "DIR", "x-change" = "restart", "x-rule" = "a path"))]
     pub(crate) data_dir: PathBuf,
+    /// Directory for the append-only log, which the cluster setting `appendonly` turns on. Each node needs its own.
+    /// Defaults to `append-log` in the data directory.
+    #[schemars(length(min = 1), extend("x-value" = "DIR", "x-change" = "restart", "x-rule" = "a path"))]
+    pub(crate) append_log_dir: Option<PathBuf>,
     /// gRPC addresses of nodes in the cluster to join, tried in turn for up to 60 seconds. Comma-separated in a flag or
     /// variable. Ignored with --bootstrap. Unset by default.
     #[schemars(length(min = 1), inner(regex(pattern = ADDRESS)), extend("x-value" = "HOST:PORT,...",
@@ -262,6 +266,7 @@ impl Default for File {
             drain_timeout: 0,
             admin_sha256: None,
             data_dir: PathBuf::from("predis-data"),
+            append_log_dir: None,
             join: None,
             memory: None,
             host_memory: None,

@@ -1,7 +1,8 @@
 //! Imports the RDB file in `dir` at a node's first start. The file is only read.
 //!
-//! A marker file exists from before the node has an identity until the imported keys are in a snapshot. Clients get LOADING
-//! during that time, so nothing else has been written, and a start that finds the marker can safely begin again.
+//! A marker file exists from before the node has an identity until the imported keys are in a snapshot, and in the append-only
+//! log if that is on. Clients get LOADING during that time, so nothing else has been written, and a start that finds the marker
+//! can safely begin again.
 
 use super::settings::Settings;
 use crate::server::{self, has_identity};
@@ -10,7 +11,8 @@ use bytes::Bytes;
 use predis_cli_common::addresses::Addresses;
 use predis_client::{Client, Config, Credentials, Parts, Reply, Tcp, Tls, exchange};
 use predis_import::{Event, Sink, import_file};
-use predis_node::system::ADMIN_TOKEN_FILE;
+use predis_node::{Status, system::ADMIN_TOKEN_FILE};
+use predis_server::append_log;
 use predis_types::SplitMix64;
 use std::{
     cell::Cell,
@@ -18,7 +20,7 @@ use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 use tokio::sync::watch;
 
@@ -53,7 +55,7 @@ impl Import {
             }
             return Ok(None);
         }
-        warn_of_append_only_file(settings);
+        check_redis_aof(settings)?;
         if has_rdb && file.join.is_none() {
             File::create(&marker)
                 .and_then(|_| sync_parent(&marker))
@@ -68,9 +70,9 @@ impl Import {
     }
 
     /// Imports the file into a node that is ready, and saves the keys.
-    pub(super) async fn run(self, addresses: &Addresses, settings: &Settings) -> Result<()> {
+    pub(super) async fn run(self, status: &Status, addresses: &Addresses, settings: &Settings) -> Result<()> {
         let rdb = settings.rdb_path();
-        self.import(&rdb, addresses, settings).await.map_err(|error| {
+        self.import(&rdb, status, addresses, settings).await.map_err(|error| {
             anyhow::anyhow!(
                 "cannot import {}: {error:#}. The next start tries again; to start empty, move the file away",
                 rdb.display()
@@ -78,7 +80,13 @@ impl Import {
         })
     }
 
-    async fn import(&self, rdb: &Path, addresses: &Addresses, settings: &Settings) -> Result<()> {
+    async fn import(
+        &self,
+        rdb: &Path,
+        status: &Status,
+        addresses: &Addresses,
+        settings: &Settings,
+    ) -> Result<()> {
         let file = &settings.node.file;
         let tls = server::tls(file).map(|tls| Tls::read(&tls.authority, Some((&tls.certificate, &tls.key))));
         let tls = tls.transpose()?;
@@ -121,21 +129,55 @@ impl Import {
             "cannot save the keys: {}",
             replies.replace("+OK\r\n", "").trim()
         );
+        // After a crash the node recovers from the log, so the snapshot alone is not enough.
+        let running = status.running().context("the node has stopped serving")?;
+        if let Err(reason) = append_log::sync_all(&running.serving).await {
+            bail!("cannot write the keys to the append-only log: {reason}");
+        }
         remove_marker(&self.marker)
     }
 }
 
-/// Warns if Redis has left an append-only file, because it may have writes that the RDB file lacks.
-fn warn_of_append_only_file(settings: &Settings) {
-    for (directive, default) in [("appenddirname", "appendonlydir"), ("appendfilename", "appendonly.aof")] {
-        let path = settings.dir.join(settings.conf.ignored.get(directive).map_or(default, String::as_str));
-        if path.exists() {
-            tracing::warn!(
-                file = %path.display(),
-                "not importing the append-only file: only the writes that Redis saved in its RDB file are kept"
+/// Handles an append-only file that Redis has left, which Predis cannot read.
+///
+/// With `appendonly yes`, Redis would start from that file, so the start fails unless the RDB file was saved after it. In any
+/// other case there is a warning, because modification times do not prove that the RDB file has every write.
+fn check_redis_aof(settings: &Settings) -> Result<()> {
+    let rdb = settings.rdb_path();
+    for aof in settings.redis_aof_paths().iter().filter(|path| path.exists()) {
+        if settings.is_append_only() && settings.node.file.join.is_none() {
+            let written_at =
+                |path: &Path| last_written(path).with_context(|| format!("cannot read {}", path.display()));
+            ensure!(
+                written_at(aof)? <= written_at(&rdb)?,
+                "Predis cannot read Redis's append-only file {aof}, and {rdb} is missing or older. To keep the data, \
+                 start Redis on this directory and run SHUTDOWN SAVE; Predis then imports the RDB file. To start \
+                 without those writes, move {aof} away",
+                aof = aof.display(),
+                rdb = rdb.display()
             );
         }
+        tracing::warn!(
+            file = %aof.display(),
+            "not importing the append-only file: only the writes that Redis saved in its RDB file are kept"
+        );
     }
+    Ok(())
+}
+
+/// Returns when a file, or the newest file in a directory, was last modified. Returns `None` if there is no file.
+fn last_written(path: &Path) -> std::io::Result<Option<SystemTime>> {
+    if !path.try_exists()? {
+        return Ok(None);
+    }
+    if !path.is_dir() {
+        return fs::metadata(path)?.modified().map(Some);
+    }
+    let mut newest = None;
+    for entry in fs::read_dir(path)? {
+        newest = Option::max(newest, Some(fs::metadata(entry?.path())?.modified()?));
+    }
+    Ok(newest)
 }
 
 async fn copy(file: &File, path: &Path, client: Client) -> Result<()> {

@@ -12,7 +12,7 @@ const PROGRAM_NAMES: [&str; 2] = ["redis-server", "valkey-server"];
 const IMAGE_DEFAULT: &str = "image-default";
 
 /// The settings that do not show whether a container is meant to be a node of a sharded cluster.
-const NEUTRAL_SETTINGS: [&str; 3] = ["data_dir", "log", "log_format"];
+const NEUTRAL_SETTINGS: [&str; 4] = ["append_log_dir", "data_dir", "log", "log_format"];
 
 /// Returns the command line to parse. `args` begins with the program's name.
 pub(crate) fn normalize(mut args: Vec<OsString>, variables: &Variables) -> Vec<OsString> {

@@ -15,7 +15,7 @@ mod settings;
 
 pub(crate) use settings::PROTECTED_MODE_VARIABLE;
 
-use crate::server::{self, device, founding};
+use crate::server::{self, device, founding, log_directory};
 use crate::threads;
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -51,6 +51,9 @@ const STARTER_WAIT: Duration = Duration::from_secs(5);
       --maxmemory <SIZE>            Memory limit for keys, such as 100mb
       --maxmemory-policy <POLICY>   What to evict at the limit [default: noeviction]
       --save <SECONDS CHANGES>...   When to take snapshots; \"\" for never [default: 3600 1 300 100 60 10000]
+      --appendonly <yes|no>         Record every write in an append-only log [default: no]
+      --appendfsync <POLICY>        When to sync the log to disk: always, everysec or no [default: everysec]
+      --append-log-dir <DIR>        Directory for the log, relative to --dir [default: dump.predis/append-log]
   -v, --version                     Print the version as redis-server does
 
 Replicas and internal ports:
@@ -163,6 +166,7 @@ fn open(settings: &Settings) -> Result<Io, Failure> {
         DataDirError::InUse { .. } => Failure::failed(anyhow!("{error}: give each instance its own --dir")),
         error => server::data_dir_failure(error),
     })?;
+    log_directory::attach(&mut io, file).map_err(Failure::failed)?;
     device::attach(&mut io, file, cuda).map_err(Failure::failed)?;
     if let (Some(path), Some(mode)) = (&file.unixsocket, settings.conf.unixsocketperm) {
         std::fs::set_permissions(path, PermissionsExt::from_mode(mode))
@@ -240,8 +244,9 @@ async fn complete_start(
     );
     if let Some(import) = import {
         until_ready(node).await?;
+        let status = node.status().clone();
         tokio::select! {
-            imported = import.run(&addresses, settings) => imported.map_err(Stop::StartFailed)?,
+            imported = import.run(&status, &addresses, settings) => imported.map_err(Stop::StartFailed)?,
             ending = node.ended() => return Err(Stop::Ended(ending)),
         }
         node.finish_loading();

@@ -18,10 +18,11 @@ pub(super) const SWITCHES: [&str; 2] = ["insecure", "require-auth"];
 
 /// The settings of `predis server` that are also accepted here, as flags and as environment variables. The others either have a
 /// directive in redis.conf or make no sense for one keyspace.
-const SHARED_SETTINGS: [&str; 21] = [
+const SHARED_SETTINGS: [&str; 22] = [
     "ack",
     "advertise",
     "advertise_grpc",
+    "append_log_dir",
     "copies",
     "device",
     "device_memory",
@@ -135,6 +136,19 @@ impl Settings {
         self.dir.join(&self.conf.dbfilename)
     }
 
+    /// Returns the paths at which Redis keeps its append-only file: a directory since Redis 7, and one file before.
+    pub(super) fn redis_aof_paths(&self) -> [PathBuf; 2] {
+        [("appenddirname", "appendonlydir"), ("appendfilename", "appendonly.aof")]
+            .map(|(name, default)| self.dir.join(self.conf.ignored.get(name).map_or(default, String::as_str)))
+    }
+
+    /// Returns true if the node was given `appendonly yes`.
+    pub(super) fn is_append_only(&self) -> bool {
+        self.conf
+            .parameter("appendonly")
+            .is_some_and(|parameter| parameter.value.eq_ignore_ascii_case(b"yes"))
+    }
+
     /// Returns the path in a parameter such as `tls-cert-file`, if it is set.
     pub(super) fn path(&self, name: &str) -> Option<PathBuf> {
         let text = self.conf.parameter(name)?.directive.text().ok().filter(|text| !text.is_empty())?;
@@ -223,6 +237,14 @@ impl Settings {
         // Instances that share a `dir` differ in `dbfilename`.
         file.data_dir = self.rdb_path().with_extension(DATA_DIR_EXTENSION);
         file.unixsocket = self.conf.unixsocket.as_ref().map(|path| self.dir.join(path));
+        if let Some(path) = &mut file.append_log_dir {
+            *path = self.dir.join(&*path);
+            anyhow::ensure!(
+                !self.redis_aof_paths().iter().any(|aof| path.starts_with(aof)),
+                "--append-log-dir: {} is for Redis's append-only file; choose another directory",
+                path.display()
+            );
+        }
         file.placement = TenantPlacement::Colocated.to_string();
         file.policy = "noeviction".to_owned();
         // With more partitions, balancing the empty ones would move the keyspace's primary whenever a node joins or dies.
@@ -337,6 +359,15 @@ mod tests {
         let data_dir = |line| read(line).unwrap().node.file.data_dir;
         assert_eq!(data_dir("--dir /a"), Path::new("/a/dump.predis"));
         assert_eq!(data_dir("--dir /a --dbfilename dump-6380.rdb"), Path::new("/a/dump-6380.predis"));
+    }
+
+    #[test]
+    fn the_log_directory_is_relative_to_dir_and_is_not_that_of_redis() {
+        let log_dir = |line| read(line).unwrap().node.file.append_log_dir;
+        assert_eq!(log_dir("--dir /a --appendonly yes --appenddirname b"), None);
+        assert_eq!(log_dir("--dir /a --append-log-dir b"), Some(PathBuf::from("/a/b")));
+        assert_eq!(log_dir("--dir /a --append-log-dir /b"), Some(PathBuf::from("/b")));
+        assert!(read("--append-log-dir appendonlydir").err().unwrap().contains("choose another"));
     }
 
     #[test]

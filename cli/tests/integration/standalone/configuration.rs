@@ -111,11 +111,11 @@ fn the_command_of_a_compose_file_needs_no_subcommand() {
 fn a_rejected_directive_stops_the_start_before_anything_is_written() {
     let redis = Instance::new();
     let file = redis.path("redis.conf");
-    fs::write(&file, "# durable\nappendonly yes\n").unwrap();
+    fs::write(&file, "# sharded\ncluster-enabled yes\n").unwrap();
     let (status, error) =
         failure(redis.command_line(&[file.to_str().unwrap(), "--replicaof", "127.0.0.1", "1"]));
     assert_eq!(status, 2);
-    assert!(error.contains("redis.conf, line 2: appendonly: ") && error.contains("--join"), "{error}");
+    assert!(error.contains("redis.conf, line 2: cluster-enabled: ") && error.contains("--join"), "{error}");
     assert_eq!(redis.dir.path().read_dir().unwrap().count(), 1);
 }
 

@@ -1,7 +1,7 @@
 //! The import of `dump.rdb` at the first start.
 
 use super::instance::{Instance, eventually};
-use std::{fs, net::TcpStream};
+use std::{fs, net::TcpStream, time::UNIX_EPOCH};
 
 /// Returns an RDB file of version 9 without a checksum, with the keys `PREFIX0`, `PREFIX1` and so on in each database.
 fn rdb(prefix: &str, count: usize, databases: &[u8]) -> Vec<u8> {
@@ -66,4 +66,36 @@ fn an_import_that_did_not_finish_is_redone_from_scratch() {
     fs::write(&path, rdb("new", 5, &[0])).unwrap();
     redis.start(&args);
     assert_eq!(redis.send(&["DBSIZE", "MGET old0 new0"]), ":5 $-1 v");
+}
+
+#[test]
+fn with_appendonly_the_rdb_file_must_be_as_new_as_the_aof_of_redis() {
+    let mut redis = Instance::new();
+    let args = ["--appendonly", "yes"];
+    let assert_start_fails = |redis: &mut Instance| {
+        redis.spawn(redis.command_line(&args));
+        assert_eq!(redis.wait(), 1);
+        assert!(redis.log().contains("SHUTDOWN SAVE"), "{}", redis.log());
+    };
+    let aof = redis.path("appendonlydir/appendonly.aof.1.incr.aof");
+    let commands = "*3\r\n$3\r\nSET\r\n$4\r\nkey0\r\n$1\r\nv\r\n";
+    fs::create_dir(redis.path("appendonlydir")).unwrap();
+    fs::write(&aof, commands).unwrap();
+    assert_start_fails(&mut redis);
+    let dump = redis.path("dump.rdb");
+    fs::write(&dump, rdb("old", 1, &[0])).unwrap();
+    fs::File::open(&dump).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    assert_start_fails(&mut redis);
+
+    // The import survives a crash, and is not repeated.
+    fs::write(&dump, rdb("key", 3000, &[0])).unwrap();
+    redis.start(&args);
+    redis.kill();
+    redis.start(&args);
+    assert_eq!(redis.send(&["DBSIZE", "DEL key0", "WAITAOF 1 0 20000"]), ":3000 :1 :1 :0");
+    redis.kill();
+    redis.start(&args);
+    assert_eq!(redis.send(&["MGET key0 key1"]), "$-1 v");
+    assert_eq!(fs::read_to_string(&aof).unwrap(), commands);
+    assert_eq!(redis.path("appendonlydir").read_dir().unwrap().count(), 1);
 }
