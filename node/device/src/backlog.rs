@@ -77,6 +77,8 @@ pub(crate) struct Backlog {
     /// The rings whose events are awaited. These waits are in neither lane, so a slow consumer delays only itself.
     event_waits: Vec<(RingId, Arc<Outcome>)>,
     pub(crate) finished: u64,
+    /// The value of `finished` when the device was last found to make no progress.
+    pub(crate) stalled_at: Option<u64>,
     pub(crate) failure: Option<Error>,
     pub(crate) counts: Counts,
 }
@@ -94,6 +96,7 @@ impl Backlog {
             begun: VecDeque::new(),
             event_waits: Vec::new(),
             finished: 0,
+            stalled_at: None,
             failure: None,
             counts: Counts::default(),
         }

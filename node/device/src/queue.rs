@@ -28,6 +28,9 @@ const MIN_VALUE_BYTES: usize = 16;
 const LOOKS: u32 = 30;
 const LOOK: Duration = Duration::from_millis(100);
 
+/// A device counts as stalled after this many polls without progress, which is well within a replica's timeout.
+const LOOKS_UNTIL_STALLED: u32 = 3;
+
 /// After so many looks an idle device is asked something.
 const LOOKS_BETWEEN_PROBES: u32 = 10;
 
@@ -54,6 +57,9 @@ impl Patience {
     fn look(&mut self, backlog: &mut Backlog) {
         let is_stuck = std::mem::replace(&mut self.finished, backlog.finished) == backlog.finished;
         self.looks = if is_stuck && !backlog.is_empty() { self.looks + 1 } else { 0 };
+        if self.looks >= LOOKS_UNTIL_STALLED {
+            backlog.stalled_at = Some(backlog.finished);
+        }
         if self.looks >= LOOKS {
             backlog.fail(Error::new(
                 "waiting for a batch",
@@ -201,6 +207,12 @@ impl DeviceQueue {
         let is_shared = ticket.parts.len() == 1;
         let output = self.redeem(ticket).await?;
         Ok(if is_shared { Bytes::copy_from_slice(&output) } else { output })
+    }
+
+    /// Returns true if the device has failed, or has stopped making progress and may be about to fail.
+    pub fn is_stalled(&self) -> bool {
+        let backlog = lock(&self.backlog);
+        backlog.failure.is_some() || backlog.stalled_at == Some(backlog.finished)
     }
 
     /// Watches the device until it fails or stops.

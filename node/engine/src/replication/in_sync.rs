@@ -73,8 +73,12 @@ impl Replication {
             let primary = locked.primary_in_epoch(epoch)?;
             primary.next_check_us = None;
 
-            // Restart the timeout of each replica whose replies are held up by a large message.
-            for queue in primary.queues.iter().filter(|queue| queue.is_timeout_suspended(now_us)) {
+            // Restart the timeout of each replica whose replies are held up by a large message, or by this node's device. A
+            // command that waits for a stalled device blocks the senders, and the replicas may soon have the only copies.
+            let is_device_stalled = self.partitions.device().is_some_and(|device| device.is_stalled());
+            for queue in
+                primary.queues.iter().filter(|queue| is_device_stalled || queue.is_timeout_suspended(now_us))
+            {
                 primary.stream.excuse(queue.to, now_us);
             }
             // A node without a lease may not act for its partitions, and a primary that is stepping aside must not remove

@@ -2,6 +2,7 @@
 
 mod ids;
 mod large;
+mod stalls;
 
 use super::{Came, OTHER, Rig, TENANT, command, finished, ok};
 use crate::{Atomicity, KeyspaceCommand, LookupRequest, LookupResult};
@@ -23,21 +24,24 @@ use std::{
 const EVERYWHERE: &str = "PREDIS_TEST_DEVICE";
 
 thread_local! {
-    /// The size of the next rig's device.
-    static NEXT: Cell<Option<u64>> = const { Cell::new(None) };
+    /// The next rig's device.
+    static NEXT: Cell<Option<DeviceQueue>> = const { Cell::new(None) };
 }
 
 /// The device of a rig that is being made.
 pub(super) fn chosen() -> Option<Arc<DeviceQueue>> {
-    let bytes = NEXT.take().or(std::env::var_os(EVERYWHERE).map(|_| 128 << 20))?;
+    NEXT.take().or_else(|| std::env::var_os(EVERYWHERE).map(|_| emulated(128 << 20))).map(Arc::new)
+}
+
+fn emulated(bytes: u64) -> DeviceQueue {
     predis_emulator::install();
     let cuda = Cuda::open(0, |_| Layout::within(bytes, 1)).unwrap();
-    Some(Arc::new(DeviceQueue::inline(Box::new(cuda), Arc::new(ManualClock::new(0))).taking_all()))
+    DeviceQueue::inline(Box::new(cuda), Arc::new(ManualClock::new(0))).taking_all()
 }
 
 impl Rig {
     fn on_device(partitions: u16, bytes: u64) -> Rig {
-        NEXT.set(Some(bytes));
+        NEXT.set(Some(emulated(bytes)));
         Rig::new(partitions)
     }
 
