@@ -2,6 +2,7 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::append_log;
 use crate::certs;
 use crate::completions;
 use crate::config;
@@ -42,6 +43,8 @@ enum Command {
     Up(up::UpArgs),
     Ctl(ctl::CtlArgs),
     Config(config::ConfigArgs),
+    #[command(subcommand)]
+    AppendLog(append_log::AppendLogCommand),
     /// Check whether a local node is ready; exits with status 1 if it is not.
     ///
     /// Takes the same settings as `predis server`, and uses the metrics address and the TLS files from them. For
@@ -99,6 +102,7 @@ impl Cli {
             Command::Ctl(args) => ctl::run(&args),
             Command::Completions(args) => completions::run(&args, Cli::command()),
             Command::Certs(args) => certs::run(&args),
+            Command::AppendLog(command) => append_log::run(&command),
             Command::Config(args) => config::run(args),
             Command::Replay(args) => logging::init(logging::Format::Text).and_then(|()| replay::run(&args)),
             Command::Train(args) => logging::init(logging::Format::Text).and_then(|()| replay::train(&args)),

@@ -1,6 +1,7 @@
 //! The entry point of `predis`: parses the arguments, runs the subcommand, and maps a failure to an exit status.
 
 mod allocator;
+mod append_log;
 mod certs;
 mod collect;
 mod commands;

@@ -13,6 +13,7 @@ mod ports;
 
 pub use error::BootError;
 
+use crate::append_log::LogService;
 use crate::config::{NodeConfig, Profile, Standalone, Start};
 use crate::grpc;
 use crate::http;
@@ -91,6 +92,7 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     };
     let mut tasks = spawn_tasks(shared, [grpc, metrics], config.profile, &io, &planes, &stopped);
     let device = io.device.clone();
+    let log = Arc::new(LogService::new(io.log_directory.clone(), io.disk.clone(), status.clone()));
     let lives = Lives {
         labels: Labels {
             group: config.group.clone(),
@@ -111,12 +113,14 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
         status: status.clone(),
         stop: stopped,
         planes,
+        log: log.clone(),
         loaded_scripts: BTreeMap::new(),
         counters: predis_server::InheritedCounters::default(),
     };
     let living = JoinSet::from_iter([lives.run(incarnation)]);
     tasks.spawn(fail_with(meta.clone(), device));
-    Ok(Node::new(addrs, meta, status, stop, living, tasks, control))
+    tasks.spawn(log.clone().run());
+    Ok(Node::new(addrs, status, log, stop, living, tasks, control))
 }
 
 /// Replies LOADING on the RESP ports until it is dropped.

@@ -8,6 +8,7 @@
 //! that called `boot`, except those of the control plane.
 
 use predis_device::{DeviceQueue, Rings};
+use predis_log::Directory;
 use predis_raft::{Connector, Disk, Pending};
 use predis_types::{Clock, Rng, lock, probe::Probe};
 use std::{
@@ -53,6 +54,8 @@ pub struct Io {
     pub rng: Mutex<Box<dyn Rng>>,
     /// Keeps what must survive a crash.
     pub disk: Arc<dyn Disk>,
+    /// Holds the append-only log.
+    pub log_directory: Arc<dyn Directory>,
     /// Does long calculations.
     pub worker: Arc<dyn Worker>,
     /// The threads of Raft, leases and health checks; `None`: they run with everything else.

@@ -10,6 +10,7 @@
 //! [`Io`] that they pass.
 
 mod agent;
+mod append_log;
 mod boot;
 pub mod config;
 mod durations;

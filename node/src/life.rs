@@ -10,6 +10,7 @@ mod meanwhile;
 pub use announce::announcer;
 
 use crate::agent::{self, LeaseAgent};
+use crate::append_log::LogService;
 use crate::config::NodeConfig;
 use crate::identity::Identity;
 use crate::io::{Io, SharedListener};
@@ -80,6 +81,8 @@ pub struct Lives {
     pub stop: watch::Receiver<bool>,
     /// Where its tasks run.
     pub planes: Planes,
+    /// The append-only log.
+    pub(crate) log: Arc<LogService>,
     /// The scripts of SCRIPT LOAD that the last incarnation left for the next one.
     pub loaded_scripts: BTreeMap<TenantId, Vec<Bytes>>,
     /// The counters that the last incarnation left for the next one.
@@ -173,16 +176,21 @@ impl Lives {
         };
         let serving =
             self.serving(identity, &published, saves, previous.as_ref().map(|previous| &*previous.engine))?;
-        if previous.is_none() {
+        if previous.is_none() && self.log.exists().await? {
+            // Saved keys are loaded afterwards, for the partitions that the log does not have.
+            serving.engine.log.begin_loading(self.io.clock.wall_ms() / 1000);
+        } else if previous.is_none() {
             saving::begin_loading(&serving);
         }
         self.status.latest.store(Some(serving.clone()));
         agent::apply(&serving, &published);
+        self.log.attach(&serving);
         Ok(Some(serving))
     }
 
     /// Commits those settings of standalone mode that are part of the cluster metadata, and returns metadata that has them.
     async fn apply_startup_settings(&self, standalone: &Standalone) -> Result<Published, String> {
+        standalone.check_log_settings(&self.meta.published().state)?;
         loop {
             let published = self.meta.published();
             let Some(action) = standalone.next_startup_action(&published.state) else { return Ok(published) };

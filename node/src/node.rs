@@ -1,6 +1,7 @@
 //! A running node, as whoever booted it holds it.
 
 use crate::agent;
+use crate::append_log::LogService;
 use crate::http::Pages;
 use crate::life::End;
 use crate::metrics;
@@ -166,6 +167,9 @@ impl Pages for Status {
         if !lease.is_valid() {
             return Err(lease.not_ready_reason());
         }
+        if running.serving.engine.log.is_loading() {
+            return Err("loading the append-only log".to_owned());
+        }
         let state = self.meta.published().state;
         readiness::missing(&state).map_or(Ok(()), Err)?;
         let now_us = running.serving.clock.mono_us();
@@ -187,6 +191,7 @@ pub struct Node {
     addrs: Addresses,
     meta: MetaRaft,
     status: Arc<Status>,
+    log: Arc<LogService>,
     stop: watch::Sender<bool>,
     lives: JoinSet<Result<End, String>>,
     tasks: JoinSet<Result<(), String>>,
@@ -197,14 +202,14 @@ pub struct Node {
 impl Node {
     pub(crate) fn new(
         addrs: Addresses,
-        meta: MetaRaft,
         status: Arc<Status>,
+        log: Arc<LogService>,
         stop: watch::Sender<bool>,
         lives: JoinSet<Result<End, String>>,
         tasks: JoinSet<Result<(), String>>,
         control: Option<ControlRuntime>,
     ) -> Node {
-        Node { addrs, meta, status, stop, lives, tasks, _control: control }
+        Node { addrs, meta: status.meta.clone(), status, log, stop, lives, tasks, _control: control }
     }
 
     /// Where it is reached.
@@ -301,7 +306,8 @@ impl Node {
         }
     }
 
-    /// Stops serving, then Raft, then saves the keys that nobody else may have. Clients get the replies under way and are disconnected.
+    /// Stops serving, closes the append-only log, stops Raft, and saves the keys that are nowhere else.
+    /// Clients get the replies under way and are disconnected.
     ///
     /// # Errors
     /// When the keys cannot be saved. The error names the file and the cause, and the previous save is still there.
@@ -319,6 +325,7 @@ impl Node {
                 .is_some_and(|serving| serving.engine.executor.has_unfinished_writes())
         {}
         self.lives.shutdown().await;
+        let closed = self.log.close().await;
         self.meta.shutdown().await;
         self.tasks.shutdown().await;
         self.status.set_running(None);
@@ -327,8 +334,9 @@ impl Node {
         agent::retain_replicas(&serving).await;
         // Without a `save` rule, a standalone node leaves its last snapshot as it is, as Redis does.
         if serving.standalone.as_ref().is_some_and(|standalone| !standalone.saves_at_stop()) {
-            return Ok(());
+            return closed.map(drop);
         }
-        crate::saving::at_stop(&serving).await
+        let saved = crate::saving::at_stop(&serving, matches!(closed, Ok(true))).await;
+        closed.and(saved)
     }
 }

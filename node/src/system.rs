@@ -11,6 +11,7 @@ use crate::{
     io::{Binder, Incoming, Io, Listener, Worker},
 };
 use predis_device::Rings;
+use predis_log::{DEFAULT_DIRECTORY, FileDirectory};
 use predis_raft::{BoxedStream, Connector, FileDisk, Pending};
 use predis_types::{Clock, Rng, SplitMix64, probe::NoProbe};
 use rustix::{
@@ -88,6 +89,7 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
         clock: Arc::new(SystemClock),
         rng: Mutex::new(os_rng()),
         disk: Arc::new(disk),
+        log_directory: Arc::new(FileDirectory::new(data_dir.join(DEFAULT_DIRECTORY))),
         worker: Arc::new(Threads),
         control: Some(crate::ControlRuntime::start().map_err(DataDirError::NoThreads)?),
         device: None,
@@ -144,6 +146,8 @@ fn check_ours(path: &Path) -> Result<(), DataDirError> {
             identity::FILE | "raft" => return Ok(()),
             // A token that was written before the founding that it is for says nothing of other files.
             ADMIN_TOKEN_FILE | "lost+found" => {}
+            // The log's own disk may be mounted here before the first start.
+            DEFAULT_DIRECTORY => {}
             _ => strange = strange.or(Some(name)),
         }
     }

@@ -76,7 +76,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         let data_dir = &resolved.file.data_dir;
         let cuda = device::open(&resolved.file)?;
         let mut io = predis_node::system::open(data_dir).map_err(data_dir_failure)?;
-        log_directory::attach(&mut io, &resolved.file).map_err(Failure::failed)?;
+        log_directory::attach(&mut io, &resolved.file).await.map_err(Failure::failed)?;
         device::attach(&mut io, &resolved.file, cuda).map_err(Failure::failed)?;
         let config = config(&resolved, sources.bootstrap)?;
         // Joining may take a while: a signal ends that too.

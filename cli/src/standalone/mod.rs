@@ -115,7 +115,7 @@ fn version() -> String {
 
 async fn serve(mut settings: Settings, process: &mut Process, began_small: bool) -> Result<(), Failure> {
     let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
-    let io = open(&settings)?;
+    let io = open(&settings).await?;
     process.write_pidfile(&settings.conf);
     let import = Import::prepare(&settings).map_err(Failure::failed)?;
     let boot = async {
@@ -159,14 +159,14 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
 }
 
 /// Locks the data directory, and opens the GPU and the Unix socket.
-fn open(settings: &Settings) -> Result<Io, Failure> {
+async fn open(settings: &Settings) -> Result<Io, Failure> {
     let file = &settings.node.file;
     let cuda = device::open(file)?;
     let mut io = predis_node::system::open(&file.data_dir).map_err(|error| match error {
         DataDirError::InUse { .. } => Failure::failed(anyhow!("{error}: give each instance its own --dir")),
         error => server::data_dir_failure(error),
     })?;
-    log_directory::attach(&mut io, file).map_err(Failure::failed)?;
+    log_directory::attach(&mut io, file).await.map_err(Failure::failed)?;
     device::attach(&mut io, file, cuda).map_err(Failure::failed)?;
     if let (Some(path), Some(mode)) = (&file.unixsocket, settings.conf.unixsocketperm) {
         std::fs::set_permissions(path, PermissionsExt::from_mode(mode))

@@ -174,6 +174,11 @@ pub fn later(bytes: Bytes, by_ms: i64) -> Bytes {
         return bytes;
     }
     let Ok(mut change) = read(&bytes, 0) else { return bytes };
+    written(&shift_expiry(&mut change, by_ms).of(change.tenant, change.at_ms))
+}
+
+/// Adds `by_ms` to the expiry times of a change, and encodes its effects.
+pub(crate) fn shift_expiry(change: &mut Change<'_>, by_ms: i64) -> Draft {
     let mut draft = Draft::default();
     for effect in &mut change.effects {
         if let Some(at) = expiry(effect) {
@@ -181,7 +186,7 @@ pub fn later(bytes: Bytes, by_ms: i64) -> Bytes {
         }
         draft.add(effect, None);
     }
-    written(&draft.of(change.tenant, change.at_ms))
+    draft
 }
 
 /// The change in `bytes`, to be carried out at `now_ms`.

@@ -7,12 +7,15 @@
 //! until they are applied. Does not know what they say, nor their sequences.
 
 use crate::{
-    change::Written,
+    change::{ChangeError, Draft, Written, read, shift_expiry},
     chunk::{CHUNK_BYTES, Chunk, LARGE_BYTES, Laid},
     fields::{Field, begin, message_len},
 };
 use bytes::{Buf, Bytes};
 use predis_replica::Row;
+use predis_resp::LONG_BYTES;
+use predis_shard::{Effect, Effects, Value};
+use predis_types::TenantId;
 use smallvec::SmallVec;
 use std::{collections::VecDeque, mem};
 
@@ -43,6 +46,48 @@ impl PartialEq for Changes {
 }
 
 impl Changes {
+    /// Returns the one change that sets the keys of a page, or no change if there are none. Long strings are not copied.
+    pub fn of_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Changes {
+        let mut draft = Draft::default();
+        for effect in effects.as_slice() {
+            let shared = match effect {
+                Effect::Set { value: Value::String(value), .. } if value.len() >= LONG_BYTES => Some(value),
+                _ => None,
+            };
+            draft.add(&effect.borrowed(), shared);
+        }
+        let mut changes = Changes::default();
+        if !effects.is_empty() {
+            changes.push(&draft.of(tenant, at_ms));
+        }
+        changes
+    }
+
+    /// Returns one change that is already encoded, or no change if `change` is empty.
+    pub fn of_encoded(change: Bytes) -> Changes {
+        let mut changes = Changes::default();
+        if !change.is_empty() {
+            let mut header = Vec::new();
+            begin(ENTRIES, change.len(), &mut header);
+            changes.adopt(Chunk::Large([header.into(), change].into_iter().collect()));
+        }
+        changes
+    }
+
+    /// Returns the changes as a clock that is `by_ms` ahead would have recorded them, in their own times and in expiry times.
+    ///
+    /// # Errors
+    /// Fails if a change cannot be decoded.
+    pub fn shifted(&self, by_ms: i64) -> Result<Changes, ChangeError> {
+        let mut shifted = Changes::default();
+        for encoded in self.iter() {
+            let mut change = read(&encoded, 0)?;
+            let at_ms = change.at_ms.saturating_add_signed(by_ms);
+            shifted.push(&shift_expiry(&mut change, by_ms).of(change.tenant, at_ms));
+        }
+        Ok(shifted)
+    }
+
     /// Adds one.
     pub fn push(&mut self, change: &Written<'_>) {
         let size_bytes = message_len(change.size_bytes());

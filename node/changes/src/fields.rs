@@ -102,8 +102,9 @@ fn number_len(number: u64) -> usize {
     (70 - (number | 1).leading_zeros() as usize) / 7
 }
 
+/// Appends a number as a varint.
 #[inline]
-fn put_number(number: u64, out: &mut Vec<u8>) {
+pub fn put_number(number: u64, out: &mut Vec<u8>) {
     if number < 0x80 {
         return out.push(number as u8);
     }
@@ -111,8 +112,9 @@ fn put_number(number: u64, out: &mut Vec<u8>) {
     out.extend((0..last + 1).map(|at| (number >> (7 * at)) as u8 | u8::from(at < last) << 7));
 }
 
+/// Takes a varint off the start of `left`. Returns `None` if it is incomplete or too long.
 #[inline]
-fn read_number(left: &mut &[u8]) -> Option<u64> {
+pub fn read_number(left: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let byte = *left.split_off_first()?;

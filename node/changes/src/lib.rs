@@ -15,4 +15,5 @@ mod pages;
 pub use change::{Change, ChangeError, Draft, Written, later, of_page, read};
 pub use changes::Changes;
 pub use chunk::Laid;
+pub use fields::{put_number, read_number};
 pub use pages::{PageAssembler, joined, page};

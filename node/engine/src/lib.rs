@@ -6,11 +6,13 @@
 //! memory        tenants' budgets, eviction, expiry, and the choice between host and GPU memory
 //! replication   changes sent to replicas, and who is in sync
 //! partitions    the locks, and the clock and lease on which decisions depend
+//! append_log    the records that wait for the disk
 //! ```
 //! Each module uses only those below it. The decisions themselves are made in pure crates: ownership and switchovers in
 //! `predis_replica`, eviction in `predis_policy`, and commands in `predis_shard`. The engine adds the locks and the clock. It has
 //! no sockets, and does not read the cluster metadata.
 
+mod append_log;
 mod backup;
 mod executor;
 mod lease;
@@ -24,13 +26,16 @@ mod threads;
 #[cfg(test)]
 mod tests;
 
+pub use append_log::{
+    AppendLog, LoadProgress, LogBatch, LogSettings, LogSignals, LogStatus, SyncPolicy, WrittenPositions,
+};
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
     Atomicity, Batch, DevicePut, Executor, FIRST_SCRIPT_KEY, IdLookup, IdResult, KeptLock, KeyCommand,
-    KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand,
-    PREFETCH_GROUP, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer, SCRIPT_LIMIT_US,
-    ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand, TransactionEvent,
-    TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
+    KeyspaceCommand, KeyspaceReply, KillCounts, LOG_FAILING, LookupRequest, LookupResult, OUT_OF_MEMORY,
+    OwnedCommand, PREFETCH_GROUP, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
+    SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
+    TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
 pub use lease::Lease;
 pub use memory::{
@@ -38,10 +43,12 @@ pub use memory::{
     ShadowReport, Tiers,
 };
 pub use partitions::{Caller, LongScript, Partitions, ReplicationQueue};
-pub use replicas::{Assignment, ReplicaPosition, Replicas, SavedReplica, SwitchoverAction};
+pub use replicas::{
+    Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,
+};
 pub use replication::{
     AckCount, ChangePosition, EffectCounts, EffectSink, FullSyncProgress, InSyncAction, Page,
-    PartitionUpdate, ReplicaReply, Replication, ReplicationCounts, ReplicationProgress,
+    PartitionUpdate, ReplicaReply, Replication, ReplicationCounts, ReplicationProgress, SyncCount,
 };
 
 pub use predis_shard::Request;
@@ -94,6 +101,8 @@ pub struct Engine {
     pub executor: Executor,
     /// Reads whole partitions for backups and snapshots.
     pub backup: Backup,
+    /// Queues changes for the append-only log.
+    pub log: Arc<AppendLog>,
 }
 
 impl Engine {
@@ -160,6 +169,7 @@ impl Engine {
             ),
             tiers: Tiers::new(memory.clone(), previous.map(|previous| &previous.tiers)),
             backup: Backup::new(partitions.clone(), &replication),
+            log: partitions.log.clone(),
             partitions,
             replication,
             memory,

@@ -16,7 +16,7 @@ pub use settings::{
     BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings,
 };
 
-use crate::append_log::{self, LOG_PARAMETERS};
+use crate::append_log::{self, APPENDONLY, LOG_PARAMETERS};
 use crate::commands::parameters::Change;
 use crate::tunables::Tunables;
 use crate::{Server, notifications};
@@ -156,15 +156,27 @@ impl Standalone {
         }
     }
 
-    /// Checks that the cluster can honour the settings that this node was started with.
+    /// Checks that the cluster can honour the settings of the append-only log that this node was started with.
     ///
     /// # Errors
     /// The setting that it cannot honour, and the reason.
-    pub fn ensure_supported(&self, state: &ClusterState) -> Result<(), String> {
+    pub fn check_log_settings(&self, state: &ClusterState) -> Result<(), String> {
+        if self.keeps_clusters_log(state) && self.log_settings.contains_key(APPENDONLY.name) {
+            tracing::warn!(
+                "ignoring `appendonly no`, because the other nodes use the log: CONFIG SET turns it off on all"
+            );
+        }
         self.log_settings.iter().try_for_each(|(name, value)| {
             append_log::ensure_supported(state.level(), name, value)
                 .map_err(|reason| format!("{name}: {reason}"))
         })
+    }
+
+    /// Returns true if the cluster's log stays on although this node was not started with `appendonly yes`. Turning it off
+    /// deletes it, which neither a forgotten flag nor a stock `redis.conf` on a further node should do.
+    fn keeps_clusters_log(&self, state: &ClusterState) -> bool {
+        let given = self.log_settings.get(APPENDONLY.name);
+        append_log::is_enabled(state) && given.is_none_or(|value| value == "no" && state.nodes().len() > 1)
     }
 
     /// Returns the next change that gives the cluster the eviction policy, the settings of the append-only log and the
@@ -181,9 +193,12 @@ impl Standalone {
             let settings = TenantSettings { policy: policy.name().to_owned(), ..current.clone() };
             return Some(Action::UpdateTenant { tenant, settings, expect: Some(current.clone()) });
         }
-        for parameter in LOG_PARAMETERS {
+        let keeps_log = self.keeps_clusters_log(state);
+        // If `appendonly no` is ignored, so are the directives beside it.
+        let is_ignored = keeps_log && self.log_settings.contains_key(APPENDONLY.name);
+        for parameter in LOG_PARAMETERS.into_iter().filter(|_| !is_ignored) {
             let given = self.log_settings.get(parameter.name).cloned();
-            let value = given.or_else(|| is_alone.then(|| parameter.default_value()));
+            let value = given.or_else(|| (is_alone && !keeps_log).then(|| parameter.default_value()));
             if let Some(action) = value.and_then(|value| parameter.action_to_set(state, &value)) {
                 return Some(action);
             }

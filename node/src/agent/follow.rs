@@ -7,7 +7,7 @@ use predis_meta::{Ack, ClusterState, Mode, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
-use predis_server::topology;
+use predis_server::{append_log, topology};
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -100,8 +100,11 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     for tenant in serving.engine.memory.tenants() {
         if !published.state.tenants().contains_key(&tenant) {
             serving.engine.memory.remove_tenant(tenant);
+            // This removes the tenant's keys from the disk too.
+            serving.engine.log.schedule_compaction();
         }
     }
+    serving.engine.replicas.configure_log(append_log::settings(&published.state));
     serving.engine.replication.set_min_in_sync(min_in_sync(&published.state));
     let copies = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
     serving.engine.replication.set_replication_factor(copies.min(published.state.nodes().len()));

@@ -1,7 +1,8 @@
 //! What other primaries tell this node, and what the leader asks of its copies.
 
 use super::wire;
-use crate::state::NodeState;
+use crate::{append_log::receive_durably, state::NodeState};
+use predis_engine::ReplicaReply;
 use predis_proto::replica::{
     CopiesReply, CopiesRequest, Copying, Full, ReplicateReply, ReplicateRequest, SurveyReply, SurveyRequest,
     Survivor,
@@ -22,9 +23,18 @@ pub async fn receive(serving: &NodeState, request: ReplicateRequest) -> Result<R
     let told: Option<Vec<_>> = request.parts.iter().map(wire::part_of).collect();
     let told = told.ok_or_else(|| Status::invalid_argument("parts: a part cannot be decoded"))?;
     let partitions: Vec<PartitionId> = told.iter().map(|told| told.partition).collect();
-    let heard = serving.engine.replicas.receive(from, told, made_after);
-    let acks =
-        partitions.into_iter().zip(heard).map(|(partition, heard)| wire::ack(partition, heard)).collect();
+    let heard =
+        receive_durably(serving, &partitions, || serving.engine.replicas.receive(from, told, made_after))
+            .await?;
+    let log = &serving.engine.log;
+    let encode = |(partition, reply)| {
+        let mut ack = wire::ack(partition, reply);
+        if log.is_active() && matches!(reply, ReplicaReply::Ack(_)) {
+            ack.synced = log.synced(partition).map(|synced| synced.0.min(ack.matched));
+        }
+        ack
+    };
+    let acks = partitions.into_iter().zip(heard).map(encode).collect();
     let full = serving.engine.memory.replica_utilization().into_iter();
     let full = full.map(|(tenant, permille)| Full { tenant: tenant.0, permille }).collect();
     let stopping = serving.stopping.load(Ordering::Relaxed);

@@ -11,7 +11,7 @@ use crate::state::NodeState;
 use predis_engine::{PartitionUpdate, ReplicationQueue};
 use predis_proto::replica::{ReplicateReply, ReplicateRequest};
 use predis_replica::Row;
-use predis_types::{Epoch, PartitionId, Replica, TenantId};
+use predis_types::{Epoch, PartitionId, Replica, Sequence, TenantId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -121,6 +121,16 @@ impl Sender {
                     self.queue.set_stopping(reply.stopping);
                     let full = reply.full.iter().map(|full| (TenantId(full.tenant), full.permille));
                     shards.memory.record_replica_utilization(&self.queue, full.collect());
+                    for ((id, epoch, _), ack) in sent.iter().zip(&reply.acks) {
+                        if let Some(synced) = ack.synced {
+                            shards.replication.record_replica_sync(
+                                self.queue.to,
+                                *id,
+                                *epoch,
+                                Sequence(synced),
+                            );
+                        }
+                    }
                     let answers = sent.into_iter().zip(&reply.acks);
                     let answers = answers.map(|((id, epoch, _), ack)| (id, epoch, wire::heard(ack)));
                     shards.replication.handle_replies(&self.queue, answers);

@@ -131,24 +131,20 @@ pub(super) fn ack(partition: PartitionId, heard: ReplicaReply) -> wire::Ack {
         ReplicaReply::OtherEpoch(epoch) => {
             wire::Ack { partition, other_epoch: Some(epoch.0), ..wire::Ack::default() }
         }
+        ReplicaReply::DiskBusy => {
+            wire::Ack { partition, other_epoch: Some(0), disk_busy: true, ..wire::Ack::default() }
+        }
         ReplicaReply::OutOfMemory => wire::Ack { partition, no_room: true, ..wire::Ack::default() },
         ReplicaReply::Ack(Ack { session, matched, copying }) => {
             let (copy, pages) = copying.unwrap_or_default();
-            wire::Ack {
-                partition,
-                other_epoch: None,
-                matched: matched.0,
-                copy,
-                pages,
-                session,
-                no_room: false,
-            }
+            wire::Ack { partition, matched: matched.0, copy, pages, session, ..wire::Ack::default() }
         }
     }
 }
 
 pub(super) fn heard(ack: &wire::Ack) -> ReplicaReply {
     match ack.other_epoch {
+        Some(_) if ack.disk_busy => ReplicaReply::DiskBusy,
         Some(epoch) => ReplicaReply::OtherEpoch(Epoch(epoch)),
         None if ack.no_room => ReplicaReply::OutOfMemory,
         None => {
@@ -230,6 +226,7 @@ mod tests {
         for heard_before in [
             ReplicaReply::OtherEpoch(Epoch(3)),
             ReplicaReply::OutOfMemory,
+            ReplicaReply::DiskBusy,
             ReplicaReply::Ack(Ack { session: 2, matched: Sequence(4), copying: None }),
             ReplicaReply::Ack(Ack { session: 1, matched: Sequence(0), copying: Some((1, 0)) }),
         ] {

@@ -16,7 +16,7 @@ mod write;
 pub use load::begin_loading;
 pub use predis_server::snapshots::{SAVE, ensure_allowed, period_s};
 pub use report::report;
-pub use rules::saves_at_stop;
+pub use rules::{may_save_at_stop, saves_at_stop};
 pub use write::{at_stop, snapshot};
 
 use crate::state::NodeState;
@@ -153,7 +153,7 @@ impl Snapshots for NodeState {
     fn status(&self) -> SnapshotStatus {
         let saves = &self.saves;
         SnapshotStatus {
-            is_loading: saves.is_loading.load(Relaxed),
+            is_loading: self.engine.log.is_loading() || saves.is_loading.load(Relaxed),
             is_in_progress: saves.answered.load(Acquire) < saves.asked.load(Relaxed),
             has_failed: saves.has_failed.load(Relaxed),
             last_save_s: saves.last_s.load(Relaxed),
@@ -172,7 +172,9 @@ pub async fn keep(serving: Arc<NodeState>) -> String {
         let since_attempt_s = (serving.clock.mono_us() - tried_us) / 1_000_000;
         let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)
             || rules::is_due(&serving, since_attempt_s);
-        if serving.saves.is_wanted.swap(false, Relaxed) || is_due {
+        // A snapshot must not use up the space that the append-only log leaves to Raft.
+        let has_space = !serving.engine.log.is_failing();
+        if serving.saves.is_wanted.swap(false, Relaxed) || is_due && has_space {
             snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
             tried_us = serving.clock.mono_us();
         }

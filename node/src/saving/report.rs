@@ -3,6 +3,7 @@
 use super::load;
 use crate::state::NodeState;
 use predis_engine::SavedReplica;
+use predis_log::Continuity;
 use predis_meta::{Ack, ClusterState};
 use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest};
 use predis_types::{PartitionId, lock};
@@ -19,15 +20,21 @@ pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
     let mut applied = serving.engine.replicas.watch_metadata_index();
     let caught_up = applied.wait_for(|index| *index >= request.metadata_index);
     let is_behind = tokio::time::timeout(CATCH_UP, caught_up).await.is_err();
-    load::request(serving, request.load.iter().filter_map(|id| u16::try_from(*id).ok()).map(PartitionId));
+    let is_log_loading = serving.engine.log.is_loading();
+    if !is_log_loading {
+        load::request(serving, request.load.iter().filter_map(|id| u16::try_from(*id).ok()).map(PartitionId));
+    }
 
     let (copies, start, state) =
         (&serving.engine.replicas, &serving.saves.start, serving.meta.published().state);
     // Read before the lists, so that a replica that has just been loaded is in one of the two.
-    let is_loading = is_behind || !copies.loading().is_empty();
+    let is_loading = is_behind || is_log_loading || !copies.loading().is_empty();
     let mut in_memory: BTreeMap<PartitionId, SavedReplica> = copies.retained().into_iter().collect();
     let vacant =
         (0..).map(PartitionId).zip(state.partitions()).filter(|(_, partition)| partition.is_vacant());
+    for (id, partition) in vacant.clone() {
+        copies.set_last_holder(id, partition.is_last_holder(serving.node()));
+    }
     for (id, lagging) in vacant.filter_map(|(id, _)| Some((id, copies.describe_lagging(id)?))) {
         if in_memory.get(&id).is_none_or(|retained| retained.rank() <= lagging.rank()) {
             in_memory.insert(id, lagging);
@@ -42,11 +49,15 @@ pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
     SavedReply {
         incarnation: serving.identity.incarnation.0,
         is_loading,
+        is_log_damaged: serving.engine.log.is_damaged(),
         has_stopped: is_first && start.has_stopped,
         expects_others: is_young && (has_saves || start.has_stopped && holds_nothing()),
         copies: in_memory.iter().map(|(id, saved)| describe(&state, *id, saved)).collect(),
         on_disk: lock(&serving.saves.on_disk)
             .iter()
+            .filter(|(id, saved)| {
+                !in_memory.get(id).is_some_and(|loaded| loaded.log.is_some() && loaded.supersedes(saved))
+            })
             .map(|(id, saved)| describe(&state, *id, saved))
             .collect(),
     }
@@ -66,5 +77,7 @@ fn describe(state: &ClusterState, id: PartitionId, saved: &SavedReplica) -> Save
         last_epoch: saved.last_epoch.map(|epoch| epoch.0),
         incarnations: saved.incarnations.iter().map(|incarnation| incarnation.0).collect(),
         has_quorum_keys,
+        is_from_log: saved.is_from_intact_log(),
+        is_log_complete: saved.log == Some(Continuity::Complete),
     }
 }

@@ -26,8 +26,13 @@ fn is_any_met(rules: &[SaveRule], since_save_s: u64, changes: u64) -> bool {
     rules.iter().any(|rule| since_save_s >= rule.seconds && changes >= rule.changes)
 }
 
-/// Returns true if the node will save the replicas that only it may have when it stops.
+/// Returns true if the replicas that only this node may have will be on its disk when it stops.
 pub fn saves_at_stop(serving: &NodeState) -> bool {
+    serving.engine.log.settings().is_enabled || may_save_at_stop(serving)
+}
+
+/// Returns true if the settings let the node write saved keys when it stops.
+pub fn may_save_at_stop(serving: &NodeState) -> bool {
     ensure_allowed(&serving.meta.published().state).is_ok()
         && serving.standalone.as_ref().is_none_or(|standalone| standalone.saves_at_stop())
 }

@@ -52,6 +52,8 @@ pub async fn snapshot(serving: &NodeState) -> io::Result<()> {
         carry_over(saves, &state, index, older, &mut writer).await
     };
     let written = written.await;
+    // The log is the better source after a crash, so it should not be behind the snapshot.
+    serving.engine.log.request_sync();
     let done = writer.finish(written, index).await.inspect(|()| {
         saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
         saves.effects.store(effects, Relaxed);
@@ -99,7 +101,8 @@ async fn write_served(
 }
 
 /// Writes the replicas that may be the last of their partitions. The node must have retained them, and serve nothing any more.
-pub async fn at_stop(serving: &NodeState) -> io::Result<()> {
+/// If `is_log_closed`, those that the append-only log has are left out.
+pub async fn at_stop(serving: &NodeState, is_log_closed: bool) -> io::Result<()> {
     let (saves, state) = (&serving.saves, serving.meta.published().state);
     if ensure_allowed(&state).is_err() {
         let index = &mut *saves.files.lock().await;
@@ -120,6 +123,7 @@ pub async fn at_stop(serving: &NodeState) -> io::Result<()> {
             && last.iter().all(|(known, saved)| *known != id || saved.may_be_outdated)
     };
     let has_stopped = saves.start.has_stopped || !state.seats_of(serving.node()).any(is_open);
+    last.retain(|(id, _)| !(is_log_closed && serving.engine.replicas.is_retained_in_log(*id)));
     let is_intact = |saved: &SavedReplica| {
         saved.tenants.as_ref().is_some_and(|all| all.iter().all(|id| state.tenants().contains_key(id)))
     };

@@ -18,6 +18,8 @@ pub struct Candidate {
     pub holder: Replica,
     /// Whether it has every committed write.
     pub is_complete: bool,
+    /// Whether it comes from the append-only log of a last holder, so that it lacks no more than `appendfsync` allows.
+    pub is_holders_log: bool,
     /// Whether it is in memory, rather than on disk only.
     pub is_loaded: bool,
     /// Whether an operator could get keys of quorum tenants back from it.
@@ -50,7 +52,8 @@ impl Replies {
             };
             let call = |line| async move { ReplicaClient::new(line).saved(request).await };
             let reply = meta.channels().call(&meta.address(member.id)?, limit, call).await.ok()?;
-            (reply.incarnation == member.incarnation.0).then_some((member.id, reply))
+            // A damaged log may still be repaired, so its node must not count as having nothing.
+            (reply.incarnation == member.incarnation.0 && !reply.is_log_damaged).then_some((member.id, reply))
         };
         let up = published.state.nodes().values().filter(|member| member.is_up());
         Replies(join_all(up.map(&ask)).await.into_iter().flatten().collect())
@@ -74,10 +77,14 @@ impl Replies {
                 };
                 // Metadata 6 records no holders, but the last primary is always one.
                 let is_primarys = last_primary == Some(node) && !copy.is_snapshot;
+                let is_holders_log = copy.is_from_log && partition.is_last_holder(*node);
                 Candidate {
                     holder: Replica { node: *node, incarnation: Incarnation(reply.incarnation) },
                     is_complete: copy.lost == partition.lost
-                        && (is_primarys || copy.incarnations.iter().any(was_holder)),
+                        && (is_primarys
+                            || copy.incarnations.iter().any(was_holder)
+                            || is_holders_log && copy.is_log_complete),
+                    is_holders_log,
                     is_loaded,
                     has_quorum_keys: copy.has_quorum_keys,
                     rank: rank_of(copy),
@@ -92,7 +99,13 @@ impl Replies {
             candidates.extend(in_memory);
         }
         candidates.sort_by_key(|one| {
-            Reverse((one.is_complete, one.rank, one.is_loaded, last_primary == Some(&one.holder.node)))
+            Reverse((
+                one.is_complete,
+                one.is_holders_log,
+                one.rank,
+                one.is_loaded,
+                last_primary == Some(&one.holder.node),
+            ))
         });
         candidates
     }

@@ -85,7 +85,7 @@ impl Vacancies {
             let (partitions, nodes) = (wait.partitions.len(), &wait.nodes);
             match reason {
                 Reason::Loading => {
-                    tracing::info!(partitions, ?nodes, "partitions wait for nodes to load saved keys")
+                    tracing::info!(partitions, ?nodes, "partitions wait for nodes to load keys from disk")
                 }
                 Reason::Holder => tracing::warn!(
                     partitions,

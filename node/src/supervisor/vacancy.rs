@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! a last holder has its replica ........................ resume from it: nothing committed is lost
-//! a last holder or a former replica may still return ... wait: `lost-after`, or without limit under quorum
+//! a last holder has a log that may lack its tail ....... restart from the best such log, for all tenants
+//! a last holder or a former replica may still return ... wait: `lost-after`, or without limit under quorum or with a log
 //! only out-of-date replicas with quorum keys ........... wait for an operator
 //! otherwise ............................................ restart from the most advanced replica, or empty
 //! ```
@@ -14,6 +15,7 @@ use super::{
 use crate::{durations, regions};
 use predis_meta::{Ack, ClusterState, Member, PartitionState, PlacementKind, Tenant, TenantPlacement};
 use predis_router::colocated_partition;
+use predis_server::append_log;
 use predis_types::{
     NodeId, PartitionId,
     planted::{self, Bug},
@@ -93,6 +95,9 @@ impl Vacancy<'_> {
         if let Some(complete) = best.filter(|best| best.is_complete) {
             return Some(self.wait_for_primary().map_or_else(|| resumption(complete), Resumption::Wait));
         }
+        if let Some(logged) = best.filter(|best| best.is_holders_log) {
+            return Some(self.wait_for_other_holders().map_or_else(|| resumption(logged), Resumption::Wait));
+        }
         if let Some(wait) = self.wait_for_running().or_else(|| self.wait_for_absent()) {
             return Some(Resumption::Wait(wait));
         }
@@ -116,6 +121,18 @@ impl Vacancy<'_> {
             None if primary.is_up() => self.wait_up_to(vec![primary.id], STARTING),
             None => None,
         }
+    }
+
+    /// Another last holder may have synced more of its log, or may still have its replica in memory.
+    fn wait_for_other_holders(&self) -> Option<Wait> {
+        let holders = || self.state.nodes().values().filter(|member| self.is_holder(member.id));
+        let loading =
+            holders().filter(|member| self.replies.0.get(&member.id).is_some_and(|reply| reply.is_loading));
+        let silent = holders().filter(|member| {
+            !self.replies.0.contains_key(&member.id) && !regions::is_given_up(self.state, member)
+        });
+        wait(Reason::Loading, loading.map(|member| member.id).collect(), None)
+            .or_else(|| self.wait_up_to(silent.map(|member| member.id).collect(), self.lost_after()))
     }
 
     /// Waits for members that are up, and have not said yet what they have.
@@ -154,7 +171,7 @@ impl Vacancy<'_> {
             .values()
             .filter(|member| !member.is_up() && !regions::is_given_up(self.state, member));
         let limits = absent.filter_map(|member| Some((member.id, limit(member)?)));
-        if self.has_tenant(Ack::Quorum) {
+        if self.has_tenant(Ack::Quorum) || append_log::settings(self.state).is_enabled {
             return wait(Reason::Holder, limits.map(|(node, _)| node).collect(), None);
         }
         let (nodes, limits): (Vec<NodeId>, Vec<Duration>) =
@@ -175,7 +192,7 @@ impl Vacancy<'_> {
         let PartitionState { replicas, last_holders, .. } = self.partition;
         let assigned =
             if last_holders.is_empty() { &replicas[..] } else { &replicas[..replicas.len().min(1)] };
-        assigned.contains(&node) || last_holders.iter().any(|holder| holder.node == node)
+        assigned.contains(&node) || self.partition.is_last_holder(node)
     }
 
     fn is_former_replica(&self, node: NodeId) -> bool {

@@ -59,7 +59,7 @@ fn data_lost(now: &Snapshot, previous: &Snapshot) -> Option<Fact> {
     (lost > 0 && previous.at > 0.0).then(|| {
         Fact::new(
             Cause::DataLost.of_cluster(),
-            format!("{lost} partitions lost their data and restarted empty"),
+            format!("{lost} partitions restarted empty or from out-of-date data"),
         )
     })
 }

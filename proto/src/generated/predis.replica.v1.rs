@@ -180,6 +180,13 @@ pub struct Ack {
     /// True if the sizes in the part do not fit into the receiver's memory. In that case the part had no effect.
     #[prost(bool, tag = "7")]
     pub no_room: bool,
+    /// True if the receiver is waiting for its append-only log. The part may or may not have had an effect. `other_epoch` is
+    /// set as well, so that no sender mistakes the reply for an acknowledgement.
+    #[prost(bool, tag = "8")]
+    pub disk_busy: bool,
+    /// The last entry, up to `matched`, that the receiver's append-only log has synced.
+    #[prost(uint64, optional, tag = "9")]
+    pub synced: ::core::option::Option<u64>,
 }
 /// The effects of one operation on a tenant's keys in one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -394,6 +401,9 @@ pub struct SavedReply {
     /// The replicas on disk, ordered by partition.
     #[prost(message, repeated, tag = "6")]
     pub on_disk: ::prost::alloc::vec::Vec<SavedCopy>,
+    /// True if the node's append-only log is damaged. In that case the reply says nothing about its replicas.
+    #[prost(bool, tag = "7")]
+    pub is_log_damaged: bool,
 }
 /// A replica that a node has retained in memory or saved to disk.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -424,6 +434,12 @@ pub struct SavedCopy {
     /// True if the replica has keys of quorum tenants that an operator could choose to resume from.
     #[prost(bool, tag = "9")]
     pub has_quorum_keys: bool,
+    /// True if the replica was loaded from an undamaged append-only log.
+    #[prost(bool, tag = "10")]
+    pub is_from_log: bool,
+    /// True if that log has every write that was committed while the node was in sync.
+    #[prost(bool, tag = "11")]
+    pub is_log_complete: bool,
 }
 /// The kind of a cluster bus message, which determines its arguments and its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -475,6 +491,10 @@ pub enum Topic {
     Acknowledged = 18,
     /// Applies a CONFIG SET in standalone mode. The arguments are names and values. The reply is 1 if they were applied.
     Configure = 19,
+    /// Works like TOPIC_ACKNOWLEDGED, but reports whose append-only logs have synced the writes, for WAITAOF at a proxy.
+    Synced = 20,
+    /// Starts a compaction of the append-only log, for BGREWRITEAOF at a proxy.
+    Compact = 21,
 }
 impl Topic {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -503,6 +523,8 @@ impl Topic {
             Self::ListScripts => "TOPIC_LIST_SCRIPTS",
             Self::Acknowledged => "TOPIC_ACKNOWLEDGED",
             Self::Configure => "TOPIC_CONFIGURE",
+            Self::Synced => "TOPIC_SYNCED",
+            Self::Compact => "TOPIC_COMPACT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -528,6 +550,8 @@ impl Topic {
             "TOPIC_LIST_SCRIPTS" => Some(Self::ListScripts),
             "TOPIC_ACKNOWLEDGED" => Some(Self::Acknowledged),
             "TOPIC_CONFIGURE" => Some(Self::Configure),
+            "TOPIC_SYNCED" => Some(Self::Synced),
+            "TOPIC_COMPACT" => Some(Self::Compact),
             _ => None,
         }
     }

@@ -88,11 +88,25 @@ pub enum Bug {
     SlotLocksIgnored,
     /// A switchover does not wait for the transactions that have locked slots of its partition.
     SwitchoverBreaksLocks,
+    /// Under `appendfsync always`, a primary commits changes that its own log has not synced.
+    ReplyBeforeLogSync,
+    /// Under `appendfsync always`, a replica acknowledges changes that its log has not synced.
+    ReplicaAckBeforeLogSync,
+    /// Under `appendfsync everysec`, the periodic sync never runs.
+    LogNeverSynced,
+    /// A compaction deletes the old segments before it has written the snapshots.
+    SegmentsDeletedEarly,
+    /// A log that may have lost its last writes counts as complete.
+    LostTailIgnored,
+    /// A partition that restarts from its last holder's log drops the keys of quorum tenants.
+    LogDropsQuorumKeys,
+    /// Damage in the middle of a log is cut off like a torn write.
+    LogDamageIgnored,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 41] = [
+    pub const ALL: [Bug; 48] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -134,6 +148,13 @@ impl Bug {
         Bug::ScriptRejectedMidway,
         Bug::SlotLocksIgnored,
         Bug::SwitchoverBreaksLocks,
+        Bug::ReplyBeforeLogSync,
+        Bug::ReplicaAckBeforeLogSync,
+        Bug::LogNeverSynced,
+        Bug::SegmentsDeletedEarly,
+        Bug::LostTailIgnored,
+        Bug::LogDropsQuorumKeys,
+        Bug::LogDamageIgnored,
     ];
 }
 

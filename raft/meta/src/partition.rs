@@ -52,6 +52,11 @@ impl PartitionState {
         self.primary.is_none() && self.in_sync.is_empty()
     }
 
+    /// Returns true if an incarnation of `node` is one of the partition's last holders.
+    pub fn is_last_holder(&self, node: NodeId) -> bool {
+        self.last_holders.iter().any(|holder| holder.node == node)
+    }
+
     /// Replaces the in-sync set and records who has left it. The primary must be up to date already.
     pub(crate) fn set_in_sync(&mut self, in_sync: BTreeSet<Replica>, history: History) {
         let before = std::mem::replace(&mut self.in_sync, in_sync);

@@ -94,10 +94,17 @@ pub(crate) const CRATES: &[Crate] = &[
         may_use: &["predis-types", "predis-resp", "predis-shard", "predis-replica"],
     },
     Crate {
+        package: "predis-log",
+        folder: "node/log",
+        is_pure: false,
+        may_use: &["predis-types", "predis-shard", "predis-replica", "predis-changes"],
+    },
+    Crate {
         package: "predis-engine",
         folder: "node/engine",
         is_pure: false,
         may_use: &[
+            "predis-log",
             "predis-changes",
             "predis-device",
             "predis-emulator",
@@ -146,6 +153,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node",
         is_pure: false,
         may_use: &[
+            "predis-log",
             "predis-engine",
             "predis-access",
             "predis-server",
@@ -286,6 +294,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "cli",
         is_pure: false,
         may_use: &[
+            "predis-log",
             "predis-access",
             "predis-server",
             "predis-cli-common",
@@ -322,6 +331,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "chaos",
         is_pure: false,
         may_use: &[
+            "predis-log",
             "predis-engine",
             "predis-types",
             "predis-resp",

@@ -7,7 +7,8 @@ use crate::tree::File;
 const FOLDER: &str = "node/engine/src/";
 
 /// Its modules, lowest first.
-const LAYERS: [&str; 6] = ["partitions", "replication", "memory", "replicas", "executor", "backup"];
+const LAYERS: [&str; 7] =
+    ["append_log", "partitions", "replication", "memory", "replicas", "executor", "backup"];
 
 /// Finds imports from a higher layer.
 pub(crate) fn check(files: &[File]) -> Vec<Violation> {

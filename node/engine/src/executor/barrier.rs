@@ -1,7 +1,7 @@
 //! The reply barrier: what must hold before the replies of a batch may be sent, and the waits that lead there.
 //!
 //! Under async acknowledgement the node only needs to hold its lease still. Under quorum, every change that the replies may have
-//! observed must also be committed on the in-sync replicas.
+//! observed must also be committed on the in-sync replicas. Under `appendfsync always`, that holds for the writes of all tenants.
 
 use super::{Executor, Rejection};
 use crate::{
@@ -25,13 +25,13 @@ pub struct ReplyBarrier {
     pub(super) write_delay: Option<WriteDelay>,
     /// Whether the batch executed a long command.
     pub ran_long: bool,
-    /// Whether the batch executed any command as a primary. Reads from a replica do not need the lease.
+    /// Whether a reply without an observation needs the lease. Reads from a replica do not.
     needs_lease: bool,
-    /// What the replies observed in each partition. It is empty under async acknowledgement.
+    /// What the replies observed in each partition. Replies that do not wait for a commit add nothing.
     observations: Vec<Observation>,
 }
 
-/// The state of one partition that replies to a quorum tenant have observed.
+/// The state of one partition that replies have observed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Observation {
     pub(super) partition: PartitionId,
@@ -39,7 +39,7 @@ pub(super) struct Observation {
     pub(super) epoch: Epoch,
     /// The last change that the commands may have seen. It must be committed before they reply.
     pub(super) observed: Sequence,
-    /// Whether any of the commands was a write, which must have reached `min-in-sync` replicas.
+    /// Whether any of the commands was a write under quorum, which must have reached `min-in-sync` replicas.
     pub(super) wrote: bool,
 }
 
@@ -75,7 +75,7 @@ pub struct Release {
 impl ReplyBarrier {
     /// Creates a barrier for replies that need the lease and depend on these observations, at most one for each partition.
     pub(super) fn on(observations: Vec<Observation>) -> ReplyBarrier {
-        ReplyBarrier { needs_lease: true, observations, ..ReplyBarrier::default() }
+        ReplyBarrier { needs_lease: observations.is_empty(), observations, ..ReplyBarrier::default() }
     }
 
     /// Returns the rejection that replaces a suppressed reply of this batch.
@@ -86,8 +86,10 @@ impl ReplyBarrier {
     /// Records one more reply. A partition's latest observation covers its earlier ones in the same epoch, and replaces them.
     #[inline]
     pub(super) fn add(&mut self, observation: Option<Observation>) {
-        self.needs_lease = true;
-        let Some(observation) = observation else { return };
+        let Some(observation) = observation else {
+            self.needs_lease = true;
+            return;
+        };
         match self.observations.iter_mut().find(|known| known.partition == observation.partition) {
             Some(known) if known.epoch == observation.epoch => {
                 *known = Observation { wrote: known.wrote || observation.wrote, ..observation };
@@ -108,8 +110,8 @@ impl Executor {
             Box::pin(self.replication.wait_for_consumers(delay)).await;
         }
         let now_us = self.partitions.clock.mono_us();
-        if barrier.observations.is_empty() {
-            let may_reply = !barrier.needs_lease || self.partitions.lease.is_valid_at(now_us);
+        let may_reply = !barrier.needs_lease || self.partitions.lease.is_valid_at(now_us);
+        if barrier.observations.is_empty() || !may_reply {
             let suppressed = if may_reply { Suppressed::Nothing } else { Suppressed::All };
             return Release { suppressed, at_us: now_us };
         }
@@ -166,9 +168,10 @@ impl Executor {
         epoch: Epoch,
         wrote: bool,
     ) -> Result<(), Rejection> {
-        let observation = self.memory.tenants.load().is_quorum(tenant).then(|| {
+        let is_quorum = self.memory.tenants.load().is_quorum(tenant);
+        let observation = (is_quorum || wrote && self.partitions.log.syncs_before_commit()).then(|| {
             let observed = partition.lock().primary().map_or(Sequence(0), |primary| primary.stream.last());
-            Observation { partition: partition.id, epoch, observed, wrote }
+            Observation { partition: partition.id, epoch, observed, wrote: wrote && is_quorum }
         });
         let release = self.wait_for(ReplyBarrier::on(observation.into_iter().collect())).await;
         (release.suppressed == Suppressed::Nothing).then_some(()).ok_or(Rejection::Suppressed)

@@ -101,9 +101,9 @@ impl Executor {
 }
 
 impl<'e> Batch<'e> {
-    /// Returns true if the client's tenant uses quorum acknowledgement, so that its replies wait for replicas.
-    pub fn is_quorum(&self) -> bool {
-        self.is_quorum
+    /// Returns true if the client's replies may wait for commits: under quorum, and under `appendfsync always`.
+    pub fn waits_for_commits(&self) -> bool {
+        self.is_quorum || self.executor.partitions.log.syncs_before_commit()
     }
 
     /// Returns the hash of a key, as the shards' indexes use it.
@@ -328,15 +328,16 @@ impl<'e> Batch<'e> {
         }
         let is_over_budget = has_changed && is_over_budget(pool);
 
-        // Under quorum even a read has to wait, because it may have seen a write that is not committed yet.
+        // Under quorum even a read has to wait, because it may have seen a write that is not committed yet. Otherwise only
+        // writes wait, and only if a commit includes the sync of the append-only log.
         if result.is_ok() {
-            let observed =
-                replica.as_primary().filter(|_| self.is_quorum).map(|primary| primary.stream.last());
-            self.barrier.add(observed.map(|observed| Observation {
+            let stream = replica.as_primary().map(|primary| &primary.stream);
+            let awaited = stream.filter(|stream| self.is_quorum || writes && stream.waits_for_disk());
+            self.barrier.add(awaited.map(|stream| Observation {
                 partition: id,
                 epoch,
-                observed,
-                wrote: writes,
+                observed: stream.last(),
+                wrote: writes && self.is_quorum,
             }));
         }
 
@@ -378,10 +379,13 @@ impl<'e> Batch<'e> {
         if writes && self.is_quorum && !replication.has_min_in_sync(&primary.stream) {
             return Err(Rejection::NoReplicas);
         }
+        if writes && partitions.log.is_failing() {
+            return Err(Rejection::LogFailing);
+        }
         // Effects are only recorded in the forms that are needed: encoded for replicas, or as values for subscribers and
         // blocked clients.
         self.effects.begin(EffectForms {
-            encoded: primary.records_changes(),
+            encoded: locked.replica.as_ref().is_some_and(|replica| replica.records_changes()),
             recorded: replication.is_sink_listening() || !locked.waiters.is_empty(),
         });
         Ok(epoch)

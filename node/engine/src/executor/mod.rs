@@ -30,7 +30,7 @@ pub use keyspace::{KeyspaceCommand, KeyspaceReply};
 pub use locking::TransactionLocks;
 pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
-pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
+pub use request::{KeyCommand, LOG_FAILING, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
 pub use script::{
     FIRST_SCRIPT_KEY, KillCounts, SCRIPT_LIMIT_US, ScriptCall, TransactionEvent, TransactionHost,
 };

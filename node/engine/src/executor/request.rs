@@ -80,6 +80,10 @@ impl FromStr for WatchVersion {
 /// Redis's error text for [`Rejection::OutOfMemory`].
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/// The error text for [`Rejection::LogFailing`]. It begins as Redis's does.
+pub const LOG_FAILING: &str = "MISCONF Errors writing to the AOF file: the disk of the append-only log is nearly full or \
+                               cannot be written. See the node's log for details.";
+
 /// Why a command has no reply. It was not executed, unless [`Rejection::was_executed`] returns true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
@@ -98,6 +102,8 @@ pub enum Rejection {
     NoReplicas,
     /// The tenant's memory budget has no space for what the command would add.
     OutOfMemory,
+    /// The command may write, and the append-only log cannot take any more changes.
+    LogFailing,
     /// The partition is moving to another primary, and a retry may succeed in a moment.
     TryAgain,
     /// The command was executed, but this node lost the partition before it could reply. A write may or may not survive.
@@ -116,7 +122,10 @@ impl Rejection {
 
     /// Returns true if the rejection is the command's result, so that redirecting or retrying the command would not help.
     pub fn is_final(self) -> bool {
-        matches!(self, Rejection::NoReplicas | Rejection::OutOfMemory | Rejection::Busy)
+        matches!(
+            self,
+            Rejection::NoReplicas | Rejection::OutOfMemory | Rejection::LogFailing | Rejection::Busy
+        )
     }
 }
 

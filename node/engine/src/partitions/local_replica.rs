@@ -4,11 +4,12 @@
 //! This file only holds state. The replication protocol's decisions are made in `predis_replica`.
 
 use super::{capture::ChangeCapture, queue::ReplicationQueue, throttle::WriteThrottle, timestamp::Timestamp};
+use crate::append_log::LogStream;
 use predis_changes::Changes;
 use predis_policy::Pool;
 use predis_replica::{Cursor, Follow, Freshness, Lead};
 use predis_shard::{Context, Shard, Unread};
-use predis_types::{PartitionId, Replica, TenantId};
+use predis_types::{PartitionId, Replica, Sequence, TenantId};
 use smallvec::SmallVec;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -62,6 +63,10 @@ pub(crate) struct PrimaryState {
     pub(crate) backlog_until_us: Option<u64>,
     /// The replicas whose last reply was that they do not have enough free memory for a full sync.
     pub(crate) out_of_memory: BTreeSet<Replica>,
+    /// The last entry that each replica has reported as synced to its append-only log.
+    pub(crate) replicas_synced: BTreeMap<Replica, Sequence>,
+    /// Since when each replica has only replied that its disk is busy, in microseconds of the monotonic clock.
+    pub(crate) disk_busy_since_us: BTreeMap<Replica, u64>,
 }
 
 impl PrimaryState {
@@ -76,6 +81,8 @@ impl PrimaryState {
             page_remainders: BTreeMap::new(),
             backlog_until_us: None,
             out_of_memory: BTreeSet::new(),
+            replicas_synced: BTreeMap::new(),
+            disk_busy_since_us: BTreeMap::new(),
         }
     }
 
@@ -86,11 +93,6 @@ impl PrimaryState {
             queue.mark(id);
             queue.request_flush();
         }
-    }
-
-    /// Returns whether changes must be encoded, for a replica, the backlog or a backup.
-    pub(crate) fn records_changes(&self) -> bool {
-        !self.captures.is_empty() || self.stream.records_changes()
     }
 
     /// Returns the replicas that could take over the partition: those that are in sync and have not reported that they are
@@ -188,12 +190,27 @@ pub(crate) struct LocalReplica {
     pub(crate) shard: Shard,
     pub(crate) pools: Pools,
     pub(crate) role: ReplicaRole,
+    /// Its records in the append-only log, if it is in the log.
+    pub(crate) log: Option<Box<LogStream>>,
 }
 
 impl LocalReplica {
     /// Creates a replica from an empty shard. No tenant has a pool in it yet.
     pub(crate) fn new(shard: Shard, role: ReplicaRole) -> LocalReplica {
-        LocalReplica { shard, pools: Pools::default(), role }
+        LocalReplica { shard, pools: Pools::default(), role, log: None }
+    }
+
+    /// Returns the last entry that the append-only log has made durable, or `None` if the replica is not durable.
+    pub(crate) fn synced(&self) -> Option<Sequence> {
+        self.log.as_ref()?.synced()
+    }
+
+    /// Returns whether the changes of a primary must be encoded: for the append-only log, a replica, the backlog or a backup.
+    #[inline]
+    pub(crate) fn records_changes(&self) -> bool {
+        self.as_primary().is_some_and(|primary| {
+            self.log.is_some() || !primary.captures.is_empty() || primary.stream.records_changes()
+        })
     }
 
     /// Returns the shard and the context for an operation on a tenant's keys.

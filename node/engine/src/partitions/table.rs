@@ -8,7 +8,7 @@ use super::{
     prefetch::DirectoryLock,
     timestamp::Timestamp,
 };
-use crate::{lease::Lease, steady::SteadyTime};
+use crate::{append_log::AppendLog, lease::Lease, steady::SteadyTime};
 use predis_device::DeviceQueue;
 use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
@@ -36,6 +36,8 @@ pub struct Partitions {
     pub(crate) prefetch_directory: Arc<DirectoryLock>,
     /// The data type parameters that all shards share, such as `hll-sparse-max-bytes`.
     pub tuning: Arc<Tuning>,
+    /// The append-only log, which all incarnations share.
+    pub(crate) log: Arc<AppendLog>,
     /// This node's ID and incarnation.
     pub(crate) identity: Replica,
     pub(crate) clock: Arc<dyn Clock>,
@@ -74,6 +76,7 @@ impl Partitions {
             all,
             prefetch_directory,
             tuning,
+            log: previous.map_or_else(|| Arc::new(AppendLog::new(count)), |previous| previous.log.clone()),
             identity,
             clock,
             time,

@@ -7,6 +7,7 @@
 //! | `switchover.rs` | transfers the primary role to another node |
 //! | `retained.rs` | keeps replicas across incarnations |
 //! | `persistence.rs` | saves and loads retained replicas |
+//! | `logging.rs`, `log_loader.rs` | write replicas to the append-only log, and rebuild them from it |
 //!
 //! `predis_replica` makes the decisions, and this module executes them under the partition locks.
 //!
@@ -14,12 +15,16 @@
 //! freeing its memory can take a while. It must be cleared before its successor is installed: the tenants' pools have to
 //! forget its eviction candidates before another shard publishes candidates for the same partition.
 
+mod log_loader;
+mod logging;
 mod persistence;
 mod receive;
 mod retained;
 mod switchover;
 mod update;
 
+pub use log_loader::LogLoader;
+pub use logging::{LogSurvey, SnapshotStep};
 pub use retained::SavedReplica;
 pub use switchover::SwitchoverAction;
 pub use update::Assignment;

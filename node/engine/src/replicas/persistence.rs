@@ -54,7 +54,7 @@ impl Replicas {
         let mut retained = lock(&self.retained);
         let is_pending = |replica: &LocalReplica| replica.as_replica().is_some_and(ReplicaState::is_pending);
         let is_replicated = locked.owner.primary.is_some() && !locked.replica.as_ref().is_none_or(is_pending);
-        if is_replicated || retained.get(&id).is_some_and(|existing| existing.saved.rank() >= saved.rank()) {
+        if is_replicated || retained.get(&id).is_some_and(|existing| existing.saved.supersedes(saved)) {
             return;
         }
         let follow = Follow::restored(saved.last, saved.epoch_of_last_change(), self.replication.config);

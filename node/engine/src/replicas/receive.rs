@@ -3,7 +3,7 @@
 //!
 //! `predis_replica` decides which changes to apply and when. The caller handles the transport.
 
-use super::Replicas;
+use super::{Replicas, logging::BeforePart};
 use crate::{
     memory::Memory,
     partitions::{Admission, LocalReplica, ReplicaRole, ReplicaState, Timestamp},
@@ -64,6 +64,7 @@ impl Replicas {
             return ReplicaReply::OutOfMemory;
         }
         let Some(state) = replica.as_replica_mut() else { return ReplicaReply::OtherEpoch(owner.epoch) };
+        let before = BeforePart { last: state.stream.last(), was_blank: state.is_blank() };
         let received = state.stream.receive(&part);
         let mut garbage = if received.begin_empty { self.begin_full_sync(replica) } else { Vec::new() };
 
@@ -76,7 +77,7 @@ impl Replicas {
         }
         if received.page
             && let Some(header) = part.page
-            && let Some(page) = page
+            && let Some(page) = &page
         {
             if !page.change.is_empty() {
                 // The page is stored in the message's buffer, so its values must be copied rather than shared.
@@ -100,6 +101,14 @@ impl Replicas {
         // A primary that was not serving may already have been replaced, so its message proves nothing about staleness.
         freshness.heard(&part, follow, created_after_us.filter(|_| primary_was_serving));
         let ack = follow.ack();
+        if self.partitions.log.is_active() {
+            self.log_received(id, replica, before, &part, &received);
+            if let (Some(log), Some(header), Some(page)) =
+                (&replica.log, part.page, page.filter(|_| received.page))
+            {
+                log.add_page(header.at, page.next, Changes::of_encoded(page.change));
+            }
+        }
         garbage.extend(self.track_first_sync(id, replica, &part));
         // Freeing the discarded keys can take a while, so it happens after the lock is released.
         drop(locked);

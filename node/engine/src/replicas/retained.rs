@@ -11,6 +11,7 @@
 use super::Replicas;
 use crate::partitions::{Admission, LocalReplica, LockedPartition, PrimaryState, ReplicaRole, ReplicaState};
 use predis_changes::Changes;
+use predis_log::Continuity;
 use predis_replica::{Freshness, Lead, Members, Ownership, Part};
 use predis_shard::Discarded;
 use predis_types::{
@@ -51,6 +52,12 @@ pub struct SavedReplica {
     /// The tenants that have keys in the replica, or `None` if they are unknown.
     #[serde(default)]
     pub tenants: Option<Vec<TenantId>>,
+    /// What the replica is known to have, if it was loaded from the append-only log.
+    #[serde(skip)]
+    pub log: Option<Continuity>,
+    /// Whether this node is a last holder of the vacant partition.
+    #[serde(skip)]
+    pub is_last_holder: bool,
 }
 
 impl SavedReplica {
@@ -65,6 +72,18 @@ impl SavedReplica {
         (self.lost, self.epoch_of_last_change(), self.last)
     }
 
+    /// Returns true if the replica was loaded from an append-only log that has not needed a repair.
+    pub fn is_from_intact_log(&self) -> bool {
+        self.log.is_some_and(|continuity| continuity <= Continuity::MayLackTail)
+    }
+
+    /// Returns true if this replica is at least as advanced as one that the same node has saved.
+    pub fn supersedes(&self, saved: &SavedReplica) -> bool {
+        // A snapshot is ranked by the epoch in which it was taken, which can be later than that of its last change.
+        self.rank() >= saved.rank()
+            || self.is_from_intact_log() && (self.lost, self.last) == (saved.lost, saved.last)
+    }
+
     /// Returns `last_epoch`, or `epoch` if `last_epoch` was not recorded.
     pub(super) fn epoch_of_last_change(&self) -> Epoch {
         self.last_epoch.unwrap_or(self.epoch)
@@ -72,7 +91,8 @@ impl SavedReplica {
 
     /// Returns true if a partition that has been lost `lost` times can continue this replica's log.
     fn can_continue_log(&self, lost: u64) -> bool {
-        self.lost == lost && self.last_epoch.is_some() && !self.is_snapshot()
+        let is_prefix = self.log.map_or(!self.is_snapshot(), |continuity| continuity != Continuity::HasGaps);
+        self.lost == lost && self.last_epoch.is_some() && is_prefix
     }
 
     /// Records that `incarnation` has ended without using the replica.
@@ -250,9 +270,16 @@ impl Replicas {
 
         // The data is usable but the log is not, so a new log starts and every other replica needs a full sync.
         let mut replica = self.apply_uncommitted(id, replica);
+        let mut cleared = Vec::new();
         if saved.lost != members.lost && !members.recovered {
-            // The replica may lack acknowledged writes, and only an operator may accept that for a quorum tenant.
-            self.memory.clear_tenants(&mut replica, |table, tenant| table.is_quorum(tenant));
+            // The replica may lack acknowledged writes, and only an operator may accept that for a quorum tenant. By choosing
+            // `appendfsync`, the operator has accepted what a last holder's log lacks.
+            let is_accepted = saved.is_last_holder
+                && saved.is_from_intact_log()
+                && !planted::active(Bug::LogDropsQuorumKeys);
+            let table = self.memory.tenants.load();
+            cleared.extend(replica.shard.tenants().filter(|tenant| table.is_quorum(*tenant) && !is_accepted));
+            self.memory.clear_tenants(&mut replica, |_, tenant| cleared.contains(&tenant));
             self.partitions.probe.event(Event::Restored { partition: id, epoch });
         }
         let mut primary = PrimaryState::new(Lead::resume(
@@ -265,6 +292,11 @@ impl Replicas {
         ));
         self.replication.attach_queues(id, &mut primary);
         replica.role = ReplicaRole::Primary(primary);
+        let start = replica.snapshot_start();
+        if let Some(log) = &mut replica.log {
+            log.restart(start, cleared);
+        }
+        self.log_new_primary(&mut replica);
         self.memory.migrate_pools(&mut replica, locked.random());
         locked.replica = Some(replica);
         true
@@ -304,8 +336,19 @@ impl Replicas {
             replica.role =
                 ReplicaRole::Replica(ReplicaState::complete(follow.again(probe.epoch), freshness, lost));
         }
+        if let Some(log) = &mut replica.log {
+            log.resume(lost);
+        }
         self.memory.reconcile_tenants(&mut replica, 0);
         Some(replica)
+    }
+
+    /// Records whether this node is a last holder of a vacant partition. The metadata forgets that when the partition restarts,
+    /// which is when its retained replica needs to know it.
+    pub fn set_last_holder(&self, id: PartitionId, is_last_holder: bool) {
+        if let Some(retained) = lock(&self.retained).get_mut(&id) {
+            retained.saved.is_last_holder = is_last_holder;
+        }
     }
 
     /// Returns the memory that a tenant's keys use in a partition's retained replica, in bytes.

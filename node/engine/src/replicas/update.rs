@@ -4,6 +4,7 @@
 
 use super::Replicas;
 use crate::{
+    append_log::LogStream,
     memory::PartitionCounts,
     partitions::{
         Admission, LocalReplica, LockedPartition, Partition, Partitions, PrimaryState, ReplicaRole,
@@ -192,8 +193,10 @@ impl Replicas {
         let stream = Lead::new(*identity, epoch, members, clock.mono_us(), self.replication.config);
         let mut primary = PrimaryState::new(stream);
         self.replication.attach_queues(id, &mut primary);
-        locked.replica =
-            Some(LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Primary(primary)));
+        let mut replica = LocalReplica::new(self.partitions.empty_shard(id), ReplicaRole::Primary(primary));
+        replica.log = LogStream::begin_empty(&self.partitions.log, id, replica.snapshot_start());
+        self.log_new_primary(&mut replica);
+        locked.replica = Some(replica);
         probe.event(Event::Started { partition: id, epoch });
     }
 
@@ -205,7 +208,7 @@ impl Replicas {
         epoch: Epoch,
         members: Members,
     ) {
-        let Some(LocalReplica { shard, pools, role: stream }) = locked.replica.take() else { return };
+        let Some(LocalReplica { shard, pools, role: stream, log }) = locked.replica.take() else { return };
         let identity = self.partitions.identity;
         let now_us = self.partitions.clock.mono_us();
         let (stream, unapplied) = match stream {
@@ -229,7 +232,8 @@ impl Replicas {
         let mut primary = PrimaryState::new(stream);
         self.replication.start_backlog(&mut primary);
         self.replication.attach_queues(id, &mut primary);
-        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Primary(primary) };
+        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Primary(primary), log };
+        self.log_new_primary(&mut replica);
         self.memory.migrate_pools(&mut replica, locked.random());
         // The changes that the replica received but held back are part of its log, so the shard must show them from now on.
         self.apply_all(id, &mut replica, &unapplied, locked.random());
@@ -254,7 +258,7 @@ impl Replicas {
 
     /// Makes the local replica follow the primary of `epoch`, keeping its data. A primary is demoted.
     fn continue_as_replica(&self, locked: &mut LockedPartition, epoch: Epoch, members: &Members) {
-        let Some(LocalReplica { shard, pools, role: stream }) = locked.replica.take() else { return };
+        let Some(LocalReplica { shard, pools, role: stream, log }) = locked.replica.take() else { return };
         let (follow, freshness, admission) = match stream {
             ReplicaRole::Primary(primary) => {
                 (primary.stream.retire(epoch), Freshness::default(), Admission::Done)
@@ -267,7 +271,7 @@ impl Replicas {
         };
         let freshness = freshness.again(follow.applied());
         let state = ReplicaState { stream: follow, freshness, cursor: None, lost: members.lost, admission };
-        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state) };
+        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state), log };
         self.memory.migrate_pools(&mut replica, locked.random());
         locked.replica = Some(replica);
     }

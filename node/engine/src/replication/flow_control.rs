@@ -4,7 +4,7 @@
 //! limits the rate of writes. [`WriteThrottle`] computes the delays.
 
 use super::primary::Replication;
-use crate::partitions::{LocalReplica, PrimaryState, WriteThrottle};
+use crate::partitions::{LocalReplica, Partitions, PrimaryState, WriteThrottle};
 use predis_changes::Written;
 use predis_types::PartitionId;
 use std::time::Duration;
@@ -60,8 +60,18 @@ impl Replication {
         Some(WriteDelay { partition, until_us })
     }
 
+    /// Returns a delay that lasts for as long as the append-only log is too far behind, if it is.
+    pub(super) fn delay_for_disk(&self, partition: PartitionId) -> Option<WriteDelay> {
+        self.partitions.log.is_congested().then_some(WriteDelay { partition, until_us: 0 })
+    }
+
     /// Waits until a writer's delay has passed, or until the partition's consumers have caught up or gone away.
     pub(crate) async fn wait_for_consumers(&self, delay: WriteDelay) {
+        let Partitions { log, lease, .. } = &*self.partitions;
+        // Without a lease the reply is suppressed anyway.
+        while log.is_congested() && lease.is_valid() {
+            let _ = tokio::time::timeout(lease.remaining(), log.wait_until(|| !log.is_congested())).await;
+        }
         let Some(partition) = self.partitions.get(delay.partition) else { return };
         let mut remaining =
             Duration::from_micros(delay.until_us.saturating_sub(self.partitions.clock.mono_us()));

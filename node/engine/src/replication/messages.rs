@@ -4,7 +4,7 @@
 //! full sync, a page of keys. The node's sender tasks transmit the messages.
 
 use super::primary::Replication;
-use crate::partitions::{PageId, Partition, ReplicationQueue};
+use crate::partitions::{LocalReplica, LockedPartition, PageId, Partition, ReplicationQueue};
 use bytes::Bytes;
 use predis_changes::{Changes, of_page, page};
 use predis_replica::{Ack, Cursor, Decision, Part, Row, decide};
@@ -30,6 +30,9 @@ const MAX_PAGE_BYTES: u64 = 2 << 20;
 
 /// A page that has grown stops at about this many keys, because its partition is locked while it is read.
 const MAX_PAGE_KEYS: usize = 2_048;
+
+/// How long commits wait for a replica whose disk is busy, in microseconds. Its usual timeout then takes it out of the in-sync set.
+const MAX_DISK_WAIT_US: u64 = 10_000_000;
 
 /// One partition's part of a replication message.
 pub struct PartitionUpdate {
@@ -75,6 +78,8 @@ pub enum ReplicaReply {
     OtherEpoch(Epoch),
     /// The replica ignored the part, because it does not have enough free memory for a full sync.
     OutOfMemory,
+    /// The replica is loading its append-only log, or waits for it to be written. It may or may not have processed the part.
+    DiskBusy,
 }
 
 /// A page of a full sync to which more keys can be added while the partition stays locked.
@@ -286,7 +291,6 @@ impl Replication {
     ) -> Option<&Partition> {
         let partition = self.partitions.get(id)?;
         let mut locked = partition.lock();
-        let in_switchover = locked.switchover.is_some();
         let primary = locked.primary_in_epoch(epoch)?;
         let stream = &mut primary.stream;
         let commit_advanced = match reply {
@@ -297,9 +301,24 @@ impl Replication {
             }
             Some(ReplicaReply::Ack(ack)) => {
                 primary.out_of_memory.remove(&queue.to);
+                primary.disk_busy_since_us.remove(&queue.to);
                 let commit_advanced = stream.answered(queue.to, ack, now_us);
                 if stream.has_more_for(queue.to) {
                     queue.mark(id);
+                }
+                commit_advanced
+            }
+            // For the stream this is a lost reply, so the next part asks what the replica has.
+            Some(ReplicaReply::DiskBusy) => {
+                queue.mark_lazily(id);
+                let commit_advanced = stream.failed(queue.to, now_us);
+                let since_us = *primary.disk_busy_since_us.entry(queue.to).or_insert(now_us);
+                if stream.waits_for_disk() && now_us < since_us + MAX_DISK_WAIT_US {
+                    stream.excuse(queue.to, now_us);
+                }
+                // A replica that is loading will need the backlog, however long that takes.
+                if primary.backlog_until_us.is_some() {
+                    self.start_backlog(primary);
                 }
                 commit_advanced
             }
@@ -310,6 +329,20 @@ impl Replication {
                 stream.failed(queue.to, now_us)
             }
         };
+        self.after_progress(id, &mut locked, commit_advanced, now_us);
+        commit_advanced.then_some(partition)
+    }
+
+    /// Passes a primary's progress on to its replicas, to the check of its in-sync set, and to a switchover.
+    pub(super) fn after_progress(
+        &self,
+        id: PartitionId,
+        locked: &mut LockedPartition,
+        commit_advanced: bool,
+        now_us: u64,
+    ) {
+        let in_switchover = locked.switchover.is_some();
+        let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut) else { return };
         // The new commit position is urgent only in a switchover, where the next primary needs it.
         if commit_advanced && in_switchover {
             primary.flush_queues(id);
@@ -320,7 +353,6 @@ impl Replication {
         if in_switchover && locked.is_drained() {
             self.drained.notify_one();
         }
-        commit_advanced.then_some(partition)
     }
 
     /// Returns a future that resolves when any replica next replies, or when the replica assignment is updated.

@@ -7,11 +7,13 @@
 //! flow_control.rs   the writer waits if a backup, a snapshot or a replica is far behind
 //! messages.rs       a sender task builds the next message for its replica, and passes the replica's reply back
 //! in_sync.rs        replies and timeouts determine which replicas should be in the in-sync set
+//! durability.rs     under `appendfsync always`, commits also wait for the append-only log
 //! ```
 //! This module drives the state machines of `predis_replica` under the partitions' locks. The node provides the transport,
 //! and the `replicas` module is the receiving side.
 
 mod backlog;
+mod durability;
 mod effects;
 mod flow_control;
 mod in_sync;
@@ -19,6 +21,7 @@ mod messages;
 mod primary;
 mod rate_limit;
 
+pub use durability::SyncCount;
 pub use effects::{EffectCounts, EffectSink};
 pub use in_sync::InSyncAction;
 pub use messages::{Page, PartitionUpdate, ReplicaReply};

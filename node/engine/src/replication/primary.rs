@@ -10,7 +10,7 @@ use super::{
     in_sync::CheckSchedule,
     rate_limit::RateLimiter,
 };
-use crate::partitions::{LocalReplica, Partitions, PrimaryState, ReplicationQueue};
+use crate::partitions::{LocalReplica, Partitions, PrimaryState, ReplicaRole, ReplicationQueue};
 use predis_changes::{Changes, Draft};
 use predis_replica::{Cursor, Lead, StreamConfig};
 use predis_shard::{POSITION_BITS, Shard};
@@ -92,7 +92,7 @@ pub struct FullSyncProgress {
 pub struct Replication {
     pub(super) partitions: Arc<Partitions>,
     /// The timeouts and size limits of replication streams.
-    pub(crate) config: StreamConfig,
+    pub config: StreamConfig,
     effect_counts: Arc<EffectCounts>,
     sink: Option<Box<dyn EffectSink>>,
     pub(crate) counts: Arc<ReplicationCounts>,
@@ -162,7 +162,7 @@ impl Replication {
     /// Creates a buffer for the effects of an operation on `replica`, set up for the consumers that currently exist.
     pub(crate) fn new_effect_buffer(&self, replica: &LocalReplica) -> EffectBuffer {
         EffectBuffer::new(EffectForms {
-            encoded: replica.as_primary().is_some_and(PrimaryState::records_changes),
+            encoded: replica.records_changes(),
             recorded: self.is_sink_listening(),
         })
     }
@@ -197,7 +197,7 @@ impl Replication {
         effects.add_counts_to(&self.effect_counts);
         let ChangeOrigin { tenant, is_quorum, at_us } = origin;
         let at_ms = replica.shard.time_ms();
-        let primary = replica.as_primary_mut()?;
+        let ReplicaRole::Primary(primary) = &mut replica.role else { return None };
 
         // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
         static EMPTY_DRAFT: Draft = Draft::new();
@@ -206,6 +206,10 @@ impl Replication {
         let mut delay = None;
         if needs_flow_control(primary) {
             delay = self.capture_and_charge(id, primary, &change(), at_us);
+        }
+        if let Some(log) = &mut replica.log {
+            log.add_change(&primary.stream, &change());
+            delay = delay.or_else(|| self.delay_for_disk(id));
         }
         // Without quorum, clients see the change before it is committed. The primary must not step aside until it is, or an
         // acknowledged write would be lost.
@@ -235,6 +239,8 @@ impl Replication {
             primary.stream.followers().map(|replica| self.get_or_create_queue(replica)).collect();
         primary.queues.iter().for_each(|queue| queue.mark(id));
         primary.out_of_memory.retain(|replica| primary.stream.members().seated.contains(replica));
+        primary.replicas_synced.retain(|replica, _| primary.stream.members().in_sync.contains(replica));
+        primary.disk_busy_since_us.retain(|replica, _| primary.stream.members().seated.contains(replica));
         self.schedule_in_sync_check(id, primary, self.partitions.clock.mono_us());
     }
 

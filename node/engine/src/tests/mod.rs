@@ -1,5 +1,6 @@
 //! Tests of the engine through its public interface, and the test rig that they share.
 
+mod append_log;
 mod backpressure;
 mod backup;
 mod batch;

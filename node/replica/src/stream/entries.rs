@@ -71,7 +71,7 @@ impl<R: Row> Entries<R> {
     }
 
     /// Adds one, which `write` writes.
-    pub(super) fn push(&mut self, epoch: Epoch, write: impl FnOnce(&mut R)) {
+    pub fn push(&mut self, epoch: Epoch, write: impl FnOnce(&mut R)) {
         let before = self.row.len();
         write(&mut self.row);
         debug_assert_eq!(self.row.len(), before + 1, "an entry is one");
@@ -79,7 +79,7 @@ impl<R: Row> Entries<R> {
     }
 
     /// Adds others from the one at `from` on.
-    pub(super) fn append(&mut self, others: &Entries<R>, from: usize) {
+    pub fn append(&mut self, others: &Entries<R>, from: usize) {
         others.runs_from(from, others.len()).for_each(|run| self.count(run.epoch, run.count));
         self.row.append(&others.row, from);
     }

@@ -2,7 +2,7 @@
 //!
 //! Does not know who is in sync.
 
-use super::{Ack, Lead, Members, PageHead, Part, Row, StreamConfig, log::Log};
+use super::{Ack, Entries, Lead, Members, PageHead, Part, Row, StreamConfig, log::Log};
 use predis_types::planted::{self, Bug};
 use predis_types::{Epoch, Replica, Sequence};
 
@@ -46,6 +46,8 @@ pub struct Received<R> {
     pub apply: R,
     /// Whether the part's page is to be taken up after that; report with [`Follow::took`].
     pub page: bool,
+    /// The last entry that the part left unchanged. Any entries after it come from the part.
+    pub kept: Sequence,
 }
 
 impl<R: Row> Follow<R> {
@@ -130,20 +132,46 @@ impl<R: Row> Follow<R> {
 
     /// What to do with a part of the primary of this epoch.
     pub fn receive(&mut self, part: &Part<R>) -> Received<R> {
-        let mut received = Received { begin_empty: false, apply: R::default(), page: false };
+        let mut received =
+            Received { begin_empty: false, apply: R::default(), page: false, kept: self.last() };
         if part.session < self.session {
             return received;
         }
         self.session = part.session;
         self.known = self.known.max((part.epoch, part.last));
         self.forget_beyond(part.last);
-        self.take_in(part);
+        received.kept = self.take_in(part);
         if let Some(head) = part.page {
             received.begin_empty = self.begin(head);
             received.page = self.is_next(head);
         }
         received.apply = self.commit(part.committed);
         received
+    }
+
+    /// Returns the epoch of the last applied entry.
+    pub fn applied_epoch(&self) -> Epoch {
+        self.tail.log.epoch_at(self.tail.applied)
+    }
+
+    /// Returns the entries that it has received but not applied.
+    pub fn unapplied(&self) -> Entries<R> {
+        let Tail { log, applied } = &self.tail;
+        log.copy(applied.next(), log.last(), usize::MAX)
+    }
+
+    /// Replaces the entries after `kept` with `entries`, which were read from disk. Returns false, and changes nothing, if that
+    /// would leave a gap or replace an applied entry.
+    pub fn replay(&mut self, kept: Sequence, entries: &Entries<R>) -> bool {
+        if !(self.applied()..=self.last()).contains(&kept) {
+            return false;
+        }
+        self.tail.log.truncate(kept);
+        self.tail.log.append(entries, 0);
+        self.epoch = self.epoch.max(self.last_epoch());
+        self.matched = self.last();
+        self.known = (self.epoch, self.last());
+        true
     }
 
     /// The page `head` was taken up; `ends` if it was the last one.
@@ -171,23 +199,27 @@ impl<R: Row> Follow<R> {
         }
     }
 
-    fn take_in(&mut self, part: &Part<R>) {
+    /// Adds the part's new entries to the log, and returns the last entry that stays as it was.
+    fn take_in(&mut self, part: &Part<R>) -> Sequence {
+        let mut kept = self.last();
         let next = self.matched.next();
         // What the replica is sure to have comes again where an answer was lost.
         let skipped = match next.0.checked_sub(part.first.0) {
             Some(skipped) => usize::try_from(skipped).unwrap_or(usize::MAX),
             None if planted::active(Bug::LogGapIgnored) => 0,
-            None => return,
+            None => return kept,
         };
         let (log, entries) = (&mut self.tail.log, &part.entries);
         let new = entries.len().saturating_sub(skipped);
         let both = log.epochs(next).zip(entries.epochs(skipped));
         let known = both.take_while(|(mine, told)| mine == told).count();
         if known < new {
-            log.truncate(Sequence(self.matched.0 + known as u64));
+            kept = Sequence(self.matched.0 + known as u64);
+            log.truncate(kept);
             log.append(entries, skipped + known);
         }
         self.matched = Sequence(self.matched.0 + new as u64);
+        kept
     }
 
     /// Whether a page begins a copy, which it then is the first of.
@@ -210,7 +242,7 @@ impl<R: Row> Follow<R> {
 
     /// What to apply, `committed` being so. While a copy is made nothing waits: in any other epoch it is worth
     /// nothing.
-    fn commit(&mut self, committed: Sequence) -> R {
+    pub fn commit(&mut self, committed: Sequence) -> R {
         let at_once = self.receiving.is_some() || planted::active(Bug::UncommittedShown);
         let upto = if at_once { self.matched } else { committed.min(self.matched) };
         let Tail { log, applied } = &mut self.tail;

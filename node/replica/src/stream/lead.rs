@@ -3,6 +3,7 @@
 
 mod aside;
 mod backlog;
+mod disk;
 mod progress;
 mod sets;
 
@@ -41,6 +42,8 @@ pub struct Lead<R> {
     backlog_bytes: usize,
     /// The size to which the log may grow if that is more than `config.most_bytes`.
     allowed_bytes: usize,
+    /// The last entry that is on this node's disk, if commits wait for that.
+    synced: Option<Sequence>,
 }
 
 impl<R: Row> Lead<R> {
@@ -86,6 +89,7 @@ impl<R: Row> Lead<R> {
             sessions: 0,
             backlog_bytes: 0,
             allowed_bytes: 0,
+            synced: None,
         };
         lead.observed(members, now);
         lead
@@ -330,6 +334,9 @@ impl<R: Row> Lead<R> {
         let counted = self.peers.iter().filter(|(life, peer)| peer.nears || self.counts(**life));
         let lowest = counted.map(|(_, peer)| peer.matched).min();
         let mut committed = lowest.unwrap_or(self.log.last());
+        if let Some(synced) = self.synced.filter(|_| !planted::active(Bug::ReplyBeforeLogSync)) {
+            committed = committed.min(synced);
+        }
         if planted::active(Bug::AckBeforeInSync) {
             committed = self.log.last();
         }

@@ -124,3 +124,28 @@ fn nothing_is_awaited_once_every_node_has_returned_empty() {
     vacant.returns(vacant.replica.node, Vec::new());
     assert_eq!(vacant.after(0), None);
 }
+
+fn logged(is_log_complete: bool) -> SavedCopy {
+    let copy =
+        SavedCopy { epoch: 1, last: 9, is_snapshot: true, has_quorum_keys: true, ..SavedCopy::default() };
+    SavedCopy { is_from_log: true, is_log_complete, ..copy }
+}
+
+#[test]
+fn with_a_log_the_last_holder_is_awaited_without_limit() {
+    let mut vacant = Vacant::new(Ack::Async);
+    vacant.rig.set("appendonly", "yes");
+    // The replica left the in-sync set first, so its log may lack committed writes although nothing of it was lost.
+    vacant.returns(vacant.replica.node, vec![logged(true)]);
+    assert_eq!(vacant.wait_after(86_400), Some((Reason::Holder, None)));
+}
+
+#[test]
+fn a_last_holders_log_needs_no_operator_but_only_a_complete_one_continues_the_history() {
+    for is_complete in [true, false] {
+        let mut vacant = Vacant::new(Ack::Quorum);
+        let to = vacant.returns(vacant.primary.node, vec![logged(is_complete)]);
+        let kind = if is_complete { PlacementKind::Resume { to } } else { PlacementKind::Restart { to } };
+        assert_eq!(vacant.after(0), Some(Resumption::At(to.node, kind)));
+    }
+}

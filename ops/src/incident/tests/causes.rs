@@ -104,7 +104,7 @@ fn the_first_log_line_gives_the_evidence() {
             Cause::NoMajority,
             "3 of 3 nodes respond, and none of the queried nodes holds a valid lease to serve requests",
         ),
-        (Cause::DataLost, "4 partitions lost their data and restarted empty"),
+        (Cause::DataLost, "4 partitions restarted empty or from out-of-date data"),
         (Cause::NodeDown, "node-2 is down: its lease expired, and its partitions fail over to other nodes"),
         (Cause::Certificate, "the node's TLS certificate expires in 10 days"),
         (Cause::NewKeys, "hit_ratio is 0.300 (baseline 0.900)"),
@@ -171,7 +171,7 @@ fn only_losses_since_the_first_poll_count_and_each_is_reported() {
     }
     assert_eq!(
         cluster.log(),
-        [2, 3].map(|lost| format!("{lost} partitions lost their data and restarted empty"))
+        [2, 3].map(|lost| format!("{lost} partitions restarted empty or from out-of-date data"))
     );
     assert_eq!(cluster.all().len(), 1);
 }

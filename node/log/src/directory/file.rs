@@ -1,0 +1,194 @@
+//! A directory of the operating system. Every operation runs on a thread for blocking work.
+
+use super::{Directory, Pending, Space};
+use crate::WriteError;
+use bytes::Bytes;
+use predis_types::lock;
+use rustix::io::Errno;
+use std::{
+    collections::BTreeMap,
+    fs::{self, DirBuilder, File, TryLockError},
+    io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+};
+
+/// A directory on a real disk.
+pub struct FileDirectory(Arc<Shared>);
+
+struct Shared {
+    path: PathBuf,
+    /// The directory itself, once it is locked.
+    lock: Mutex<Option<File>>,
+    /// The file that was written last. It stays open, so that a sync reports the errors of earlier writes.
+    open: Mutex<Option<(PathBuf, Arc<File>)>>,
+}
+
+impl FileDirectory {
+    /// Refers to a directory, which need not exist yet.
+    pub fn new(path: PathBuf) -> FileDirectory {
+        FileDirectory(Arc::new(Shared { path, lock: Mutex::default(), open: Mutex::default() }))
+    }
+
+    /// Runs `work` with the path of a file, and adds that path to its error.
+    fn run<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Shared, &Path) -> io::Result<T> + Send + 'static,
+    ) -> Pending<T> {
+        let shared = self.0.clone();
+        let path = shared.path_of(name);
+        let work = move || work(&shared, &path).map_err(|error| with_path(&path, &error));
+        Box::pin(async { tokio::task::spawn_blocking(work).await? })
+    }
+}
+
+impl Shared {
+    fn path_of(&self, name: &str) -> PathBuf {
+        if name.is_empty() { self.path.clone() } else { self.path.join(name) }
+    }
+
+    fn open_for_writing(&self, path: &Path) -> io::Result<Arc<File>> {
+        let mut open = lock(&self.open);
+        if let Some((_, file)) = open.as_ref().filter(|(open_path, _)| open_path == path) {
+            return Ok(file.clone());
+        }
+        let file = Arc::new(File::options().write(true).open(path)?);
+        *open = Some((path.to_owned(), file.clone()));
+        Ok(file)
+    }
+
+    fn close(&self, path: &Path) {
+        lock(&self.open).take_if(|(open_path, _)| open_path == path);
+    }
+}
+
+fn with_path(path: &Path, error: &io::Error) -> io::Error {
+    // The standard library has no kind for EIO, with which a disk reports a bad sector.
+    let is_bad_sector = Errno::from_io_error(error) == Some(Errno::IO);
+    let kind = if is_bad_sector { io::ErrorKind::InvalidData } else { error.kind() };
+    io::Error::new(kind, format!("{}: {error}", path.display()))
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Turns the error for a missing file into `None`.
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl Directory for FileDirectory {
+    fn path_of(&self, name: &str) -> String {
+        self.0.path_of(name).display().to_string()
+    }
+
+    fn lock(&self) -> Pending<()> {
+        self.run("", |shared, path| {
+            let mut held = lock(&shared.lock);
+            if !path.exists() {
+                DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+                sync_directory(&path.join(".."))?;
+                *held = None;
+            }
+            if held.is_none() {
+                let directory = File::open(path)?;
+                directory.try_lock().map_err(|error| match error {
+                    TryLockError::WouldBlock => {
+                        io::Error::other("the directory is in use by another process")
+                    }
+                    TryLockError::Error(error) => error,
+                })?;
+                *held = Some(directory);
+            }
+            Ok(())
+        })
+    }
+
+    fn list(&self) -> Pending<BTreeMap<String, u64>> {
+        self.run("", |_, path| {
+            let mut sizes = BTreeMap::new();
+            for entry in if_found(fs::read_dir(path))?.into_iter().flatten() {
+                let entry = entry?;
+                // A temporary file may have been renamed since it was listed.
+                if let Some(metadata) = if_found(fs::metadata(entry.path()))? {
+                    sizes.insert(entry.file_name().to_string_lossy().into_owned(), metadata.len());
+                }
+            }
+            Ok(sizes)
+        })
+    }
+
+    fn read(&self, name: &str, offset: u64, len: u64) -> Pending<Bytes> {
+        self.run(name, move |_, path| {
+            let mut file = File::open(path)?;
+            let len = len.min(file.metadata()?.len().saturating_sub(offset));
+            let mut content = Vec::with_capacity(len as usize);
+            file.seek(SeekFrom::Start(offset))?;
+            file.take(len).read_to_end(&mut content)?;
+            Ok(content.into())
+        })
+    }
+
+    fn write(
+        &self,
+        name: &str,
+        mut offset: u64,
+        pieces: Vec<Bytes>,
+        should_sync: bool,
+    ) -> Pending<(), WriteError> {
+        let written = self.run(name, move |shared, path| {
+            let file = shared.open_for_writing(path)?;
+            for piece in pieces {
+                file.write_all_at(&piece, offset)?;
+                offset += piece.len() as u64;
+            }
+            let synced = if should_sync { file.sync_data() } else { Ok(()) };
+            Ok(synced.map_err(|error| WriteError::SyncFailed(with_path(path, &error))))
+        });
+        Box::pin(async { written.await? })
+    }
+
+    fn truncate(&self, name: &str, len: u64) -> Pending<()> {
+        self.run(name, move |shared, path| {
+            let file = shared.open_for_writing(path)?;
+            file.set_len(len)?;
+            file.sync_all()
+        })
+    }
+
+    fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()> {
+        self.run(name, move |shared, path| {
+            let temporary = path.with_extension("tmp");
+            let mut file =
+                File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+            file.write_all(&content)?;
+            file.sync_all()?;
+            shared.close(path);
+            fs::rename(&temporary, path)?;
+            sync_directory(&shared.path)
+        })
+    }
+
+    fn remove(&self, name: &str) -> Pending<()> {
+        self.run(name, |shared, path| {
+            shared.close(path);
+            if_found(fs::remove_file(path))?.map_or(Ok(()), |()| sync_directory(&shared.path))
+        })
+    }
+
+    fn space(&self) -> Pending<Space> {
+        self.run("", |_, path| {
+            let stats = rustix::fs::statvfs(path)?;
+            Ok(Space {
+                free_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
+                total_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
+            })
+        })
+    }
+}

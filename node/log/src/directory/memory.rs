@@ -1,0 +1,214 @@
+//! A directory in memory that fails as disks do: it loses, tears and reorders unsynced writes, and can be slow or full.
+
+use super::{Directory, Pending, Space};
+use crate::{DEFAULT_DIRECTORY, WriteError};
+use bytes::Bytes;
+use predis_types::{Rng, SplitMix64, lock};
+use std::{
+    collections::BTreeMap,
+    future::ready,
+    io,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// The size of the simulated disk.
+const TOTAL_BYTES: u64 = 1 << 40;
+
+/// A directory in memory. Clones share it, so it outlives a simulated process.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryDirectory(Arc<Mutex<Disk>>);
+
+#[derive(Debug, Default)]
+struct Disk {
+    files: BTreeMap<String, MemoryFile>,
+    latency: Duration,
+    free_bytes: Option<u64>,
+    fails_next_sync: bool,
+}
+
+#[derive(Debug)]
+struct MemoryFile {
+    content: Vec<u8>,
+    /// The length of the prefix that survives a power loss.
+    synced_len: usize,
+}
+
+impl MemoryDirectory {
+    /// Cuts the power. Depending on `seed`, each file's unsynced bytes are dropped, torn, or torn and left with a hole.
+    pub fn power_loss(&self, seed: u64) {
+        let mut rng = SplitMix64::new(seed);
+        let mut between = |low: usize, high: usize| low + rng.below((high - low + 1) as u64) as usize;
+        for MemoryFile { content, synced_len } in lock(&self.0).files.values_mut() {
+            let outcome = between(0, 2);
+            content.truncate(if outcome == 0 { *synced_len } else { between(*synced_len, content.len()) });
+            if outcome == 2 {
+                let start = between(*synced_len, content.len());
+                let end = between(start, content.len());
+                content[start..end].fill(0);
+            }
+            *synced_len = content.len();
+        }
+    }
+
+    /// Makes every read and every durable operation take this long.
+    pub fn slow(&self, latency: Duration) {
+        lock(&self.0).latency = latency;
+    }
+
+    /// Sets the free space that the disk reports; `None` is plenty. With none left, writes fail.
+    pub fn set_free_bytes(&self, bytes: Option<u64>) {
+        lock(&self.0).free_bytes = bytes;
+    }
+
+    /// Makes the next sync fail.
+    pub fn fail_next_sync(&self) {
+        lock(&self.0).fails_next_sync = true;
+    }
+
+    /// Returns the content of every file.
+    pub fn files(&self) -> BTreeMap<String, Vec<u8>> {
+        lock(&self.0).files.iter().map(|(name, file)| (name.clone(), file.content.clone())).collect()
+    }
+
+    /// Flips a bit of the byte at `offset`, if the file has such a byte.
+    pub fn flip_bit(&self, name: &str, offset: usize) {
+        if let Some(byte) = lock(&self.0).files.get_mut(name).and_then(|file| file.content.get_mut(offset)) {
+            *byte ^= 1 << (offset % 8);
+        }
+    }
+
+    /// Runs `work` halfway through the disk's latency, so that a crash can come before or after it takes effect.
+    fn run<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&mut Disk, &str) -> io::Result<T> + Send + 'static,
+    ) -> Pending<T> {
+        let disk = self.0.clone();
+        let name = name.to_owned();
+        let half = lock(&disk).latency / 2;
+        Box::pin(async move {
+            pause(half).await;
+            let result = work(&mut lock(&disk), &name);
+            pause(half).await;
+            result
+        })
+    }
+}
+
+async fn pause(duration: Duration) {
+    if !duration.is_zero() {
+        tokio::time::sleep(duration).await;
+    }
+}
+
+impl Disk {
+    fn file(&mut self, name: &str) -> io::Result<&mut MemoryFile> {
+        self.files
+            .get_mut(name)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file")))
+    }
+
+    fn ensure_space(&self, name: &str) -> io::Result<()> {
+        if self.free_bytes == Some(0) {
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                format!("{name}: no space left on device"),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Writes to a file, and returns its new length.
+    fn write(&mut self, name: &str, offset: usize, bytes: &[u8]) -> io::Result<usize> {
+        if !bytes.is_empty() {
+            self.ensure_space(name)?;
+        }
+        let content = &mut self.file(name)?.content;
+        content.resize(content.len().max(offset + bytes.len()), 0);
+        content[offset..][..bytes.len()].copy_from_slice(bytes);
+        Ok(content.len())
+    }
+
+    fn sync(&mut self, name: &str, len: usize) -> io::Result<()> {
+        if std::mem::take(&mut self.fails_next_sync) {
+            return Err(io::Error::other(format!("{name}: input/output error")));
+        }
+        // As on a real disk, a sync succeeds although its file has been removed meanwhile.
+        if let Some(file) = self.files.get_mut(name) {
+            file.synced_len = file.synced_len.max(len).min(file.content.len());
+        }
+        Ok(())
+    }
+}
+
+impl Directory for MemoryDirectory {
+    fn path_of(&self, name: &str) -> String {
+        format!("{DEFAULT_DIRECTORY}/{name}")
+    }
+
+    fn lock(&self) -> Pending<()> {
+        Box::pin(ready(Ok(())))
+    }
+
+    fn list(&self) -> Pending<BTreeMap<String, u64>> {
+        let disk = lock(&self.0);
+        let sizes = disk.files.iter().map(|(name, file)| (name.clone(), file.content.len() as u64));
+        Box::pin(ready(Ok(sizes.collect())))
+    }
+
+    fn read(&self, name: &str, offset: u64, len: u64) -> Pending<Bytes> {
+        self.run(name, move |disk, name| {
+            let rest = disk.file(name)?.content.get(offset as usize..).unwrap_or_default();
+            Ok(Bytes::copy_from_slice(&rest[..rest.len().min(len as usize)]))
+        })
+    }
+
+    fn write(
+        &self,
+        name: &str,
+        offset: u64,
+        pieces: Vec<Bytes>,
+        should_sync: bool,
+    ) -> Pending<(), WriteError> {
+        let directory = self.clone();
+        let name = name.to_owned();
+        Box::pin(async move {
+            let len = lock(&directory.0).write(&name, offset as usize, &pieces.concat())?;
+            if should_sync {
+                directory
+                    .run(&name, move |disk, name| disk.sync(name, len))
+                    .await
+                    .map_err(WriteError::SyncFailed)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn truncate(&self, name: &str, len: u64) -> Pending<()> {
+        self.run(name, move |disk, name| {
+            disk.file(name)?.content.truncate(len as usize);
+            disk.sync(name, len as usize)
+        })
+    }
+
+    fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()> {
+        self.run(name, |disk, name| {
+            disk.ensure_space(name)?;
+            disk.files.insert(name.to_owned(), MemoryFile { synced_len: content.len(), content });
+            Ok(())
+        })
+    }
+
+    fn remove(&self, name: &str) -> Pending<()> {
+        self.run(name, |disk, name| {
+            disk.files.remove(name);
+            Ok(())
+        })
+    }
+
+    fn space(&self) -> Pending<Space> {
+        let free_bytes = lock(&self.0).free_bytes.unwrap_or(TOTAL_BYTES);
+        Box::pin(ready(Ok(Space { free_bytes, total_bytes: TOTAL_BYTES })))
+    }
+}

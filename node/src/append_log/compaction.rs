@@ -1,0 +1,252 @@
+//! Compacts the log while the node serves.
+//!
+//! ```text
+//! start a segment --> write a snapshot of each replica into it, a page at a time --> sync --> delete the older segments
+//! ```
+//! Pages are ordered with the partition's changes, as in a full sync. So there is no fork, and no buffer of changes.
+
+use super::{POLL_INTERVAL, Shared};
+use predis_engine::{LogSettings, LogSurvey, SnapshotStep};
+use predis_log::WriteError;
+use predis_types::planted::{self, Bug};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+
+/// How often the need for a compaction is checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long automatic compaction pauses after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Every start adds a segment. A log with more than this many is compacted whatever its size.
+const MAX_SEGMENTS: usize = 32;
+
+/// About how much the snapshot of a replica without keys takes.
+const REPLICA_BYTES: u64 = 64;
+
+/// Less data than this says nothing about how memory relates to size on disk, and is not worth an early compaction.
+const SIGNIFICANT_BYTES: u64 = 1 << 20;
+
+/// Snapshots get at least this many bytes for each byte of clients' changes, so a compaction ends however fast clients write.
+const PAGE_BYTES_PER_CHANGE_BYTE: u64 = 2;
+
+/// A snapshot that is behind that pace still yields after this many pages.
+const MAX_PAGES_IN_A_ROW: usize = 16;
+
+/// A snapshot that keeps that pace pauses while this much is queued, which bounds its memory and what it adds to a sync.
+const MAX_QUEUED_BYTES: u64 = 1 << 20;
+
+/// The sizes from which the need for a compaction is decided.
+#[derive(Clone, Copy)]
+struct Sizes {
+    log_bytes: u64,
+    /// The estimated size of the snapshots.
+    data_bytes: u64,
+    /// How much can be written before the node rejects writes.
+    spare_bytes: u64,
+    segments: usize,
+}
+
+impl Sizes {
+    fn is_compaction_due(self, settings: LogSettings) -> bool {
+        let garbage_bytes = self.log_bytes.saturating_sub(self.data_bytes);
+        let has_grown = self.log_bytes >= settings.rewrite_min_bytes
+            && garbage_bytes >= self.data_bytes.saturating_mul(settings.rewrite_percentage) / 100;
+        // A compaction needs free space itself, so it must not wait until that has run out.
+        let is_space_tight = garbage_bytes > SIGNIFICANT_BYTES.max(self.data_bytes / 4)
+            && self.spare_bytes < 2 * self.data_bytes + garbage_bytes;
+        settings.rewrite_percentage > 0 && (has_grown || is_space_tight || self.segments > MAX_SEGMENTS)
+    }
+}
+
+struct Compactor {
+    shared: Arc<Shared>,
+    /// The size of the last snapshots for each byte of memory.
+    disk_per_memory: f64,
+    /// The size of all pages that this compactor has queued.
+    page_bytes: u64,
+    /// [`Compactor::change_bytes`] and the number of replicas when the last successful compaction began.
+    last_compacted: Option<(u64, u64)>,
+}
+
+/// Compacts the log when that is due or requested, and writes the first snapshot of replicas that are not in it. Ends only when
+/// a sync fails.
+pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
+    let log = &shared.log;
+    let mut compactor =
+        Compactor { shared: shared.clone(), disk_per_memory: 1.0, page_bytes: 0, last_compacted: None };
+    let mut retry_at = Instant::now();
+    loop {
+        let survey = shared.serving().await.engine.replicas.survey_log();
+        if log.take_compaction_request() || Instant::now() >= retry_at && compactor.is_due(survey).await {
+            match compactor.compact_and_report(survey).await {
+                Err(WriteError::Retryable(error)) => {
+                    tracing::warn!(%error, "cannot compact the append-only log");
+                    retry_at = Instant::now() + RETRY_DELAY;
+                }
+                result => result?,
+            }
+        } else if survey.needs_snapshot {
+            log.update_status(|status| status.is_compacting = true);
+            compactor.write_snapshots().await;
+            log.request_sync();
+        }
+        log.update_status(|status| status.is_compacting = false);
+        let _ = timeout(CHECK_INTERVAL, log.signals.compaction.notified()).await;
+    }
+}
+
+impl Compactor {
+    /// Returns the size of everything else that has been queued.
+    fn change_bytes(&self) -> u64 {
+        self.shared.log.queued_total_bytes().saturating_sub(self.page_bytes)
+    }
+
+    fn data_bytes(&self, survey: LogSurvey) -> u64 {
+        (survey.memory_bytes as f64 * self.disk_per_memory) as u64 + survey.replicas * REPLICA_BYTES
+    }
+
+    async fn is_due(&self, survey: LogSurvey) -> bool {
+        let writer = self.shared.writer().await;
+        let sizes = Sizes {
+            log_bytes: writer.files.size_bytes(),
+            data_bytes: self.data_bytes(survey),
+            spare_bytes: writer.usable_bytes().saturating_sub(writer.reserve_bytes() / 2),
+            segments: writer.files.segment_count(),
+        };
+        // The data's size is an estimate, so an idle log could otherwise be compacted again and again.
+        let has_changed = self.last_compacted != Some((self.change_bytes(), survey.replicas));
+        has_changed && sizes.is_compaction_due(self.shared.log.settings())
+    }
+
+    async fn compact_and_report(&mut self, survey: LogSurvey) -> Result<(), WriteError> {
+        let started_us = self.shared.clock.mono_us();
+        self.shared.log.update_status(|status| {
+            status.is_compacting = true;
+            status.compaction_started_us = Some(started_us);
+        });
+        let result = self.compact(survey).await;
+        let duration_us = self.shared.clock.mono_us() - started_us;
+        self.shared.log.update_status(|status| {
+            status.compaction_started_us = None;
+            status.last_compaction_us = Some(duration_us);
+            status.has_compaction_failed = result.is_err();
+            if let Ok(size_bytes) = result {
+                status.compactions += 1;
+                status.base_bytes = size_bytes;
+                status.size_bytes = status.size_bytes.min(size_bytes);
+            }
+        });
+        result.map(|size_bytes| {
+            tracing::info!(size_bytes, duration_ms = duration_us / 1000, "compacted the append-only log")
+        })
+    }
+
+    /// Compacts the log, and returns its new size.
+    async fn compact(&mut self, survey: LogSurvey) -> Result<u64, WriteError> {
+        let shared = self.shared.clone();
+        let change_bytes = self.change_bytes();
+        self.start_segment(survey).await?;
+        let page_bytes = self.write_snapshots().await;
+
+        let mut writer = shared.writer().await;
+        writer.flush(&*shared.serving().await, true).await?;
+        let deletion = writer.files.drop_old_segments().await?;
+        let size_bytes = writer.files.size_bytes();
+        drop(writer);
+        deletion.await?;
+
+        let memory_bytes =
+            survey.memory_bytes.midpoint(shared.serving().await.engine.replicas.survey_log().memory_bytes);
+        if memory_bytes >= SIGNIFICANT_BYTES {
+            self.disk_per_memory = page_bytes as f64 / memory_bytes as f64;
+        }
+        self.last_compacted = Some((change_bytes, survey.replicas));
+        Ok(size_bytes)
+    }
+
+    async fn start_segment(&self, survey: LogSurvey) -> Result<(), WriteError> {
+        let shared = &self.shared;
+        let mut writer = shared.writer().await;
+        writer.flush(&*shared.serving().await, true).await?;
+        let data_bytes = self.data_bytes(survey);
+        let concurrent_bytes =
+            if shared.log.is_failing() { 0 } else { data_bytes / PAGE_BYTES_PER_CHANGE_BYTE };
+        if let missing_bytes @ 1.. = (data_bytes + concurrent_bytes).saturating_sub(writer.usable_bytes()) {
+            let missing_mib = missing_bytes.div_ceil(1 << 20);
+            return Err(io::Error::other(format!("the disk needs {missing_mib} MiB more free space")).into());
+        }
+        writer.files.rotate().await?;
+        shared.log.begin_generation();
+        if planted::active(Bug::SegmentsDeletedEarly) {
+            writer.files.drop_old_segments().await?.await?;
+        }
+        Ok(())
+    }
+
+    /// Queues the snapshots that replicas need, and returns their size.
+    async fn write_snapshots(&mut self) -> u64 {
+        let log = self.shared.log.clone();
+        let first_page_bytes = self.page_bytes;
+        let first_change_bytes = self.change_bytes();
+        let mut remaining: Vec<_> = self.shared.serving().await.engine.partitions.count().iter().collect();
+        let mut busy = Vec::new();
+        let mut pages_in_a_row = 0;
+        while let Some(&id) = remaining.last() {
+            let serving = self.shared.serving().await;
+            match serving.engine.replicas.continue_log_snapshot(id) {
+                SnapshotStep::Page(size_bytes) => self.page_bytes += size_bytes,
+                SnapshotStep::Busy => busy.extend(remaining.pop()),
+                // A new incarnation may have taken the replica just now, so the previous one's result does not count.
+                SnapshotStep::Done if !Arc::ptr_eq(&serving, &self.shared.serving().await) => {}
+                SnapshotStep::Done => drop(remaining.pop()),
+            }
+            if remaining.is_empty() && !busy.is_empty() {
+                remaining.append(&mut busy);
+                sleep(POLL_INTERVAL).await;
+            }
+            let is_behind = || {
+                self.page_bytes - first_page_bytes
+                    < PAGE_BYTES_PER_CHANGE_BYTE * self.change_bytes().saturating_sub(first_change_bytes)
+            };
+            pages_in_a_row += 1;
+            if !is_behind() || pages_in_a_row >= MAX_PAGES_IN_A_ROW {
+                pages_in_a_row = 0;
+                tokio::task::yield_now().await;
+            }
+            log.wait_until(|| !log.is_congested() && (is_behind() || log.queued_bytes() < MAX_QUEUED_BYTES))
+                .await;
+        }
+        self.page_bytes - first_page_bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compaction_is_due_at_twice_the_data_or_before_space_runs_out() {
+        let settings =
+            LogSettings { rewrite_percentage: 100, rewrite_min_bytes: 64 << 20, ..LogSettings::default() };
+        for (log_mib, data_mib, spare_mib, segments, is_due) in [
+            (63, 1, 9000, 1, false),
+            (64, 1, 9000, 1, true),
+            (199, 100, 9000, 1, false),
+            (200, 100, 9000, 1, true),
+            (130, 100, 220, 1, true),
+            (110, 100, 220, 1, false),
+            (20, 1, 20, 1, true),
+            (1, 1, 9000, 33, true),
+        ] {
+            let sizes = Sizes {
+                log_bytes: log_mib << 20,
+                data_bytes: data_mib << 20,
+                spare_bytes: spare_mib << 20,
+                segments,
+            };
+            assert_eq!(sizes.is_compaction_due(settings), is_due, "{log_mib} {data_mib} {spare_mib}");
+            assert!(!sizes.is_compaction_due(LogSettings { rewrite_percentage: 0, ..settings }));
+        }
+    }
+}
