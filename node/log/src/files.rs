@@ -80,7 +80,7 @@ impl LogFiles {
     pub async fn prepare(&mut self) -> Result<(), WriteError> {
         self.sync_failure.check()?;
         match self.manifest.segments.last() {
-            Some(Segment { size_bytes: None, .. }) => return Ok(()),
+            Some(Segment { size_bytes: None, .. }) => return Ok(self.write_manifest().await?),
             // This cuts off a torn tail. It also syncs what a crashed process has left in the page cache.
             Some(&Segment { number, size_bytes: Some(size_bytes @ 1..), .. }) => {
                 let truncated = self.directory.truncate(&segment_name(number), size_bytes).await;
@@ -236,7 +236,11 @@ impl LogFiles {
         match self.manifest.write(&*self.directory).await {
             // The directory has never been writable, so there is nothing to delete.
             Err(_) if self.manifest.last_number == 0 => return Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::StorageFull => return Err(error),
+            Err(error)
+                if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+            {
+                return Err(error);
+            }
             _ => self.delete_unlisted().await?,
         }
         self.directory.remove(manifest::FILE).await

@@ -42,6 +42,13 @@ pub(crate) async fn receive_durably(
         !is_remote
             && state.partition(id).is_some_and(|partition| !partition.in_sync.contains(&serving.identity))
     };
+    // A first snapshot takes too long to hold up the replies for other partitions.
+    for (id, reply) in partitions.iter().zip(&mut replies) {
+        let has_data = matches!(reply, ReplicaReply::Ack(ack) if ack.copying.is_none() && ack.matched.0 > 0);
+        if has_data && is_joining(*id) && !log.has_snapshot(*id) {
+            *reply = ReplicaReply::DiskBusy;
+        }
+    }
     let is_always = log.syncs_before_commit() && !planted::active(Bug::ReplicaAckBeforeLogSync);
     let awaits_sync = |id: PartitionId, reply: &ReplicaReply| matches!(reply, ReplicaReply::Ack(ack) if (is_always || is_joining(id)) && log.awaits_sync(id, ack.matched));
     let any_awaits_sync = || partitions.iter().zip(&replies).any(|(id, reply)| awaits_sync(*id, reply));

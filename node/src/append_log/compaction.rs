@@ -5,18 +5,15 @@
 //! ```
 //! Pages are ordered with the partition's changes, as in a full sync. So there is no fork, and no buffer of changes.
 
-use super::{POLL_INTERVAL, Shared};
+use super::{POLL_INTERVAL, RETRY_DELAY, Shared};
 use predis_engine::{LogSettings, LogSurvey, SnapshotStep};
 use predis_log::WriteError;
 use predis_types::planted::{self, Bug};
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// How often the need for a compaction is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long automatic compaction pauses after a failure.
-const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Every start adds a segment. A log with more than this many is compacted whatever its size.
 const MAX_SEGMENTS: usize = 32;
@@ -201,9 +198,12 @@ impl Compactor {
                 SnapshotStep::Done if !Arc::ptr_eq(&serving, &self.shared.serving().await) => {}
                 SnapshotStep::Done => drop(remaining.pop()),
             }
-            if remaining.is_empty() && !busy.is_empty() {
+            if remaining.is_empty()
+                && let Some(&next) = busy.last()
+            {
                 remaining.append(&mut busy);
-                sleep(POLL_INTERVAL).await;
+                // Polling alone would miss the short gaps between long commands.
+                let _ = timeout(POLL_INTERVAL, serving.engine.replicas.next_release(next)).await;
             }
             let is_behind = || {
                 self.page_bytes - first_page_bytes

@@ -21,6 +21,7 @@ pub(crate) use acknowledge::receive_durably;
 use crate::{agent, node::Status, saving, state::NodeState};
 use predis_engine::AppendLog;
 use predis_log::{Directory, LOCATION_FILE, Manifest, ReadError};
+use predis_meta::PartitionState;
 use predis_raft::Disk;
 use predis_types::{Clock, lock};
 use std::{
@@ -36,6 +37,9 @@ use writer::Writer;
 
 /// How often the settings are checked, and how soon a failed disk operation is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How soon a failed compaction or snapshot is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The append-only log of a process, from before its first incarnation exists.
 pub(crate) struct LogService {
@@ -220,19 +224,20 @@ impl Shared {
             if self.log.settings().is_enabled || !serving.lease.is_valid() {
                 continue;
             }
-            // Turning the log off is the way out of a full disk, so nothing may delay it then.
-            if self.log.is_failing() {
-                return;
+            let state = serving.meta.published().state;
+            let is_vacant = |id| state.partition(id).is_some_and(PartitionState::is_vacant);
+            if serving.engine.replicas.retained().iter().any(|(id, _)| is_vacant(*id)) {
+                continue;
             }
-            if serving.engine.replicas.retained().is_empty() {
-                if saving::may_save_at_stop(&serving)
-                    && let Err(error) = saving::snapshot(&serving).await
-                {
-                    tracing::warn!(%error, "cannot take a snapshot before the append-only log is deleted");
-                }
-                if !self.log.settings().is_enabled {
-                    return;
-                }
+            // Turning the log off is the way out of a full disk, so it does not depend on a snapshot then.
+            if saving::may_save_at_stop(&serving)
+                && !self.log.is_failing()
+                && let Err(error) = saving::snapshot(&serving).await
+            {
+                tracing::warn!(%error, "keeping the append-only log until a snapshot succeeds, or saving is turned off");
+                tokio::time::sleep(RETRY_DELAY).await;
+            } else if !self.log.settings().is_enabled {
+                return;
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Shared;
 use crate::state::NodeState;
-use predis_engine::{AppendLog, LogBatch, WrittenPositions};
+use predis_engine::{AppendLog, Engine, LogBatch, SnapshotStep, WrittenPositions};
 use predis_log::{Directory, LOCATION_FILE, LogFiles, Manifest, Space, WriteError};
 use predis_raft::Disk;
 use std::{io, sync::Arc};
@@ -144,6 +144,15 @@ impl Writer {
 
     /// Writes the remaining records, and seals the log.
     pub(super) async fn close(mut self, serving: &NodeState) -> Result<(), WriteError> {
+        let Engine { partitions, replicas, log, .. } = &*serving.engine;
+        // If the log has only just been turned on, some replicas are not in it yet.
+        for id in partitions.count().iter().filter(|id| !log.has_snapshot(*id)) {
+            while let SnapshotStep::Page(_) = replicas.continue_log_snapshot(id) {
+                if log.is_congested() {
+                    self.flush(serving, false).await?;
+                }
+            }
+        }
         self.flush(serving, true).await?;
         self.files.close().await
     }

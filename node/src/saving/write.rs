@@ -26,6 +26,9 @@ use std::{
 /// How long other nodes may take to say what is on their disks, besides round trips.
 const ASK: Duration = Duration::from_millis(250);
 
+/// How long a snapshot waits for the append-only log to be synced.
+const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Writes the partitions that this node serves, each as of a moment of its own.
 pub async fn snapshot(serving: &NodeState) -> io::Result<()> {
     let (saves, state) = (&serving.saves, serving.meta.published().state);
@@ -53,7 +56,12 @@ pub async fn snapshot(serving: &NodeState) -> io::Result<()> {
     };
     let written = written.await;
     // The log is the better source after a crash, so it should not be behind the snapshot.
-    serving.engine.log.request_sync();
+    let log = &serving.engine.log;
+    let is_log_behind = || writer.index.copies.iter().any(|(id, saved)| log.awaits_sync(*id, saved.last));
+    if is_log_behind() && !log.is_failing() {
+        log.request_sync();
+        let _ = tokio::time::timeout(LOG_SYNC_TIMEOUT, log.wait_until(|| !is_log_behind())).await;
+    }
     let done = writer.finish(written, index).await.inspect(|()| {
         saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
         saves.effects.store(effects, Relaxed);

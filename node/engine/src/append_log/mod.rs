@@ -274,6 +274,11 @@ impl AppendLog {
         })
     }
 
+    /// Returns true if the records so far include a complete snapshot of a partition, whether or not they are durable.
+    pub fn has_snapshot(&self, id: PartitionId) -> bool {
+        self.queues.get(usize::from(id.0)).is_some_and(|queue| queue.lock().has_snapshot)
+    }
+
     /// Has the log synced soon, whatever the policy.
     pub fn request_sync(&self) {
         self.signals.sync.notify_one();

@@ -2,7 +2,7 @@
 //!
 //! A primary's own changes are logged in `replication/primary.rs`.
 
-use super::Replicas;
+use super::{Replicas, retained::Retained};
 use crate::{
     append_log::{LogSettings, LogStream, SnapshotProgress, WrittenPositions},
     partitions::{Admission, LocalReplica, Partition, ReplicaRole},
@@ -178,6 +178,11 @@ impl Replicas {
                 survey.replicas += 1;
                 survey.needs_snapshot |= replica.log.is_none() && replica.belongs_in_log();
             }
+            // A sync that spans two incarnations reports only to the primaries of the first.
+            if locked.primary().is_some_and(|primary| primary.stream.waits_for_disk()) {
+                drop(locked);
+                self.replication.limit_commits(partition);
+            }
         }
         for replica in lock(&self.retained).values_mut().map(|retained| &mut retained.replica) {
             replica.refresh_log();
@@ -207,11 +212,22 @@ impl Replicas {
         {
             return self.snapshot_page(id, replica, is_occupied);
         }
-        match lock(&self.retained).get_mut(&id).map(|retained| &mut retained.replica) {
-            Some(replica) if replica.log.as_ref().is_some_and(|stream| stream.is_current()) => {
+        match lock(&self.retained).get_mut(&id) {
+            // A replica that is new to the log counts as complete there, so one that may be out of date must stay out.
+            Some(Retained { saved, replica, is_loaded: true })
+                if !saved.may_be_outdated
+                    || replica.log.as_ref().is_some_and(|stream| stream.is_current()) =>
+            {
                 self.snapshot_page(id, replica, false)
             }
             _ => SnapshotStep::Done,
+        }
+    }
+
+    /// Resolves when a script or a long command next releases a partition.
+    pub async fn next_release(&self, id: PartitionId) {
+        if let Some(partition) = self.partitions.get(id) {
+            partition.released.notified().await;
         }
     }
 
@@ -221,7 +237,13 @@ impl Replicas {
         if !must_begin && replica.log.as_ref().is_some_and(|stream| stream.snapshot.is_none()) {
             return SnapshotStep::Done;
         }
-        if is_occupied || replica.as_replica().is_some_and(|state| !state.stream.is_whole()) {
+        let is_syncing = replica.as_replica().is_some_and(|state| !state.stream.is_whole());
+        if is_syncing && self.partitions.log.is_failing() {
+            // The full sync waits for disk space, which the compaction is to free. It gets a snapshot once it is complete.
+            replica.log = None;
+            return SnapshotStep::Done;
+        }
+        if is_occupied || is_syncing {
             return SnapshotStep::Busy;
         }
         if must_begin {

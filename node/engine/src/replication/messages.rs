@@ -308,14 +308,15 @@ impl Replication {
                 }
                 commit_advanced
             }
-            // For the stream this is a lost reply, so the next part asks what the replica has.
             Some(ReplicaReply::DiskBusy) => {
                 queue.mark_lazily(id);
-                let commit_advanced = stream.failed(queue.to, now_us);
                 let since_us = *primary.disk_busy_since_us.entry(queue.to).or_insert(now_us);
-                if stream.waits_for_disk() && now_us < since_us + MAX_DISK_WAIT_US {
-                    stream.excuse(queue.to, now_us);
-                }
+                let commit_advanced = if now_us < since_us + MAX_DISK_WAIT_US {
+                    stream.delayed(queue.to, now_us);
+                    false
+                } else {
+                    stream.failed(queue.to, now_us)
+                };
                 // A replica that is loading will need the backlog, however long that takes.
                 if primary.backlog_until_us.is_some() {
                     self.start_backlog(primary);

@@ -1,7 +1,7 @@
 //! The engine with an append-only log in memory, which the tests write and sync by hand.
 
 use super::*;
-use crate::{LogLoader, LogSettings, SnapshotStep, SyncPolicy, WrittenPositions};
+use crate::{InSyncAction, LogLoader, LogSettings, ReplicaReply, SnapshotStep, SyncPolicy, WrittenPositions};
 use predis_log::{Directory, LogFiles, Manifest, MemoryDirectory, recover};
 use predis_types::Rng;
 use std::sync::atomic::Ordering::Relaxed;
@@ -203,4 +203,42 @@ async fn a_replica_that_has_moved_away_is_not_loaded() {
     let rig = node.load(ME).await;
     assert!(rig.engine.replicas.retained().is_empty());
     assert_eq!(rig.engine.memory.budget(TENANT).unwrap().replica_bytes, 0);
+}
+
+#[test]
+fn a_replica_with_a_slow_disk_joins_under_steady_writes_without_a_full_sync() {
+    let [primary, replica] = [ME, OTHER].map(Rig::of);
+    for rig in [&primary, &replica] {
+        rig.hold(0, Some(ME), 1, Members { seated: [ME, OTHER].into(), ..members(1, &[ME]) });
+    }
+    let replication = &primary.engine.replication;
+    let queue = replication.queue_to(OTHER).unwrap();
+    let write =
+        || (0..6).for_each(|_| assert_eq!(primary.call(&format!("SET k {}", "v".repeat(100_000))), ok()));
+    replicate(&primary, &replica, 1);
+    for _ in 0..2 {
+        write();
+        let (updates, _) = replication.build_message(&queue, &[(PARTITION, false)], usize::MAX);
+        replica.engine.replicas.receive(ME, updates, None);
+        primary.clock.advance_ms(2000);
+        replication.handle_replies(&queue, [(PARTITION, Epoch(1), ReplicaReply::DiskBusy)]);
+        write();
+        replicate(&primary, &replica, 1);
+    }
+    let actions = replication.check_in_sync_sets(&[PARTITION], None);
+    assert!(matches!(&actions[..], [(_, InSyncAction::Propose(change))] if change.in_sync.contains(&OTHER)));
+    assert_eq!(replication.counts().pages.load(Relaxed), 0);
+}
+
+#[tokio::test]
+async fn a_replica_can_get_its_first_snapshot_after_its_incarnation_has_ended() {
+    let mut node = Logged { rig: Rig::of(ME), ..Logged::new(ME, SyncPolicy::No).await };
+    node.rig.hold(0, Some(ME), 1, members(1, &[ME]));
+    node.rig.call("SET a 1");
+    let replicas = &node.rig.engine.replicas;
+    replicas.configure_log(LogSettings { is_enabled: true, ..LogSettings::default() });
+    assert!(replicas.retain_all());
+    while replicas.continue_log_snapshot(PARTITION) != SnapshotStep::Done {}
+    node.sync().await;
+    assert_eq!(node.resume().await.call("GET a"), text("1"));
 }

@@ -348,7 +348,8 @@ impl<R: Row> Lead<R> {
     fn trim(&mut self, now: u64) {
         // Nothing is kept for one that may not come back, unless it is in sync.
         let waits = |(life, peer): &(&Replica, &Peer)| {
-            let gets = matches!(peer.stage, Stage::Streaming | Stage::Copying(_)) && !self.is_late(peer, now);
+            let is_receiving = peer.awaits_disk || matches!(peer.stage, Stage::Streaming | Stage::Copying(_));
+            let gets = is_receiving && !self.is_late(peer, now);
             peer.stage != Stage::Unfit && (gets || self.counts(**life))
         };
         let needed = self.peers.iter().filter(waits).map(|(_, peer)| peer.matched);

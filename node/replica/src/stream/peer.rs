@@ -59,6 +59,8 @@ pub(super) struct Peer {
     /// Whether it had that when it last answered, is not in sync and is to be: then the others wait for it as if it
     /// were, or it would never have all while changes come faster than answers.
     pub(super) nears: bool,
+    /// Whether it was streaming, and has since only replied that it waits for its disk.
+    pub(super) awaits_disk: bool,
     /// Since when it has owed an answer, in microseconds.
     pub(super) owes_since: Option<u64>,
 }
@@ -75,12 +77,14 @@ impl Peer {
             shows: None,
             reaches: false,
             nears: false,
+            awaits_disk: false,
             owes_since: Some(now),
         }
     }
 
     /// Takes note of an answer. True when it needs a copy to go on, which has not begun.
     pub(super) fn answered(&mut self, ack: Ack, base: Sequence) -> bool {
+        self.awaits_disk = false;
         match (&mut self.stage, ack.copying) {
             (Stage::Copying(copying), Some((copy, pages))) if copy == copying.copy => {
                 let ended = copying.under_way.take().and_then(|page| page.next);
@@ -129,6 +133,7 @@ impl Peer {
     pub(super) fn failed(&mut self, session: u64) {
         self.session = session;
         (self.reaches, self.nears) = (false, false);
+        self.awaits_disk = false;
         match &mut self.stage {
             Stage::Streaming => self.stage = Stage::Unknown,
             // What is under way may have arrived: the next answer tells.

@@ -1,11 +1,11 @@
-//! Makes commits wait for the primary's own disk.
+//! Makes commits wait for the primary's own disk, and lets replicas wait for theirs.
 //!
 //! Replicas treat a committed entry as final. If a primary could lose one in a crash and then resume from its disk, it would
 //! reuse the entry's sequence number, and those replicas would diverge.
 
-use super::Lead;
+use super::{Lead, Peer, Stage};
 use crate::stream::Row;
-use predis_types::Sequence;
+use predis_types::{Replica, Sequence};
 
 impl<R: Row> Lead<R> {
     /// Commits no further than `synced`, the last entry on this node's disk. `None` removes the limit. Returns true if the commit
@@ -20,6 +20,26 @@ impl<R: Row> Lead<R> {
     pub fn limit_commits_from_start(&mut self, synced: Sequence) {
         self.committed = self.committed.min(synced);
         self.limit_commits(Some(synced));
+    }
+
+    /// Records that a replica cannot acknowledge its last part yet, because it waits for its disk.
+    ///
+    /// As after a lost reply, the next part only asks what it has. But the log is kept for it, and it stays as close to joining the
+    /// in-sync set as it was. Otherwise a replica with a slow disk could never join under steady writes.
+    pub fn delayed(&mut self, replica: Replica, now: u64) {
+        // An in-sync replica may fall behind only while writers wait for it. Otherwise its timeout bounds what a failover loses.
+        if self.waits_for_disk() || !self.counts(replica) {
+            self.excuse(replica, now);
+        }
+        let Some(peer) = self.peers.get_mut(&replica) else { return };
+        let Peer { reaches, nears, .. } = *peer;
+        let was_streaming = peer.awaits_disk || peer.stage == Stage::Streaming;
+        self.sessions += 1;
+        peer.failed(self.sessions);
+        peer.owes_since.get_or_insert(now);
+        peer.reaches = reaches;
+        peer.nears = nears;
+        peer.awaits_disk = was_streaming;
     }
 
     /// Returns true if commits wait for this node's disk.
