@@ -21,6 +21,13 @@ pub(super) const ALWAYS_UNREPLICATED: Scenario = Scenario {
     ..ALWAYS
 };
 
+pub(super) const ALWAYS_AFTER_FAILOVER: Scenario = Scenario {
+    name: "log-always-after-failover",
+    about: "replicas whose disks have stalled are promoted, and then lose power",
+    script: failover_script,
+    ..ALWAYS
+};
+
 pub(super) const EVERYSEC: Scenario = Scenario {
     name: "log-everysec",
     about: "all nodes lose power, with appendfsync everysec",
@@ -68,6 +75,26 @@ fn script(rng: &mut SplitMix64, nodes: u64) -> Script {
         time += RECOVERY;
     }
     run_until(&mut script, time);
+    script
+}
+
+fn failover_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let first_node = 1 + rng.below(nodes);
+    let stall = between(rng, 1_000, 2_000);
+    let first_cut = stall + between(rng, 100, 400);
+    // By then the replicas have been promoted, so they are the only last holders.
+    let cut = first_cut + Duration::from_millis(3_500);
+    let start = cut + Duration::from_millis(100);
+    let mut script = vec![at(first_cut, move |world: &mut World| world.lose_power(first_node))];
+    for node in numbers(nodes) {
+        if node != first_node {
+            script.push(at(stall, move |world: &mut World| world.slow_log(node, Duration::from_secs(10))));
+            script.push(at(cut, move |world: &mut World| world.lose_power(node)));
+            script.push(at(start, move |world: &mut World| world.quick_disk(node)));
+        }
+        script.push(at(start, move |world: &mut World| world.restart(node)));
+    }
+    run_until(&mut script, start + RECOVERY);
     script
 }
 

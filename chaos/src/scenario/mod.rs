@@ -148,6 +148,7 @@ pub const ALL: &[Scenario] = &[
     late_replica_promoted::SCENARIO,
     log_outages::ALWAYS,
     log_outages::ALWAYS_UNREPLICATED,
+    log_outages::ALWAYS_AFTER_FAILOVER,
     log_outages::EVERYSEC,
     log_outages::EVERYSEC_ONE_NODE,
     log_outages::ALL_STOP,

@@ -27,7 +27,8 @@ mod threads;
 mod tests;
 
 pub use append_log::{
-    AppendLog, LoadProgress, LogBatch, LogSettings, LogSignals, LogStatus, SyncPolicy, WrittenPositions,
+    AppendLog, LoadProgress, LogBatch, LogFault, LogSettings, LogSignals, LogStatus, SyncPolicy,
+    WrittenPositions,
 };
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{

@@ -19,7 +19,7 @@ mod writer;
 pub(crate) use acknowledge::receive_durably;
 
 use crate::{agent, node::Status, saving, state::NodeState};
-use predis_engine::AppendLog;
+use predis_engine::{AppendLog, LogFault};
 use predis_log::{Directory, LOCATION_FILE, Manifest, ReadError};
 use predis_meta::PartitionState;
 use predis_raft::Disk;
@@ -198,7 +198,7 @@ impl Shared {
                     tracing::info!(directory = self.directory.path_of(""), "starting the append-only log");
                     return true;
                 }
-                Err(error) => writer::set_write_error(&self.log, Some(error.to_string())),
+                Err(error) => writer::set_fault(&self.log, Some(LogFault::Unwritable(error.to_string()))),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -2,13 +2,13 @@
 
 use super::Shared;
 use crate::state::NodeState;
-use predis_engine::{AppendLog, Engine, LogBatch, SnapshotStep, WrittenPositions};
+use predis_engine::{AppendLog, Engine, LogBatch, LogFault, SnapshotStep, WrittenPositions};
 use predis_log::{Directory, LOCATION_FILE, LogFiles, Manifest, Space, WriteError};
 use predis_raft::Disk;
 use std::{io, sync::Arc};
 
-/// Writes are rejected when less than this is free, or less than a quarter of a smaller disk. The log may use half of the reserve
-/// for the records that are already queued, and leaves the other half to Raft.
+/// Writes are rejected when less than this is free, or less than a quarter of a smaller disk. A compaction may use half of this
+/// reserve. Records that are already queued may use all but an eighth, which is left to Raft.
 const RESERVE_BYTES: u64 = 64 << 20;
 
 /// How long a measurement of the free space is used, in microseconds. The log's own writes are subtracted meanwhile.
@@ -53,7 +53,7 @@ impl Writer {
         RESERVE_BYTES.min(self.space.total_bytes / 4)
     }
 
-    /// Returns how much the log may still write.
+    /// Returns how much a compaction may write.
     pub(super) fn usable_bytes(&self) -> u64 {
         self.space.free_bytes.saturating_sub(self.reserve_bytes() / 2)
     }
@@ -62,11 +62,12 @@ impl Writer {
     /// failure, and until a flush succeeds with enough space left.
     pub(super) async fn flush(&mut self, serving: &NodeState, should_sync: bool) -> Result<(), WriteError> {
         let result = self.try_flush(serving, should_sync).await;
-        let error = match &result {
-            Ok(()) => (self.space.free_bytes < self.reserve_bytes()).then(|| self.nearly_full().to_string()),
-            Err(error) => Some(error.to_string()),
+        let fault = match &result {
+            Ok(()) => (self.space.free_bytes < self.reserve_bytes())
+                .then(|| LogFault::NearlyFull(self.nearly_full().to_string())),
+            Err(error) => Some(LogFault::Unwritable(error.to_string())),
         };
-        set_write_error(&serving.engine.log, error);
+        set_fault(&serving.engine.log, fault);
         serving.engine.log.update_status(|status| {
             status.size_bytes = self.files.size_bytes();
             status.free_bytes = self.space.free_bytes;
@@ -116,7 +117,7 @@ impl Writer {
             return Ok(());
         }
         let started_us = serving.clock.mono_us();
-        let result = if size_bytes > self.usable_bytes() {
+        let result = if size_bytes > self.space.free_bytes.saturating_sub(self.reserve_bytes() / 8) {
             Err(self.nearly_full().into())
         } else {
             self.files.append(&mut batch.payloads, should_sync).await
@@ -179,9 +180,9 @@ pub(super) fn count_sync(serving: &NodeState, started_us: u64) {
 }
 
 /// Rejects writes for the given reason or accepts them again, and logs if that is a change.
-pub(super) fn set_write_error(log: &AppendLog, error: Option<String>) {
-    if log.set_write_error(error.clone()) {
-        match error {
+pub(super) fn set_fault(log: &AppendLog, fault: Option<LogFault>) {
+    if log.set_fault(fault) {
+        match log.status().write_error {
             Some(error) => {
                 tracing::error!(error, "rejecting writes, because the append-only log cannot be written")
             }

@@ -27,6 +27,9 @@ pub async fn receive(serving: &NodeState, request: ReplicateRequest) -> Result<R
         receive_durably(serving, &partitions, || serving.engine.replicas.receive(from, told, made_after))
             .await?;
     let log = &serving.engine.log;
+    if request.wants_sync {
+        log.request_sync();
+    }
     let encode = |(partition, reply)| {
         let mut ack = wire::ack(partition, reply);
         if log.is_active() && matches!(reply, ReplicaReply::Ack(_)) {

@@ -51,6 +51,7 @@ pub async fn send(serving: Arc<NodeState>) -> String {
                 exchange,
                 answered_us: 0,
                 is_heard: false,
+                sync_requests: 0,
                 room: Room::default(),
                 nearby_limit: NearbyLimit::default(),
             };
@@ -77,6 +78,8 @@ struct Sender {
     answered_us: u64,
     /// Whether the last message was answered.
     is_heard: bool,
+    /// How many requests to sync the append-only log have been passed on.
+    sync_requests: u64,
     /// How much arrives, by what did.
     room: Room,
     nearby_limit: NearbyLimit,
@@ -178,6 +181,7 @@ impl Sender {
         }
         // What takes all the room of a message is its last part.
         let long = outgoing.pop_if(|last| last.part.entries.row().largest_bytes() > 0).map(wire::long_part);
+        let sync_requests = self.serving.engine.log.replica_sync_requests();
         let request = ReplicateRequest {
             cluster: self.serving.topology.load().cluster.to_string(),
             from: Some(wire::life(self.serving.identity)),
@@ -185,6 +189,7 @@ impl Sender {
             metadata_index: self.serving.engine.replicas.applying_index(),
             parts: wire::parts(outgoing),
             answered_us: self.answered_us,
+            wants_sync: std::mem::replace(&mut self.sync_requests, sync_requests) != sync_requests,
             ..Default::default()
         };
         let asked = self.exchange.ask(&addr, meta.generation(), request, long.unwrap_or_default()).await;

@@ -32,6 +32,9 @@ pub struct ReplicateRequest {
     /// The total length of the long part that `piece` belongs to.
     #[prost(uint64, tag = "8")]
     pub long_part_bytes: u64,
+    /// True if a client waits in WAITAOF, so that the receiver should sync its append-only log soon.
+    #[prost(bool, tag = "9")]
+    pub wants_sync: bool,
 }
 /// The update for one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -23,7 +23,7 @@ fn under_always_a_killed_node_recovers_every_write_once() {
 }
 
 #[test]
-fn a_restart_without_the_directives_turns_the_log_off_and_keeps_the_keys() {
+fn only_an_explicit_directive_turns_the_log_off_and_the_keys_are_kept() {
     let mut redis = Instance::new();
     let file = redis.path("redis.conf");
     let text = "appendonly yes\nappendfsync no\nauto-aof-rewrite-min-size 1mb\nauto-aof-rewrite-percentage 0";
@@ -37,6 +37,9 @@ fn a_restart_without_the_directives_turns_the_log_off_and_keeps_the_keys() {
     assert_eq!(redis.send(&["SET a 1", "WAITAOF 1 0 20000"]), "+OK :1 :0");
     redis.kill();
     redis.start(&[]);
+    assert_eq!(values(&redis), "no yes 1048576 0");
+    redis.kill();
+    redis.start(&["--appendonly", "no"]);
     assert_eq!(values(&redis), "everysec no 67108864 100");
     assert_eq!(redis.send(&["GET a"]), "1");
 }

@@ -9,7 +9,7 @@
 mod status;
 mod stream;
 
-pub use status::{LoadProgress, LogSettings, LogStatus, SyncPolicy};
+pub use status::{LoadProgress, LogFault, LogSettings, LogStatus, SyncPolicy};
 
 pub(crate) use stream::{LogStream, SnapshotProgress};
 
@@ -48,6 +48,8 @@ pub struct AppendLog {
     is_loading: AtomicBool,
     is_damaged: AtomicBool,
     is_failing: AtomicBool,
+    is_unwritable: AtomicBool,
+    replica_sync_requests: AtomicU64,
     is_sync_overdue: AtomicBool,
     is_compaction_requested: AtomicBool,
     /// Wakes those who wait for a write or a sync.
@@ -126,7 +128,7 @@ impl AppendLog {
         self.is_active.store(false, SeqCst);
         self.queues.iter().for_each(|queue| queue.lock().disown());
         self.record_written(self.collect(), &mut WrittenPositions::default());
-        self.set_write_error(None);
+        self.set_fault(None);
         self.set_sync_overdue(false);
         self.is_compaction_requested.store(settings.is_enabled, SeqCst);
         self.update_status(|status| {
@@ -183,9 +185,11 @@ impl AppendLog {
     }
 
     /// Rejects writes for the given reason, or accepts them again. Returns true if that is a change.
-    pub fn set_write_error(&self, error: Option<String>) -> bool {
-        let is_failing = error.is_some();
-        self.status.lock().write_error = error;
+    pub fn set_fault(&self, fault: Option<LogFault>) -> bool {
+        let is_failing = fault.is_some();
+        self.is_unwritable.store(matches!(fault, Some(LogFault::Unwritable(_))), SeqCst);
+        self.status.lock().write_error =
+            fault.map(|(LogFault::NearlyFull(error) | LogFault::Unwritable(error))| error);
         self.is_failing.swap(is_failing, SeqCst) != is_failing
     }
 
@@ -193,6 +197,11 @@ impl AppendLog {
     #[inline]
     pub fn is_failing(&self) -> bool {
         self.is_failing.load(Relaxed)
+    }
+
+    /// Returns true while not even the queued records can be written.
+    pub(crate) fn is_unwritable(&self) -> bool {
+        self.is_unwritable.load(Relaxed)
     }
 
     /// Makes writers wait because a periodic sync takes too long, or lets them continue.
@@ -282,6 +291,16 @@ impl AppendLog {
     /// Has the log synced soon, whatever the policy.
     pub fn request_sync(&self) {
         self.signals.sync.notify_one();
+    }
+
+    /// Has the next replication message to each replica ask it to sync its log.
+    pub fn request_replica_syncs(&self) {
+        self.replica_sync_requests.fetch_add(1, Relaxed);
+    }
+
+    /// Returns how often [`AppendLog::request_replica_syncs`] has been called.
+    pub fn replica_sync_requests(&self) -> u64 {
+        self.replica_sync_requests.load(Relaxed)
     }
 
     /// Has the log compacted soon. Returns false if a compaction is already in progress.

@@ -32,6 +32,15 @@ impl LogSettings {
     }
 }
 
+/// Why a node rejects writes. Each variant has a description for the operator.
+#[derive(Clone, Debug)]
+pub enum LogFault {
+    /// The disk is nearly full. Records that are already queued are still written.
+    NearlyFull(String),
+    /// No record can be written, so no reply should wait for one.
+    Unwritable(String),
+}
+
 /// How far the log has been loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LoadProgress {

@@ -49,7 +49,7 @@ enum CommitStatus {
     Committed,
     /// The replies must wait until the in-sync replicas have what they observed.
     Pending,
-    /// The replies may never be sent, because this node has lost the partition or too many replicas.
+    /// The replies may never be sent, because this node has lost the partition or too many replicas, or cannot write its log.
     Lost,
 }
 
@@ -187,7 +187,8 @@ impl Executor {
         }
         let stream = locked.primary().map(|primary| &primary.stream);
         if observed > stream.map_or(Sequence(0), Lead::committed) {
-            return CommitStatus::Pending;
+            let is_stuck = stream.is_some_and(Lead::waits_for_disk) && self.partitions.log.is_unwritable();
+            return if is_stuck { CommitStatus::Lost } else { CommitStatus::Pending };
         }
         // A write also counts as committed when the replicas that lack it leave the in-sync set, so they are counted again.
         if wrote && !stream.is_some_and(|stream| self.replication.has_min_in_sync(stream)) {

@@ -68,8 +68,8 @@ impl Replication {
     /// Waits until a writer's delay has passed, or until the partition's consumers have caught up or gone away.
     pub(crate) async fn wait_for_consumers(&self, delay: WriteDelay) {
         let Partitions { log, lease, .. } = &*self.partitions;
-        // Without a lease the reply is suppressed anyway.
-        while log.is_congested() && lease.is_valid() {
+        // Without a lease the reply is suppressed anyway, and an unwritable log rejects further writes.
+        while log.is_congested() && lease.is_valid() && !log.is_unwritable() {
             let _ = tokio::time::timeout(lease.remaining(), log.wait_until(|| !log.is_congested())).await;
         }
         let Some(partition) = self.partitions.get(delay.partition) else { return };

@@ -1,7 +1,9 @@
 //! The engine with an append-only log in memory, which the tests write and sync by hand.
 
 use super::*;
-use crate::{InSyncAction, LogLoader, LogSettings, ReplicaReply, SnapshotStep, SyncPolicy, WrittenPositions};
+use crate::{
+    InSyncAction, LogFault, LogLoader, LogSettings, ReplicaReply, SnapshotStep, SyncPolicy, WrittenPositions,
+};
 use predis_log::{Directory, LogFiles, Manifest, MemoryDirectory, recover};
 use predis_types::Rng;
 use std::sync::atomic::Ordering::Relaxed;
@@ -148,7 +150,7 @@ async fn a_slow_disk_delays_and_a_full_one_rejects_only_writes() {
     assert_eq!(rig.call("GET a"), text("1"));
     rig.engine.log.set_sync_overdue(false);
     assert_eq!(reply.await, [ok()]);
-    rig.engine.log.set_write_error(Some("full".to_owned()));
+    rig.engine.log.set_fault(Some(LogFault::NearlyFull("full".to_owned())));
     assert_eq!(rig.call("SET a 2"), Came::Refused(Rejection::LogFailing));
     assert_eq!(rig.call("GET a"), text("1"));
 }
@@ -241,4 +243,14 @@ async fn a_replica_can_get_its_first_snapshot_after_its_incarnation_has_ended() 
     while replicas.continue_log_snapshot(PARTITION) != SnapshotStep::Done {}
     node.sync().await;
     assert_eq!(node.resume().await.call("GET a"), text("1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_cannot_be_logged_gets_an_error_instead_of_waiting_forever() {
+    let Logged { rig, .. } = Logged::primary(SyncPolicy::Always).await;
+    rig.lease.set(1_000_000);
+    let reply = rig.submit(0, TENANT, commands(&["SET a 1"]));
+    rig.engine.log.set_fault(Some(LogFault::Unwritable("full".to_owned())));
+    assert_eq!(reply.answers().await, [Came::Refused(Rejection::Suppressed)]);
+    assert!(rig.lease.is_valid());
 }

@@ -181,6 +181,9 @@ pub(crate) async fn run(request: &Request<'_>, blocking: Blocking) -> Result<Rep
             if local.iter().flatten().any(|holders| !holders.has_primary) {
                 engine.log.request_sync();
             }
+            if local.iter().flatten().any(|holders| (holders.replicas as i64) < condition.replicas) {
+                engine.log.request_replica_syncs();
+            }
         }
         tokio::select! {
             biased;

@@ -83,6 +83,9 @@ impl Server {
             let status = if holders.is_complete {
                 Status::Complete
             } else if holders.has_primary {
+                if goal == Goal::Synced {
+                    engine.log.request_replica_syncs();
+                }
                 Status::Pending
             } else {
                 engine.log.request_sync();
