@@ -1,4 +1,4 @@
-//! A directory of the operating system. Operations run on threads for blocking work, except for quick group commits.
+//! A directory of the operating system. Every operation runs on a thread for blocking work.
 
 use super::{Directory, Pending, Space};
 use crate::WriteError;
@@ -11,18 +11,8 @@ use std::{
     io::{self, Read, Seek, SeekFrom, Write},
     os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::{Duration, Instant},
+    sync::{Arc, Mutex},
 };
-use tokio::runtime::Handle;
-
-/// A synced write of at most this size runs on the caller's thread, if the previous one took less than [`QUICK_SYNC`]. Handing it
-/// to another thread and back would take about as long as the sync.
-const SMALL_WRITE_BYTES: usize = 16 << 10;
-const QUICK_SYNC: Duration = Duration::from_millis(2);
 
 /// A directory on a real disk.
 pub struct FileDirectory(Arc<Shared>);
@@ -33,19 +23,12 @@ struct Shared {
     lock: Mutex<Option<File>>,
     /// The file that was written last. It stays open, so that a sync reports the errors of earlier writes.
     open: Mutex<Option<(PathBuf, Arc<File>)>>,
-    /// Whether the last sync took less than [`QUICK_SYNC`].
-    is_quick: AtomicBool,
 }
 
 impl FileDirectory {
     /// Refers to a directory, which need not exist yet.
     pub fn new(path: PathBuf) -> FileDirectory {
-        FileDirectory(Arc::new(Shared {
-            path,
-            lock: Mutex::default(),
-            open: Mutex::default(),
-            is_quick: false.into(),
-        }))
+        FileDirectory(Arc::new(Shared { path, lock: Mutex::default(), open: Mutex::default() }))
     }
 
     /// Runs `work` with the path of a file, and adds that path to its error.
@@ -74,26 +57,6 @@ impl Shared {
         let file = Arc::new(File::options().write(true).open(path)?);
         *open = Some((path.to_owned(), file.clone()));
         Ok(file)
-    }
-
-    fn write(
-        &self,
-        path: &Path,
-        mut offset: u64,
-        pieces: &[Bytes],
-        should_sync: bool,
-    ) -> Result<(), WriteError> {
-        let started_at = Instant::now();
-        let file = self.open_for_writing(path).map_err(|error| with_path(path, &error))?;
-        for piece in pieces {
-            file.write_all_at(piece, offset).map_err(|error| with_path(path, &error))?;
-            offset += piece.len() as u64;
-        }
-        if should_sync {
-            file.sync_data().map_err(|error| WriteError::SyncFailed(with_path(path, &error)))?;
-            self.is_quick.store(started_at.elapsed() < QUICK_SYNC, Relaxed);
-        }
-        Ok(())
     }
 
     fn close(&self, path: &Path) {
@@ -175,25 +138,20 @@ impl Directory for FileDirectory {
     fn write(
         &self,
         name: &str,
-        offset: u64,
-        mut pieces: Vec<Bytes>,
+        mut offset: u64,
+        pieces: Vec<Bytes>,
         should_sync: bool,
     ) -> Pending<(), WriteError> {
-        let shared = self.0.clone();
-        let path = shared.path_of(name);
-        let is_small = (1..=SMALL_WRITE_BYTES).contains(&pieces.iter().map(Bytes::len).sum());
-        if is_small {
-            pieces = vec![pieces.concat().into()];
-        }
-        let is_quick = should_sync && is_small && shared.is_quick.load(Relaxed);
-        let write = move || shared.write(&path, offset, &pieces, should_sync);
-        Box::pin(async move {
-            // If the disk stalls after all, the other workers go on serving.
-            if is_quick && Handle::current().metrics().num_workers() > 1 {
-                return write();
+        let written = self.run(name, move |shared, path| {
+            let file = shared.open_for_writing(path)?;
+            for piece in pieces {
+                file.write_all_at(&piece, offset)?;
+                offset += piece.len() as u64;
             }
-            tokio::task::spawn_blocking(write).await.map_err(io::Error::from)?
-        })
+            let synced = if should_sync { file.sync_data() } else { Ok(()) };
+            Ok(synced.map_err(|error| WriteError::SyncFailed(with_path(path, &error))))
+        });
+        Box::pin(async { written.await? })
     }
 
     fn truncate(&self, name: &str, len: u64) -> Pending<()> {
