@@ -81,9 +81,9 @@ async fn replay(shared: &Shared) -> Result<Writer, ReadError> {
         tracing::warn!(file, offset, size_bytes, "cutting a torn write off the end of the append-only log");
     }
     let partitions = recovery.replicas.len();
-    let keys = loader.finish(recovery.replicas);
+    loader.finish(recovery.replicas);
     let duration_ms = (shared.clock.mono_us() - started_us) / 1000;
-    tracing::info!(partitions, keys, duration_ms, "loaded the append-only log");
+    tracing::info!(partitions, duration_ms, "loaded the append-only log");
     Ok(Writer::new(shared, &serving, recovery.manifest))
 }
 

@@ -27,16 +27,14 @@ impl<'a> LogLoader<'a> {
         LogLoader { replicas, loading: BTreeMap::new(), rng: 0 }
     }
 
-    /// Retains the replicas that the replay has recovered, and returns their number of keys.
-    pub fn finish(mut self, recovered: BTreeMap<PartitionId, RecoveredReplica>) -> usize {
+    /// Retains the replicas that the replay has recovered.
+    pub fn finish(mut self, recovered: BTreeMap<PartitionId, RecoveredReplica>) {
         let Replicas { partitions, memory, retained, .. } = self.replicas;
-        let mut keys = 0;
         for (id, recovered) in recovered.into_iter().filter(|(id, _)| partitions.get(*id).is_some()) {
             let Some(log) = LogStream::recovered(&partitions.log, id, &recovered) else { continue };
             let Some(mut replica) = self.loading.remove(&id) else { continue };
             let RecoveredReplica { stream, committed, lost, continuity, .. } = recovered;
             let shard = &replica.shard;
-            keys += shard.tenants().map(|tenant| shard.len(tenant)).sum::<usize>();
             let saved = SavedReplica {
                 epoch: stream.epoch(),
                 last: stream.last(),
@@ -62,7 +60,6 @@ impl<'a> LogLoader<'a> {
                 memory.clear_replica(&mut replaced.replica);
             }
         }
-        keys
     }
 }
 
