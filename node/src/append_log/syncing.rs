@@ -74,7 +74,11 @@ pub(super) async fn sync_periodically(shared: Arc<Shared>) -> Result<Infallible,
             Err(_) => {
                 log.update_status(|status| status.delayed_syncs += 1);
                 log.set_sync_overdue(true);
-                let result = sync.await;
+                // The writes that were accepted early in the slow sync are old by now, so writers also wait for those.
+                let result = match sync.await {
+                    Ok(()) => sync_in_background(&shared).await,
+                    failed => failed,
+                };
                 log.set_sync_overdue(false);
                 result
             }
