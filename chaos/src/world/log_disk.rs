@@ -105,7 +105,7 @@ impl LogDisk {
     }
 
     /// Returns true if an injected fault explains that a process exited with this reason. Each fault explains one exit.
-    /// A flipped bit is then restored, so the run goes on to show that the node left the rest of its log intact.
+    /// A flipped bit is then restored, so the run can show that the node left the rest of its log intact.
     pub(super) fn excuse_exit(&mut self, reason: &str) -> bool {
         if reason.contains("the append-only log is damaged") {
             let damage = self.fatal_damage.take().filter(|damage| reason.contains(&damage.file));

@@ -115,7 +115,7 @@ impl AppendLog {
         is_new
     }
 
-    /// Returns true if changes are being logged. That goes on for a while after the setting is turned off.
+    /// Returns true if changes are being logged. Logging continues briefly after the setting is turned off.
     #[inline]
     pub fn is_active(&self) -> bool {
         self.is_active.load(SeqCst)
