@@ -102,11 +102,21 @@ pub enum Bug {
     LogDropsQuorumKeys,
     /// Damage in the middle of a log is cut off like a torn write.
     LogDamageIgnored,
+    /// Damaged saved keys are dropped and later overwritten, and the node counts as having nothing.
+    DamagedSaveIgnored,
+    /// A write is acknowledged although it only sits in the queue of an unwritable log.
+    QueuedWriteAcknowledged,
+    /// A node whose disk is failing remains the primary of its partitions.
+    BadDiskKeepsPartitions,
+    /// A replica discards its old data on disk when a full sync begins.
+    ResyncDiscardsLog,
+    /// A panic only ends its task, and the node goes on serving the half-changed partition.
+    PanicIgnored,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 48] = [
+    pub const ALL: [Bug; 53] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -155,6 +165,11 @@ impl Bug {
         Bug::LostTailIgnored,
         Bug::LogDropsQuorumKeys,
         Bug::LogDamageIgnored,
+        Bug::DamagedSaveIgnored,
+        Bug::QueuedWriteAcknowledged,
+        Bug::BadDiskKeepsPartitions,
+        Bug::ResyncDiscardsLog,
+        Bug::PanicIgnored,
     ];
 }
 
