@@ -1,0 +1,191 @@
+"""Runs nodes as real processes on loopback."""
+
+import http.client
+import json
+import resource
+import subprocess
+from contextlib import ExitStack, closing
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from .disks import SmallDisk
+from .ports import reserve_port
+from .waiting import wait_until
+
+
+def address(port):
+    return f"127.0.0.1:{port}"
+
+
+class Node:
+    """One `predis standalone` or `predis server`. Change `binary`, `flags` or `launcher` between starts as needed."""
+
+    def __init__(self, lab, mode, flags, binary=None, directory=None):
+        self.name = f"n{len(lab.nodes) + 1}"
+        self.mode = mode
+        self.flags = list(flags)
+        self.binary = binary or lab.binary
+        # A command that executes the rest of the command line, for example in a cgroup.
+        self.launcher = []
+        self.directory = directory or lab.directory / self.name
+        self.log_path = lab.directory / f"{self.name}.log"
+        # `port` is for plain clients: the client port in standalone mode, and the proxy endpoint otherwise.
+        self.port, self.cluster_port, self.grpc_port, self.metrics_port = (lab.port() for _ in range(4))
+        self.process = None
+        self.client = redis.Redis("127.0.0.1", self.port, decode_responses=True, socket_timeout=60, retry=Retry(NoBackoff(), 0))
+
+    @property
+    def data_dir(self):
+        return self.directory / "dump.predis" if self.mode == "standalone" else self.directory
+
+    def command(self):
+        if self.mode == "standalone":
+            own = ["--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
+        else:
+            own = ["--data-dir", self.directory, "--proxy-listen", address(self.port), "--listen"]
+        common = ["--name", self.name, "--grpc", address(self.grpc_port), "--metrics", address(self.metrics_port)]
+        return [*self.launcher, self.binary, self.mode, *own, address(self.cluster_port), *common, *self.flags]
+
+    def spawn(self, *flags):
+        """Starts the process without waiting for it. `flags` apply to this start only."""
+        self.client.connection_pool.disconnect()
+        # The log goes through a pipe, so that `limit_file_size` does not affect it. Python ignores SIGXFSZ, and the node
+        # inherits that.
+        command = [str(word) for word in [*self.command(), *flags]]
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, restore_signals=False)
+        with self.log_path.open("a") as log, self.process.stdout:
+            self.logger = subprocess.Popen(["cat"], stdin=self.process.stdout, stdout=log)
+        return self
+
+    def start(self, *flags):
+        return self.spawn(*flags).wait_ready()
+
+    def wait_ready(self):
+        return self.wait_while_running(self.is_ready, "is ready")
+
+    def wait_serving(self):
+        """Waits until keys can be read, which a node may allow without being ready."""
+        return self.wait_while_running(lambda: self.client.exists("any key") == 0, "serves reads")
+
+    def wait_while_running(self, condition, description):
+        wait_until(lambda: not self.is_running() or condition(), f"{self.name} {description}")
+        assert self.is_running(), f"{self.name} exited with status {self.process.returncode}"
+        return self
+
+    def wait_exit(self):
+        status = self.process.wait(120)
+        self.logger.wait()
+        return status
+
+    def failed_start(self, *flags):
+        """Starts a node that must refuse to run, and returns the last line of its log."""
+        assert self.spawn(*flags).wait_exit() != 0
+        return self.log().splitlines()[-1]
+
+    def stop(self):
+        self.process.terminate()
+        assert self.wait_exit() == 0
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.wait_exit()
+
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def is_ready(self):
+        return self.http("/readyz")[0] == 200
+
+    def http(self, path):
+        """Returns the status and the body of a page on the metrics port."""
+        with closing(http.client.HTTPConnection("127.0.0.1", self.metrics_port, timeout=30)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def run(self, *words):
+        """Runs another subcommand of this node's binary."""
+        return subprocess.run([self.binary, *map(str, words)], capture_output=True, text=True, check=False)
+
+    def ctl(self, *words):
+        result = self.run("ctl", "--addr", address(self.grpc_port), *words)
+        if result.returncode:
+            raise ChildProcessError(f"ctl {words} failed: {result.stdout}{result.stderr}")
+        return result.stdout
+
+    def ctl_json(self, *words):
+        return json.loads(self.ctl(*words, "--json"))
+
+    def log(self):
+        return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
+
+    def limit_file_size(self, size_bytes=resource.RLIM_INFINITY):
+        """Makes writes beyond this offset fail in every file, which needs no privileges. Without a size, lifts the limit."""
+        resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
+
+
+class Cluster(list):
+    """The nodes of one cluster, in the order in which they joined."""
+
+    def settle(self):
+        """Waits until all partitions are in place, with their replicas in sync."""
+        node = next(node for node in self if node.is_running())
+        wait_until(lambda: node.ctl("cluster", "wait") is not None, "the cluster has settled")
+        return self
+
+    def start(self):
+        for node in self:
+            node.spawn()
+        for node in self:
+            node.wait_ready()
+        return self
+
+    def crash(self):
+        """Kills all nodes before any can notice the end of another."""
+        for node in self:
+            node.process.kill()
+        for node in self:
+            node.wait_exit()
+
+
+class Lab:
+    """Owns the nodes, ports and disks of one test."""
+
+    def __init__(self, binary, directory):
+        self.binary = binary
+        self.directory = directory
+        self.nodes = []
+        self.cleanup = ExitStack()
+
+    def port(self):
+        return reserve_port(self.cleanup)
+
+    def small_disk(self, size_mib, name="disk"):
+        disk = SmallDisk(self.directory / name, size_mib)
+        self.cleanup.callback(disk.unmount)
+        return disk
+
+    def node(self, mode, *flags, join=None, **options):
+        """Returns a node that has not been started. It joins the node `join`, or else bootstraps a cluster."""
+        if join:
+            flags = [*flags, "--join", address(join.port if mode == "standalone" else join.grpc_port)]
+        elif mode == "server":
+            flags = [*flags, "--bootstrap"]
+        node = Node(self, mode, flags, **options)
+        self.nodes.append(node)
+        self.cleanup.callback(node.kill)
+        return node
+
+    def standalone(self, *flags, **options):
+        return self.node("standalone", *flags, **options).start()
+
+    def cluster(self, *flags, mode="server", size=3, bootstrap_flags=(), binary=None, first_directory=None):
+        """Starts a settled cluster: a sharded one, or with mode="standalone" a primary and its replicas."""
+        first = self.node(mode, *flags, *bootstrap_flags, binary=binary, directory=first_directory).start()
+        others = [self.node(mode, *flags, join=first, binary=binary).start() for _ in range(size - 1)]
+        if size >= 3:
+            wait_until(lambda: first.ctl("cluster", "status").count(" voter ") >= 2, "three nodes vote")
+        return Cluster([first, *others]).settle()
