@@ -37,6 +37,8 @@ struct Inner {
     latency: Duration,
     failing: Option<String>,
     full: bool,
+    /// How many more bytes of files fit; `None` is unlimited.
+    file_space_bytes: Option<usize>,
     sync_keeps: Option<usize>,
     faults: DiskFaults,
 }
@@ -98,6 +100,26 @@ impl MemoryDisk {
         self.lock().full = full;
     }
 
+    /// Leaves space for only this many more bytes of files, so that the disk fills in the middle of a save. The Raft log,
+    /// which reuses its space, can still be written. `None` removes the limit.
+    pub fn limit_file_space(&self, bytes: Option<usize>) {
+        self.lock().file_space_bytes = bytes;
+    }
+
+    /// Returns the durable content of every file.
+    pub fn files(&self) -> BTreeMap<String, Vec<u8>> {
+        self.lock().files.clone()
+    }
+
+    /// Replaces a file at once and durably, as another program could. `None` removes it.
+    pub fn set_file(&self, name: &str, content: Option<Vec<u8>>) {
+        let files = &mut self.lock().files;
+        match content {
+            Some(content) => files.insert(name.to_owned(), content),
+            None => files.remove(name),
+        };
+    }
+
     /// Makes syncs take this long. Needs tokio's time, unless it is nothing.
     pub fn slow(&self, latency: Duration) {
         self.lock().latency = latency;
@@ -138,17 +160,22 @@ impl MemoryDisk {
 impl Inner {
     fn push(&mut self, what: Write) -> io::Result<u64> {
         self.check_space()?;
+        if let (Write::File(_, content), Some(free_bytes)) = (&what, self.file_space_bytes) {
+            self.file_space_bytes =
+                Some(free_bytes.checked_sub(content.len()).ok_or_else(|| self.no_space())?);
+        }
         self.written += 1;
         self.unsynced.push_back(Unsynced { number: self.written, what });
         Ok(self.written)
     }
 
     fn check_space(&mut self) -> io::Result<()> {
-        if !self.full {
-            return Ok(());
-        }
+        if self.full { Err(self.no_space()) } else { Ok(()) }
+    }
+
+    fn no_space(&mut self) -> io::Error {
         self.faults.full += 1;
-        Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on device"))
+        io::Error::new(io::ErrorKind::StorageFull, "no space left on device")
     }
 
     /// What a sync does at its end, to the writes up to this number.

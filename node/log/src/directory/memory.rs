@@ -1,4 +1,7 @@
 //! A directory in memory that fails as disks do: it loses, tears and reorders unsynced writes, and can be slow or full.
+//!
+//! As on Linux, a failed sync marks its data as clean. The data stays readable, but later syncs skip it, and a power loss
+//! takes it unless it has been written again.
 
 use super::{Directory, Pending, Space};
 use crate::{DEFAULT_DIRECTORY, WriteError};
@@ -8,6 +11,7 @@ use std::{
     collections::BTreeMap,
     future::ready,
     io,
+    ops::Range,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -27,11 +31,32 @@ struct Disk {
     fails_next_sync: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct MemoryFile {
     content: Vec<u8>,
-    /// The length of the prefix that survives a power loss.
+    /// The length of the prefix that syncs have covered. It survives a power loss, except for the ranges below.
     synced_len: usize,
+    /// The ranges that a failed sync has left only in the page cache.
+    cached_only: Vec<Range<usize>>,
+    /// The ranges that were written again after a failed sync. The next sync makes them durable.
+    rewritten: Vec<Range<usize>>,
+}
+
+impl MemoryFile {
+    fn durable(content: Vec<u8>) -> MemoryFile {
+        MemoryFile { synced_len: content.len(), content, ..MemoryFile::default() }
+    }
+
+    /// Makes the next sync cover `written`, even if an earlier sync of it has failed.
+    fn mark_dirty(&mut self, written: Range<usize>) {
+        for range in std::mem::take(&mut self.cached_only) {
+            let start = written.start.clamp(range.start, range.end);
+            let end = written.end.clamp(range.start, range.end);
+            self.rewritten.extend((start < end).then_some(start..end));
+            self.cached_only
+                .extend([range.start..start, end..range.end].into_iter().filter(|rest| !rest.is_empty()));
+        }
+    }
 }
 
 impl MemoryDirectory {
@@ -39,7 +64,10 @@ impl MemoryDirectory {
     pub fn power_loss(&self, seed: u64) {
         let mut rng = SplitMix64::new(seed);
         let mut between = |low: usize, high: usize| low + rng.below((high - low + 1) as u64) as usize;
-        for MemoryFile { content, synced_len } in lock(&self.0).files.values_mut() {
+        for MemoryFile { content, synced_len, cached_only, rewritten } in lock(&self.0).files.values_mut() {
+            for range in cached_only.drain(..).chain(rewritten.drain(..)) {
+                content.iter_mut().take(range.end).skip(range.start).for_each(|byte| *byte = 0);
+            }
             let outcome = between(0, 2);
             content.truncate(if outcome == 0 { *synced_len } else { between(*synced_len, content.len()) });
             if outcome == 2 {
@@ -76,6 +104,15 @@ impl MemoryDirectory {
         if let Some(byte) = lock(&self.0).files.get_mut(name).and_then(|file| file.content.get_mut(offset)) {
             *byte ^= 1 << (offset % 8);
         }
+    }
+
+    /// Replaces a file at once and durably, as another program could. `None` removes it.
+    pub fn set_file(&self, name: &str, content: Option<Vec<u8>>) {
+        let files = &mut lock(&self.0).files;
+        match content {
+            Some(content) => files.insert(name.to_owned(), MemoryFile::durable(content)),
+            None => files.remove(name),
+        };
     }
 
     /// Runs `work` halfway through the disk's latency, so that a crash can come before or after it takes effect.
@@ -124,21 +161,26 @@ impl Disk {
         if !bytes.is_empty() {
             self.ensure_space(name)?;
         }
-        let content = &mut self.file(name)?.content;
+        let file = self.file(name)?;
+        file.mark_dirty(offset..offset + bytes.len());
+        let content = &mut file.content;
         content.resize(content.len().max(offset + bytes.len()), 0);
         content[offset..][..bytes.len()].copy_from_slice(bytes);
         Ok(content.len())
     }
 
     fn sync(&mut self, name: &str, len: usize) -> io::Result<()> {
-        if std::mem::take(&mut self.fails_next_sync) {
-            return Err(io::Error::other(format!("{name}: input/output error")));
-        }
+        let fails = std::mem::take(&mut self.fails_next_sync);
         // As on a real disk, a sync succeeds although its file has been removed meanwhile.
         if let Some(file) = self.files.get_mut(name) {
+            let mut covered = std::mem::take(&mut file.rewritten);
+            covered.extend((file.synced_len < len).then_some(file.synced_len..len));
+            if fails {
+                file.cached_only.append(&mut covered);
+            }
             file.synced_len = file.synced_len.max(len).min(file.content.len());
         }
-        Ok(())
+        if fails { Err(io::Error::other(format!("{name}: input/output error"))) } else { Ok(()) }
     }
 }
 
@@ -195,7 +237,7 @@ impl Directory for MemoryDirectory {
     fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()> {
         self.run(name, |disk, name| {
             disk.ensure_space(name)?;
-            disk.files.insert(name.to_owned(), MemoryFile { synced_len: content.len(), content });
+            disk.files.insert(name.to_owned(), MemoryFile::durable(content));
             Ok(())
         })
     }
@@ -210,5 +252,27 @@ impl Directory for MemoryDirectory {
     fn space(&self) -> Pending<Space> {
         let free_bytes = lock(&self.0).free_bytes.unwrap_or(TOTAL_BYTES);
         Box::pin(ready(Ok(Space { free_bytes, total_bytes: TOTAL_BYTES })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_data_of_a_failed_sync_is_readable_but_not_durable_until_it_is_written_again() {
+        let directory = MemoryDirectory::default();
+        let write = |offset, text: &'static str, should_sync| {
+            directory.write("f", offset, vec![text.into()], should_sync)
+        };
+        directory.set_file("f", Some(b"a".to_vec()));
+        directory.fail_next_sync();
+        write(1, "bcd", true).await.unwrap_err();
+        write(4, "e", true).await.unwrap();
+        write(2, "c", true).await.unwrap();
+        write(3, "d", false).await.unwrap();
+        assert_eq!(directory.read("f", 0, 5).await.unwrap(), "abcde");
+        directory.power_loss(1);
+        assert_eq!(directory.files()["f"], b"a\0c\0e");
     }
 }
