@@ -25,6 +25,9 @@ const ENTRIES: u8 = 5;
 /// What takes as much is looked at by itself.
 const HUGE_BYTES: usize = 1 << 20;
 
+/// A list with space for at most this many chunks is never shrunk.
+const MIN_SHRUNK_CHUNKS: usize = 64;
+
 /// Changes in order.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
@@ -239,6 +242,10 @@ impl Changes {
         for _ in 0..chunks {
             let first = self.before.pop_front().unwrap_or_else(|| mem::take(&mut self.last));
             self.left(&first);
+        }
+        // A log that was long for a moment must not keep the memory of its list.
+        if self.before.capacity() > MIN_SHRUNK_CHUNKS.max(4 * self.before.len()) {
+            self.before.shrink_to(2 * self.before.len());
         }
         before - self.count
     }

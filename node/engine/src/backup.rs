@@ -11,7 +11,7 @@
 //! the data is sent.
 
 use super::{
-    partitions::{CAPTURE_LIMIT_BYTES, ChangeCapture, LockedPartition, Partitions, ReaderKind},
+    partitions::{ChangeCapture, LockedPartition, Partitions, ReaderKind},
     replication::{Replication, page_size_bytes},
 };
 use bytes::Bytes;
@@ -74,7 +74,7 @@ pub enum ReadError {
     #[error("the primary changed while the partition was being read")]
     PrimaryChanged,
     /// The changes that the caller had not consumed yet did not fit into the buffer.
-    #[error("the reader fell more than {CAPTURE_LIMIT_BYTES} bytes behind the changes made to the partition")]
+    #[error("the reader fell too far behind the changes made to the partition")]
     BufferOverflow,
     /// The in-sync replicas did not acknowledge the cut in time.
     #[error("the in-sync replicas did not acknowledge the data that was read within {COMMIT_TIMEOUT:?}")]
@@ -111,7 +111,7 @@ impl Backup {
     /// # Errors
     /// Fails if this node does not serve the partition, or if another backup is reading it.
     pub fn stream_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
-        self.start_reader(id, ReaderKind::StreamedBackup, CAPTURE_LIMIT_BYTES)
+        self.start_reader(id, ReaderKind::StreamedBackup, self.partitions.buffer_limits.capture_bytes())
     }
 
     /// Works like [`Backup::stream_partition`], but returns no change before the last page. All changes are buffered until
@@ -120,7 +120,7 @@ impl Backup {
     /// # Errors
     /// See [`Backup::stream_partition`].
     pub fn read_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
-        self.start_reader(id, ReaderKind::BufferedBackup, CAPTURE_LIMIT_BYTES)
+        self.start_reader(id, ReaderKind::BufferedBackup, self.partitions.buffer_limits.capture_bytes())
     }
 
     /// Starts reading a partition for a snapshot. To rebuild the partition, apply the chunks in the order in which they are
@@ -129,7 +129,7 @@ impl Backup {
     /// # Errors
     /// Fails if this node does not serve the partition, or if another snapshot is reading it.
     pub fn snapshot_partition(&self, id: PartitionId) -> Result<PartitionReader, ReadError> {
-        self.start_reader(id, ReaderKind::Snapshot, CAPTURE_LIMIT_BYTES)
+        self.start_reader(id, ReaderKind::Snapshot, self.partitions.buffer_limits.capture_bytes())
     }
 
     /// Starts a reader that fails if it falls more than `buffer_bytes` behind the partition's changes.

@@ -34,7 +34,7 @@ pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError}
 pub use executor::{
     Atomicity, Batch, DevicePut, Executor, FIRST_SCRIPT_KEY, IdLookup, IdResult, KeptLock, KeyCommand,
     KeyspaceCommand, KeyspaceReply, KillCounts, LOG_FAILING, LookupRequest, LookupResult, OUT_OF_MEMORY,
-    OwnedCommand, PREFETCH_GROUP, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
+    OwnedCommand, PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
     SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
     TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
@@ -142,6 +142,7 @@ impl Engine {
             rng,
             previous.map(|previous| &*previous.partitions),
         ));
+        partitions.size_buffers(memory_bytes);
         let replication = Arc::new(Replication::new(
             partitions.clone(),
             stream,

@@ -155,7 +155,11 @@ impl Sender {
 
     /// How much goes into one message at most: over a long link there are few.
     fn most(&self) -> usize {
-        if self.is_near() { self.nearby_limit.bytes() } else { FAR_ROOM_BYTES }
+        if self.is_near() {
+            self.nearby_limit.bytes().min(self.serving.engine.replication.max_message_bytes())
+        } else {
+            FAR_ROOM_BYTES
+        }
     }
 
     /// Whether the replica is in this node's region.

@@ -27,9 +27,6 @@ use std::{
 use stream::{Position, Queue};
 use tokio::sync::Notify;
 
-/// Writers wait while more than this many bytes of changes are queued.
-const MAX_QUEUED_BYTES: u64 = 16 << 20;
-
 /// The state of the append-only log that all incarnations of a process share.
 #[derive(Default)]
 pub struct AppendLog {
@@ -39,6 +36,8 @@ pub struct AppendLog {
     /// The size of all changes and pages that have been queued, and of those that have been written.
     queued_total_bytes: AtomicU64,
     written_total_bytes: AtomicU64,
+    /// Writers wait while more than this is queued.
+    max_queued_bytes: AtomicU64,
     /// Counts the compactions that have begun. Each replica needs a snapshot that began in the current generation.
     generation: AtomicU64,
     settings: Mutex<LogSettings>,
@@ -210,9 +209,13 @@ impl AppendLog {
         self.progress.notify_waiters();
     }
 
+    pub(crate) fn set_max_queued_bytes(&self, bytes: u64) {
+        self.max_queued_bytes.store(bytes, Relaxed);
+    }
+
     /// Returns true if writers have to wait for the disk to catch up.
     pub fn is_congested(&self) -> bool {
-        self.queued_bytes() > MAX_QUEUED_BYTES || self.is_sync_overdue.load(Relaxed)
+        self.queued_bytes() > self.max_queued_bytes.load(Relaxed) || self.is_sync_overdue.load(Relaxed)
     }
 
     /// Returns the size of all changes and pages that have ever been queued.

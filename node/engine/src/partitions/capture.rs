@@ -5,10 +5,6 @@
 use predis_changes::{Changes, Written};
 use predis_replica::Row;
 
-/// The maximum memory that the pending changes of one reader of one partition may use, in bytes. The largest change does not
-/// count, so that a single large value cannot end a read.
-pub(crate) const CAPTURE_LIMIT_BYTES: usize = 128 << 20;
-
 /// Who reads a partition, which determines when the captured changes are consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReaderKind {
@@ -46,7 +42,8 @@ pub(crate) struct ChangeCapture {
 }
 
 impl ChangeCapture {
-    /// Creates an empty buffer that allows at most `limit_bytes` of pending changes.
+    /// Creates an empty buffer that allows at most `limit_bytes` of pending changes. The largest change does not count, so
+    /// that a single large value cannot end a read.
     pub(crate) fn new(kind: ReaderKind, limit_bytes: usize) -> ChangeCapture {
         ChangeCapture {
             kind,

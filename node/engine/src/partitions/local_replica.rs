@@ -3,7 +3,10 @@
 //!
 //! This file only holds state. The replication protocol's decisions are made in `predis_replica`.
 
-use super::{capture::ChangeCapture, queue::ReplicationQueue, throttle::WriteThrottle, timestamp::Timestamp};
+use super::{
+    capture::ChangeCapture, log_usage::LogUsage, queue::ReplicationQueue, throttle::WriteThrottle,
+    timestamp::Timestamp,
+};
 use crate::append_log::LogStream;
 use predis_changes::Changes;
 use predis_policy::Pool;
@@ -53,6 +56,10 @@ pub(crate) struct PrimaryState {
     pub(crate) captures: Vec<ChangeCapture>,
     /// Delays writers while one of those readers, or a replica, is far behind.
     pub(crate) throttle: WriteThrottle,
+    /// The log's part of the node's totals.
+    pub(crate) log_usage: LogUsage,
+    /// A write goes through flow control if it leaves the log larger than this.
+    pub(crate) flow_control_above_bytes: usize,
     /// When the in-sync set is next checked, in microseconds of the monotonic clock. `None` means that no check is
     /// scheduled; the next write, reply or metadata update schedules one if necessary.
     pub(crate) next_check_us: Option<u64>,
@@ -77,6 +84,8 @@ impl PrimaryState {
             queues: Vec::new(),
             captures: Vec::new(),
             throttle: WriteThrottle::default(),
+            log_usage: LogUsage::default(),
+            flow_control_above_bytes: 0,
             next_check_us: None,
             page_remainders: BTreeMap::new(),
             backlog_until_us: None,

@@ -3,10 +3,12 @@
 //!
 //! No thread ever holds the locks of two partitions. This module does not manage tenants or execute commands.
 
+mod buffer_limits;
 mod caller;
 mod capture;
 mod checkout;
 mod local_replica;
+mod log_usage;
 mod partition;
 mod prefetch;
 mod queue;
@@ -21,11 +23,12 @@ pub use partition::LongScript;
 pub use queue::ReplicationQueue;
 pub use table::Partitions;
 
-pub(super) use capture::{CAPTURE_LIMIT_BYTES, ChangeCapture, ReaderKind};
+pub(super) use capture::{ChangeCapture, ReaderKind};
 pub(super) use checkout::Checkout;
 pub(super) use local_replica::{
     Admission, LocalReplica, PageId, Pools, PrimaryState, ReplicaRole, ReplicaState,
 };
+pub(super) use log_usage::LogTotals;
 pub(super) use partition::{LockedPartition, Partition};
 pub(super) use slot_locks::{LockLease, SlotScope};
 pub(super) use table::NodeEnvironment;

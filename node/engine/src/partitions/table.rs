@@ -4,6 +4,7 @@
 //! replication and memory management are built on top of this table.
 
 use super::{
+    buffer_limits::BufferLimits,
     partition::{LockedPartition, Partition},
     prefetch::DirectoryLock,
     timestamp::Timestamp,
@@ -38,6 +39,8 @@ pub struct Partitions {
     pub tuning: Arc<Tuning>,
     /// The append-only log, which all incarnations share.
     pub(crate) log: Arc<AppendLog>,
+    /// The sizes of the buffers for changes.
+    pub(crate) buffer_limits: BufferLimits,
     /// This node's ID and incarnation.
     pub(crate) identity: Replica,
     pub(crate) clock: Arc<dyn Clock>,
@@ -77,6 +80,7 @@ impl Partitions {
             prefetch_directory,
             tuning,
             log: previous.map_or_else(|| Arc::new(AppendLog::new(count)), |previous| previous.log.clone()),
+            buffer_limits: BufferLimits::default(),
             identity,
             clock,
             time,
@@ -84,6 +88,12 @@ impl Partitions {
             probe,
             device,
         }
+    }
+
+    /// Sizes the buffers for changes to suit a budget of `memory_bytes`.
+    pub(crate) fn size_buffers(&self, memory_bytes: Option<u64>) {
+        self.buffer_limits.set_budget(memory_bytes);
+        self.log.set_max_queued_bytes(self.buffer_limits.queue_bytes() as u64);
     }
 
     /// Returns the number of partitions in the cluster.

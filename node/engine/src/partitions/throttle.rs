@@ -4,11 +4,8 @@
 //! changes are consumed. Writes are never limited to less than [`MIN_BYTES_PER_SECOND`]: a consumer that is slower than that
 //! exceeds its buffer and fails. The throttle does not read a clock; callers pass the time in, in microseconds.
 
-/// Writes are not delayed while at most this many bytes of changes are pending.
-const FREE_BYTES: usize = 16 << 20;
-
-/// The write rate reaches its minimum when this many bytes are pending beyond [`FREE_BYTES`].
-const RAMP_BYTES: usize = 32 << 20;
+/// The write rate reaches its minimum when the pending changes exceed their allowance by this multiple of it.
+const RAMP_FACTOR: usize = 2;
 
 /// The lowest rate to which a partition's writes are limited.
 const MIN_BYTES_PER_SECOND: u64 = 4 << 20;
@@ -24,17 +21,19 @@ pub(crate) struct WriteThrottle {
 }
 
 impl WriteThrottle {
-    /// Returns true if writes may be delayed while `pending_bytes` of changes have not been consumed.
-    #[inline]
-    pub(crate) fn applies(pending_bytes: usize) -> bool {
-        pending_bytes > FREE_BYTES
-    }
-
     /// Charges a change of `change_bytes`. Returns the time until which its writer should wait, or `None` if it need not wait.
-    pub(crate) fn charge(&mut self, change_bytes: usize, pending_bytes: usize, now_us: u64) -> Option<u64> {
-        let excess_bytes = pending_bytes.saturating_sub(FREE_BYTES).min(RAMP_BYTES);
+    /// Writes are not delayed while at most `allowed_bytes` are pending.
+    pub(crate) fn charge(
+        &mut self,
+        change_bytes: usize,
+        pending_bytes: usize,
+        allowed_bytes: usize,
+        now_us: u64,
+    ) -> Option<u64> {
+        let ramp_bytes = RAMP_FACTOR * allowed_bytes;
+        let excess_bytes = pending_bytes.saturating_sub(allowed_bytes).min(ramp_bytes);
         let slowest_us = change_bytes as u128 * 1_000_000 / u128::from(MIN_BYTES_PER_SECOND);
-        let cost_us = (slowest_us * excess_bytes as u128).div_ceil(RAMP_BYTES as u128) as u64;
+        let cost_us = (slowest_us * excess_bytes as u128).div_ceil(ramp_bytes as u128) as u64;
         self.paid_at_us = self.paid_at_us.max(now_us).saturating_add(cost_us);
         Some(self.paid_at_us.saturating_sub(BURST_US)).filter(|resume_at_us| *resume_at_us > now_us)
     }
@@ -49,6 +48,7 @@ impl WriteThrottle {
 mod tests {
     use super::*;
 
+    const ALLOWED_BYTES: usize = 16 << 20;
     const SECOND_US: u64 = 1_000_000;
     const CHANGE_BYTES: usize = 16 << 10;
 
@@ -68,7 +68,10 @@ mod tests {
             pending_bytes += CHANGE_BYTES;
             simulation.written_bytes += CHANGE_BYTES as u64;
             simulation.peak_pending_bytes = simulation.peak_pending_bytes.max(pending_bytes);
-            let next_us = throttle.charge(CHANGE_BYTES, pending_bytes, now_us).unwrap_or(0).max(now_us + 10);
+            let next_us = throttle
+                .charge(CHANGE_BYTES, pending_bytes, ALLOWED_BYTES, now_us)
+                .unwrap_or(0)
+                .max(now_us + 10);
             let consumed = (next_us - now_us) * consumed_per_second / SECOND_US;
             pending_bytes = pending_bytes.saturating_sub(consumed as usize);
             now_us = next_us;
@@ -80,7 +83,7 @@ mod tests {
     fn the_write_rate_settles_at_the_consumers_rate() {
         for rate in [5 << 20, 50 << 20, 500 << 20] {
             let Simulation { written_bytes, peak_pending_bytes } = simulate(rate);
-            assert!(peak_pending_bytes < FREE_BYTES + RAMP_BYTES, "{rate}: {peak_pending_bytes}");
+            assert!(peak_pending_bytes < (1 + RAMP_FACTOR) * ALLOWED_BYTES, "{rate}: {peak_pending_bytes}");
             assert!(written_bytes >= 10 * rate, "{rate}: {written_bytes}");
         }
     }
@@ -94,8 +97,12 @@ mod tests {
     fn writers_below_the_minimum_rate_never_wait() {
         let mut throttle = WriteThrottle::default();
         for now_us in (0..SECOND_US).step_by(500) {
-            assert_eq!(throttle.charge(2_000, usize::MAX, now_us), None);
+            assert_eq!(throttle.charge(2_000, usize::MAX, ALLOWED_BYTES, now_us), None);
         }
-        assert_eq!(throttle.charge(1 << 30, FREE_BYTES, SECOND_US), None, "nothing is pending in excess");
+        assert_eq!(
+            throttle.charge(1 << 30, ALLOWED_BYTES, ALLOWED_BYTES, SECOND_US),
+            None,
+            "nothing is pending in excess"
+        );
     }
 }

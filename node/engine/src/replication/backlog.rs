@@ -2,10 +2,11 @@
 //! catch up without a full sync.
 //!
 //! The backlogs have one budget for the whole node, all of which a single busy partition may use. The part of it that is unused
-//! also lets logs grow for replicas that are behind but have not dropped out yet.
+//! also lets logs grow for replicas that are behind but have not dropped out yet. Apart from that, every replica keeps a short
+//! *history* of changes that all replicas have, which bridges a change of primary.
 
 use super::primary::Replication;
-use crate::partitions::{LocalReplica, Partition, PrimaryState};
+use crate::partitions::{LocalReplica, Partition, PrimaryState, ReplicaRole};
 use std::{
     cmp::Reverse,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
@@ -14,12 +15,6 @@ use std::{
 /// How long a backlog is kept, in microseconds.
 const RETENTION_US: u64 = 30_000_000;
 
-/// Together, a node's backlogs may use an eighth of its memory budget, but no less than this.
-const MIN_TOTAL_BYTES: u64 = 4 << 20;
-
-/// The most that a node's backlogs may use together. This is also the limit on a node without a memory budget.
-const MAX_TOTAL_BYTES: u64 = 256 << 20;
-
 /// The node's unused backlog budget lets a log grow to at most this multiple of its configured limit.
 const MAX_LOG_GROWTH: usize = 4;
 
@@ -27,19 +22,15 @@ const MAX_LOG_GROWTH: usize = 4;
 pub(super) struct BacklogLimits {
     /// A partition with fewer in-sync replicas than this, including its primary, is missing a replica.
     replication_factor: AtomicUsize,
-    /// The size limit for the backlogs of all partitions together.
-    total_bytes: AtomicUsize,
-    /// The part of `total_bytes` that no partition's log used when they were last measured.
+    /// The longest history of one partition, however large the memory budget is.
+    max_history_bytes: usize,
+    /// The part of the backlog budget that no partition's log used when they were last measured.
     unused_bytes: AtomicUsize,
 }
 
-impl Default for BacklogLimits {
-    fn default() -> BacklogLimits {
-        BacklogLimits {
-            replication_factor: 1.into(),
-            total_bytes: (MIN_TOTAL_BYTES as usize).into(),
-            unused_bytes: 0.into(),
-        }
+impl BacklogLimits {
+    pub(super) fn new(max_history_bytes: usize) -> BacklogLimits {
+        BacklogLimits { replication_factor: 1.into(), max_history_bytes, unused_bytes: 0.into() }
     }
 }
 
@@ -62,8 +53,9 @@ impl Replication {
         if primary.stream.members().in_sync.len() < self.backlog.replication_factor.load(Relaxed) {
             primary.backlog_until_us = Some(now_us + RETENTION_US);
         }
-        // A single partition may use the whole limit. `trim_backlogs` enforces the limit across partitions.
-        let limit_bytes = primary.backlog_until_us.map_or(0, |_| self.backlog.total_bytes.load(Relaxed));
+        // A single partition may use the whole limit. Flow control and `trim_backlogs` enforce the limit across partitions.
+        let limit_bytes =
+            primary.backlog_until_us.map_or(0, |_| self.partitions.buffer_limits.backlog_bytes());
         self.allow_log_growth(primary);
         primary.stream.keep_backlog(limit_bytes, now_us);
     }
@@ -71,25 +63,40 @@ impl Replication {
     /// Lets a partition's log grow by the unused part of the node's budget.
     fn allow_log_growth(&self, primary: &mut PrimaryState) {
         let bytes = primary.stream.log_bytes() + self.backlog.unused_bytes.load(Relaxed);
-        let limit_bytes =
-            self.backlog.total_bytes.load(Relaxed).min(self.config.most_bytes.saturating_mul(MAX_LOG_GROWTH));
+        let limit_bytes = self
+            .partitions
+            .buffer_limits
+            .backlog_bytes()
+            .min(self.config.most_bytes.saturating_mul(MAX_LOG_GROWTH));
         primary.stream.allow_log_bytes(bytes.min(limit_bytes));
     }
 
-    /// Releases expired backlogs, and releases the largest backlogs until the rest fit into their share of `memory_bytes`,
-    /// the node's memory budget.
+    /// Fits a replica's history to the node's budget and to the size of its keys.
+    fn resize_history(&self, replica: &mut LocalReplica, now_us: u64) {
+        let key_bytes: u64 = replica.shard.tenants().map(|tenant| replica.shard.stats(tenant).cost).sum();
+        let share_bytes =
+            self.partitions.buffer_limits.history_bytes(self.partitions.all().len(), key_bytes as usize);
+        let bytes = share_bytes.min(self.backlog.max_history_bytes);
+        match &mut replica.role {
+            ReplicaRole::Primary(primary) => primary.stream.keep_history(bytes, now_us),
+            ReplicaRole::Replica(state) => state.stream.keep_history(bytes),
+        }
+    }
+
+    /// Sizes the buffers and histories for `memory_bytes`, the node's memory budget. Then releases expired backlogs, and the
+    /// largest ones until the rest fit.
     pub fn trim_backlogs(&self, memory_bytes: Option<u64>) {
-        let share = |budget: u64| (budget / 8).clamp(MIN_TOTAL_BYTES, MAX_TOTAL_BYTES);
-        let limit_bytes = memory_bytes.map_or(MAX_TOTAL_BYTES, share) as usize;
-        self.backlog.total_bytes.store(limit_bytes, Relaxed);
+        self.partitions.size_buffers(memory_bytes);
+        let limit_bytes = self.partitions.buffer_limits.backlog_bytes();
         let now_us = self.partitions.clock.mono_us();
         let mut backlogs = Vec::new();
         let mut all_logs_bytes = 0;
         for partition in self.partitions.all() {
             let Some(mut locked) = partition.lock_unless_busy() else { continue };
-            let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut) else {
-                continue;
-            };
+            let Some(replica) = &mut locked.replica else { continue };
+            self.resize_history(replica, now_us);
+            let Some(primary) = replica.as_primary_mut() else { continue };
+            self.report_shrunk_log(primary, now_us);
             self.allow_log_growth(primary);
             let bytes = primary.stream.log_bytes();
             all_logs_bytes += bytes;
@@ -105,6 +112,7 @@ impl Replication {
             {
                 primary.backlog_until_us = None;
                 primary.stream.keep_backlog(0, now_us);
+                self.report_shrunk_log(primary, now_us);
                 total_bytes -= bytes;
             }
         }

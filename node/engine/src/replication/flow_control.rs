@@ -1,10 +1,14 @@
 //! Decides when a partition's writers wait for the consumers of its changes, and performs the wait.
 //!
 //! A write is executed first, and only its reply is delayed. The client's connection then reads no further commands, which
-//! limits the rate of writes. [`WriteThrottle`] computes the delays.
+//! limits the rate of writes. Two mechanisms delay it:
+//!
+//! - A partition's throttle matches its write rate to its slowest consumer.
+//! - While the logs of all partitions together take too much memory, writers wait for their replicas' acknowledgements, and
+//!   nothing is kept for replicas that have timed out.
 
 use super::primary::Replication;
-use crate::partitions::{LocalReplica, Partitions, PrimaryState, WriteThrottle};
+use crate::partitions::{LocalReplica, Partition, Partitions, PrimaryState};
 use predis_changes::Written;
 use predis_types::PartitionId;
 use std::time::Duration;
@@ -19,18 +23,24 @@ const JOINING_LAG_FACTOR: usize = 8;
 /// The lag of an in-sync replica is divided by this number. It only has to stay within the log.
 const IN_SYNC_LAG_DIVISOR: usize = 2;
 
+/// A partition reports its log whenever that has changed by this much, so the node's totals may be off by as much for each.
+const REPORT_STEP_BYTES: usize = 16 << 10;
+
+/// Every write to a larger log goes through flow control, because a log that has reached its limit no longer grows with the lag.
+const ALWAYS_CHECKED_BYTES: usize = 2 << 20;
+
 /// A delay that a write has incurred. Pass it to [`Replication::wait_for_consumers`] before replying.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteDelay {
     partition: PartitionId,
-    /// When the delay ends at the latest, in microseconds of the monotonic clock.
+    /// When the throttle's delay ends at the latest, in microseconds of the monotonic clock.
     until_us: u64,
 }
 
-/// Returns true if the partition has a reader, or if a replica may be far behind. This is the only check on the usual path of a write.
+/// Returns true if the partition has a reader, or if its log has grown. This is the only check on the usual path of a write.
 #[inline]
 pub(super) fn needs_flow_control(primary: &PrimaryState) -> bool {
-    !primary.captures.is_empty() || WriteThrottle::applies(primary.stream.log_bytes() * JOINING_LAG_FACTOR)
+    !primary.captures.is_empty() || primary.stream.log_bytes() > primary.flow_control_above_bytes
 }
 
 /// Returns the weighted size of the changes that the slowest consumer has yet to receive.
@@ -51,13 +61,81 @@ impl Replication {
         now_us: u64,
     ) -> Option<WriteDelay> {
         primary.captures.iter_mut().for_each(|capture| capture.add(change));
+        primary.stream.trim(now_us);
+        self.report_log(primary, now_us);
+        self.shed_if_full(primary, now_us);
+        let mut until_us = self.must_await_replicas(primary, now_us).then_some(now_us);
         let pending_bytes = pending_bytes(primary, now_us);
-        if !WriteThrottle::applies(pending_bytes) {
+        let allowed_bytes = self.partitions.buffer_limits.queue_bytes();
+        let is_throttled = pending_bytes > allowed_bytes;
+        if is_throttled {
+            until_us = primary
+                .throttle
+                .charge(change.size_bytes(), pending_bytes, allowed_bytes, now_us)
+                .or(until_us);
+        } else {
             primary.throttle.reset();
-            return None;
         }
-        let until_us = primary.throttle.charge(change.size_bytes(), pending_bytes, now_us)?;
-        Some(WriteDelay { partition, until_us })
+        if is_throttled || until_us.is_some() {
+            primary.flow_control_above_bytes = 0;
+        }
+        until_us.map(|until_us| WriteDelay { partition, until_us })
+    }
+
+    /// Updates a partition's part of the node's totals.
+    fn report_log(&self, primary: &mut PrimaryState, now_us: u64) {
+        let log_bytes = primary.stream.log_bytes();
+        let lag_bytes = primary.stream.responsive_lag(now_us).in_sync_bytes;
+        primary.log_usage.report(&self.log_totals, log_bytes, lag_bytes);
+        primary.flow_control_above_bytes = (log_bytes + REPORT_STEP_BYTES).min(ALWAYS_CHECKED_BYTES);
+    }
+
+    /// Updates the node's totals if they may overstate a partition's log. Call it after the log may have been trimmed.
+    #[inline]
+    pub(super) fn report_shrunk_log(&self, primary: &mut PrimaryState, now_us: u64) {
+        if primary.log_usage.has_lag_or_exceeds(primary.stream.log_bytes() + REPORT_STEP_BYTES) {
+            // The next check is never postponed. Otherwise frequent replies would let a log grow without one.
+            let due_bytes = primary.flow_control_above_bytes;
+            self.report_log(primary, now_us);
+            primary.flow_control_above_bytes = primary.flow_control_above_bytes.min(due_bytes);
+        }
+    }
+
+    fn are_logs_full(&self) -> bool {
+        self.log_totals.log_bytes() > self.partitions.buffer_limits.all_logs_bytes()
+    }
+
+    /// Gives up a partition's absent replicas if the node's logs exceed their limit.
+    fn shed_if_full(&self, primary: &mut PrimaryState, now_us: u64) {
+        // A replica that is receiving a large value only seems to be absent.
+        if self.are_logs_full() && !primary.queues.iter().any(|queue| queue.is_timeout_suspended(now_us)) {
+            primary.backlog_until_us = None;
+            primary.stream.shed(now_us);
+            self.report_log(primary, now_us);
+        }
+    }
+
+    /// Returns true if the node's logs take too much memory, and an acknowledgement for this partition would free some.
+    fn must_await_replicas(&self, primary: &PrimaryState, now_us: u64) -> bool {
+        let is_window_full = self.log_totals.lag_bytes() > self.partitions.buffer_limits.window_bytes();
+        is_window_full && primary.stream.responsive_lag(now_us).in_sync_bytes > 0
+            || self.are_logs_full() && primary.stream.awaits_replica(now_us)
+    }
+
+    /// Waits while [`Replication::must_await_replicas`] holds for a partition, but no longer than a replica's timeout.
+    async fn await_replicas(&self, partition: &Partition) {
+        let deadline_us = self.partitions.clock.mono_us() + self.config.patience_us;
+        loop {
+            let reply = self.next_reply();
+            let now_us = self.partitions.clock.mono_us();
+            let must_wait =
+                partition.lock().primary().is_some_and(|primary| self.must_await_replicas(primary, now_us));
+            if !must_wait || now_us >= deadline_us {
+                return;
+            }
+            self.request_flush();
+            let _ = tokio::time::timeout(RECHECK_INTERVAL, reply).await;
+        }
     }
 
     /// Returns a delay that lasts for as long as the append-only log is too far behind, if it is.
@@ -73,6 +151,7 @@ impl Replication {
             let _ = tokio::time::timeout(lease.remaining(), log.wait_until(|| !log.is_congested())).await;
         }
         let Some(partition) = self.partitions.get(delay.partition) else { return };
+        self.await_replicas(partition).await;
         let mut remaining =
             Duration::from_micros(delay.until_us.saturating_sub(self.partitions.clock.mono_us()));
         while !remaining.is_zero() {
@@ -83,7 +162,9 @@ impl Replication {
             let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut) else {
                 return;
             };
-            if !WriteThrottle::applies(pending_bytes(primary, self.partitions.clock.mono_us())) {
+            if pending_bytes(primary, self.partitions.clock.mono_us())
+                <= self.partitions.buffer_limits.queue_bytes()
+            {
                 primary.throttle.reset();
                 return;
             }

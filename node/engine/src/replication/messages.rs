@@ -127,6 +127,11 @@ pub(crate) fn page_size_bytes(page: &Effects) -> usize {
 }
 
 impl Replication {
+    /// Returns the size to which the node's memory budget lets messages to a nearby replica grow.
+    pub fn max_message_bytes(&self) -> usize {
+        self.partitions.buffer_limits.message_bytes()
+    }
+
     /// Builds the next message, of about `max_bytes` at most, for the replica of `queue`.
     ///
     /// `due` lists the partitions in the order in which to add them, each with whether to send a heartbeat if it has nothing
@@ -344,6 +349,7 @@ impl Replication {
     ) {
         let in_switchover = locked.switchover.is_some();
         let Some(primary) = locked.replica.as_mut().and_then(LocalReplica::as_primary_mut) else { return };
+        self.report_shrunk_log(primary, now_us);
         // The new commit position is urgent only in a switchover, where the next primary needs it.
         if commit_advanced && in_switchover {
             primary.flush_queues(id);

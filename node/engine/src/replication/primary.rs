@@ -10,7 +10,7 @@ use super::{
     in_sync::CheckSchedule,
     rate_limit::RateLimiter,
 };
-use crate::partitions::{LocalReplica, Partitions, PrimaryState, ReplicaRole, ReplicationQueue};
+use crate::partitions::{LocalReplica, LogTotals, Partitions, PrimaryState, ReplicaRole, ReplicationQueue};
 use predis_changes::{Changes, Draft};
 use predis_replica::{Cursor, Lead, StreamConfig};
 use predis_shard::{POSITION_BITS, Shard};
@@ -91,7 +91,7 @@ pub struct FullSyncProgress {
 /// Replicates the partitions whose primary is this node.
 pub struct Replication {
     pub(super) partitions: Arc<Partitions>,
-    /// The timeouts and size limits of replication streams.
+    /// The timeouts and size limits with which replication streams start.
     pub config: StreamConfig,
     effect_counts: Arc<EffectCounts>,
     sink: Option<Box<dyn EffectSink>>,
@@ -109,6 +109,8 @@ pub struct Replication {
     /// Writes under quorum are rejected if a partition has fewer in-sync replicas than this, including the primary.
     min_in_sync: AtomicUsize,
     pub(super) backlog: BacklogLimits,
+    /// The memory of all primaries' logs.
+    pub(super) log_totals: Arc<LogTotals>,
     /// Limits the rate at which the pages of full syncs are sent.
     pub(super) full_sync_limiter: RateLimiter,
 }
@@ -122,9 +124,10 @@ impl Replication {
         sink: Option<Box<dyn EffectSink>>,
         previous: Option<&Replication>,
     ) -> Replication {
+        let history_bytes = partitions.buffer_limits.history_bytes(partitions.all().len(), 0);
         Replication {
             partitions,
-            config,
+            config: StreamConfig { keep_bytes: config.keep_bytes.min(history_bytes), ..config },
             effect_counts: previous.map(|previous| previous.effect_counts.clone()).unwrap_or_default(),
             sink,
             counts: previous.map(|previous| previous.counts.clone()).unwrap_or_default(),
@@ -134,7 +137,8 @@ impl Replication {
             in_sync_checks: CheckSchedule::default(),
             drained: Notify::new(),
             min_in_sync: AtomicUsize::new(1),
-            backlog: BacklogLimits::default(),
+            backlog: BacklogLimits::new(config.keep_bytes),
+            log_totals: Arc::default(),
             full_sync_limiter: RateLimiter::default(),
         }
     }

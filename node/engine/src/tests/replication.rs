@@ -367,6 +367,72 @@ async fn writers_wait_for_a_replica_that_is_far_behind_only_while_it_responds() 
     assert!((3..=5).contains(&undelayed), "a joining replica may lack only {undelayed} writes");
 }
 
+/// The number of partitions of [`small_node`].
+const SMALL_NODE_PARTITIONS: u16 = 64;
+
+/// Returns a pair with many partitions and a budget of 16 MiB, whose replicas are in sync.
+fn small_node() -> Pair {
+    let [first, second] = [ME, OTHER]
+        .map(|identity| Rig::made(identity, SMALL_NODE_PARTITIONS, Some(16 << 20), HOLD_US, |_| None));
+    first.engine.replication.set_replication_factor(2);
+    for id in 0..SMALL_NODE_PARTITIONS {
+        for rig in [&first, &second] {
+            rig.hold(id, Some(ME), 2, members(1, &[ME, OTHER]));
+        }
+    }
+    let pair = Pair { first, second };
+    replicate_all(&pair);
+    pair
+}
+
+fn replicate_all(pair: &Pair) {
+    let replication = &pair.first.engine.replication;
+    let due: Vec<_> = pair.first.count.iter().map(|id| (id, false)).collect();
+    for update in replication.build_message(&pair.queue(), &due, usize::MAX).0 {
+        let id = update.partition;
+        let reply = pair.second.engine.replicas.receive(ME, [update], None)[0];
+        replication.handle_replies(&pair.queue(), [(id, Epoch(2), reply)]);
+    }
+}
+
+/// Spreads writes over all partitions until one is delayed, or 16 MiB are written. Returns the number of whole MiB.
+fn mib_until_delayed(pair: &Pair) -> usize {
+    let write = commands(&[&format!("SET k {}", "v".repeat(4 << 10))]);
+    let is_ready = |id: &u16| matches!(pair.first.submit(*id, TENANT, write.clone()), Submitted::Ready(_));
+    (0..SMALL_NODE_PARTITIONS).cycle().take(16 * 256).take_while(is_ready).count() / 256
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_of_all_partitions_together_delays_writers() {
+    let pair = small_node();
+    let replication = &pair.first.engine.replication;
+    for _ in 0..10 {
+        assert!((1..=3).contains(&mib_until_delayed(&pair)));
+        replicate_all(&pair);
+        assert!(replication.progress().log_bytes <= 2 << 20, "only the histories are left");
+    }
+    assert_eq!(replication.counts().pages.load(Relaxed), 0, "a responsive replica is never given up");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_replica_delays_writers_only_until_its_timeout_and_never_overfills_the_logs() {
+    let pair = small_node();
+    let log_bytes = || pair.first.engine.replication.progress().log_bytes;
+    mib_until_delayed(&pair);
+    pair.first.clock.advance_ms(500);
+    assert!(mib_until_delayed(&pair) < 4);
+    assert!((4 << 20..5 << 20).contains(&log_bytes()), "{}", log_bytes());
+    pair.first.clock.advance_ms(500);
+    assert_eq!(mib_until_delayed(&pair), 16);
+    assert!(log_bytes() < 5 << 20, "{}", log_bytes());
+    // The limit also holds for backlogs, without waiting for their periodic check.
+    for id in 0..SMALL_NODE_PARTITIONS {
+        pair.first.hold(id, Some(ME), 2, members(2, &[ME]));
+    }
+    assert_eq!(mib_until_delayed(&pair), 16);
+    assert!(log_bytes() < 5 << 20, "{}", log_bytes());
+}
+
 #[test]
 fn pages_grow_during_a_long_full_sync_and_with_concurrent_changes() {
     let pages_of_sync = |change_bytes: usize| {

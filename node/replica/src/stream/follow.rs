@@ -112,6 +112,12 @@ impl<R: Row> Follow<R> {
         self.tail.log.size_bytes()
     }
 
+    /// Changes how many bytes of applied entries are kept, from which other replicas catch up if this one is promoted.
+    pub fn keep_history(&mut self, bytes: usize) {
+        self.config.keep_bytes = bytes;
+        self.tail.log.trim(self.tail.applied, bytes);
+    }
+
     /// Another epoch began, and all that it has applied is committed: that stays. For what it has not applied it has
     /// to be seen whether the new primary has it too; until that says otherwise it is kept, for this may be all that is
     /// left of it.

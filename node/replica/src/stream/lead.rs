@@ -21,6 +21,9 @@ use predis_types::{Epoch, Replica, Sequence};
 use sets::Asked;
 use std::collections::BTreeMap;
 
+/// Replies trim the log, so an append does that only once the log has reached its limit divided by this number.
+const APPEND_TRIM_DIVISOR: usize = 128;
+
 /// The primary of one partition in one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lead<R> {
@@ -153,8 +156,7 @@ impl<R: Row> Lead<R> {
             for peer in self.peers.values_mut() {
                 peer.owes_since.get_or_insert(now);
             }
-            // Answers trim it, too: here only what they leave is of interest.
-            if self.log.size_bytes() > self.config.keep_bytes.saturating_mul(2) {
+            if self.log.size_bytes() > self.config.most_bytes / APPEND_TRIM_DIVISOR {
                 self.trim(now);
             }
         }
@@ -345,7 +347,7 @@ impl<R: Row> Lead<R> {
     }
 
     /// Keeps what somebody may still ask for, within bounds.
-    fn trim(&mut self, now: u64) {
+    pub fn trim(&mut self, now: u64) {
         // Nothing is kept for one that may not come back, unless it is in sync.
         let waits = |(life, peer): &(&Replica, &Peer)| {
             let is_receiving = peer.awaits_disk || matches!(peer.stage, Stage::Streaming | Stage::Copying(_));

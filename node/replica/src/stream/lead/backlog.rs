@@ -1,13 +1,49 @@
 //! What a primary keeps and sends so that a replica that was absent can catch up without a full sync.
 
-use super::Lead;
+use super::{Lead, Stage};
 use crate::stream::{EpochEnd, Row};
+use predis_types::Sequence;
 
 impl<R: Row> Lead<R> {
     /// Keeps up to `bytes` of entries that every present replica already has. Zero releases the backlog.
     pub fn keep_backlog(&mut self, bytes: usize, now: u64) {
         self.backlog_bytes = bytes;
         self.trim(now);
+    }
+
+    /// Changes how many bytes of entries are kept while no replica is behind or absent.
+    pub fn keep_history(&mut self, bytes: usize, now: u64) {
+        self.config.keep_bytes = bytes;
+        self.trim(now);
+    }
+
+    /// Frees the backlog, and the entries that only replicas need for which writers do not wait. Those replicas then need a
+    /// full sync.
+    pub fn shed(&mut self, now: u64) {
+        self.backlog_bytes = 0;
+        let unneeded = self.slowest_awaited(now).unwrap_or(self.log.last());
+        self.log.trim(unneeded.min(self.committed.max(self.told)), self.config.keep_bytes);
+    }
+
+    /// Returns true if a replica lacks entries that [`Lead::shed`] keeps for it.
+    pub fn awaits_replica(&self, now: u64) -> bool {
+        self.slowest_awaited(now).is_some_and(|matched| matched < self.log.last())
+    }
+
+    /// Returns the lowest position of the replicas that are expected to acknowledge their entries soon.
+    fn slowest_awaited(&self, now: u64) -> Option<Sequence> {
+        let awaited = self.peers.iter().filter(|(replica, peer)| {
+            let can_continue = peer.matched >= self.log.base();
+            let needs_log = match &peer.stage {
+                Stage::Streaming => can_continue,
+                // A full sync that has not sent a page loses nothing if it starts again.
+                Stage::Copying(sync) => can_continue && (sync.pages > 0 || sync.under_way.is_some()),
+                Stage::Unknown => self.counts(**replica),
+                Stage::Unfit => false,
+            };
+            needs_log && !self.is_late(peer, now) && !self.members.apart.contains(replica)
+        });
+        awaited.map(|(_, peer)| peer.matched).min()
     }
 
     /// Lets the log grow to `bytes` for replicas that are behind or absent, if that is more than the configured `most_bytes`.
