@@ -62,6 +62,10 @@ impl ClusterState {
             }
             Action::NodeDown { node, incarnation } => members::down(self, at_ms, *node, *incarnation),
             Action::Stopping { node, incarnation } => members::announce_stop(self, *node, *incarnation),
+            Action::Depose { node, incarnation } => members::depose(self, *node, *incarnation),
+            Action::SetDiskFailing { node, incarnation, failing } => {
+                members::set_disk_failing(self, *node, *incarnation, *failing)
+            }
             Action::SetMode { node, mode } => members::set_mode(self, at_ms, *node, *mode),
             Action::RemoveNode { node } => members::remove(self, *node),
             Action::SetWeight { node, weight } => members::set_weight(self, at_ms, *node, *weight),
@@ -71,6 +75,7 @@ impl ClusterState {
             Action::UpdateTenant { tenant, settings, expect } => {
                 tenants::update(self, *tenant, settings, expect.as_ref())
             }
+            Action::SetFullCache { tenant, full } => tenants::set_full_cache(self, *tenant, *full),
             Action::RemoveTenant { tenant, with_users } => tenants::remove(self, *tenant, *with_users),
             Action::CreateUser { user } => users::create(self, at_ms, user),
             Action::UpdateUser { name, role, enabled } => users::update(self, name, *role, *enabled),

@@ -1,8 +1,8 @@
 //! The audit log: who had what changed, and when.
 //!
 //! Holds names and numbers only: no token hash, no configuration value. Rejected commands are not recorded,
-//! nor are the cluster's routine ones (a change of an in-sync set, the renewal of a role), which would push
-//! everything else out.
+//! nor are the cluster's routine ones (a change of an in-sync set, the renewal of a role, a cache that fills up),
+//! which would push everything else out.
 
 use crate::{Action, ClusterState, NewToken, PlacementChange, PlacementKind, UserRole};
 use serde::{Deserialize, Serialize};
@@ -40,14 +40,19 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
     Some(match action {
         Action::CreateCluster { info, .. } => format!("cluster {}", info.id),
         Action::IssueNode { member } => format!("node {} {}", member.id, member.name),
-        Action::Boot { node, incarnation, .. } | Action::NodeDown { node, incarnation } => {
+        Action::Boot { node, incarnation, .. }
+        | Action::NodeDown { node, incarnation }
+        | Action::Depose { node, incarnation } => {
             format!("node {node}/{incarnation}")
+        }
+        Action::SetDiskFailing { node, incarnation, failing } => {
+            format!("node {node}/{incarnation} disk {}", if *failing { "failing" } else { "healthy" })
         }
         Action::SetMode { node, mode } => format!("node {node} {mode}"),
         Action::RemoveNode { node } => format!("node {node}"),
         Action::SetWeight { node, weight } => format!("node {node} {weight}"),
         Action::Place { changes } => placed(changes),
-        Action::ChangeInSync { .. } | Action::Stopping { .. } => return None,
+        Action::ChangeInSync { .. } | Action::Stopping { .. } | Action::SetFullCache { .. } => return None,
         Action::CreateTenant { tenant } => format!("tenant {} {}", tenant.id, tenant.name),
         Action::RemoveTenant { tenant, with_users: true } => format!("tenant {tenant} and its users"),
         Action::UpdateTenant { tenant, .. } | Action::RemoveTenant { tenant, .. } => {

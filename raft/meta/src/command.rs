@@ -84,6 +84,23 @@ pub enum Action {
         /// The incarnation that stops; rejected when the node has booted since.
         incarnation: Incarnation,
     },
+    /// The incarnation acknowledges nothing more, so its partitions lose their primary. The node stays up, and stays in the
+    /// in-sync sets of other partitions.
+    Depose {
+        /// The node.
+        node: NodeId,
+        /// The incarnation; rejected when the node is down or has booted since.
+        incarnation: Incarnation,
+    },
+    /// Records that a node's disk has begun or ceased to fail. The node's next boot clears the flag.
+    SetDiskFailing {
+        /// The node.
+        node: NodeId,
+        /// The incarnation that reports; rejected when the node is down or has booted since.
+        incarnation: Incarnation,
+        /// The new value of [`crate::Member::disk_failing`].
+        failing: bool,
+    },
     /// Drains a member (`Draining`), has it leave (`Leaving`), or calls either off (`Active`).
     SetMode {
         /// The member.
@@ -128,6 +145,13 @@ pub enum Action {
         settings: TenantSettings,
         /// What the proposer takes them to be now; none for whatever they are.
         expect: Option<TenantSettings>,
+    },
+    /// Records that a tenant has become a full cache, or is no longer one.
+    SetFullCache {
+        /// The tenant.
+        tenant: TenantId,
+        /// The new value of [`crate::Tenant::full_cache`].
+        full: bool,
     },
     /// Ends a tenant, any but the default one.
     RemoveTenant {
@@ -341,6 +365,8 @@ impl Action {
             Action::Boot { .. } => "boot",
             Action::NodeDown { .. } => "node_down",
             Action::Stopping { .. } => "stopping",
+            Action::Depose { .. } => "depose",
+            Action::SetDiskFailing { .. } => "set_disk_failing",
             Action::SetMode { .. } => "set_mode",
             Action::RemoveNode { .. } => "remove_node",
             Action::SetWeight { .. } => "set_weight",
@@ -348,6 +374,7 @@ impl Action {
             Action::ChangeInSync { .. } => "change_in_sync",
             Action::CreateTenant { .. } => "create_tenant",
             Action::UpdateTenant { .. } => "update_tenant",
+            Action::SetFullCache { .. } => "set_full_cache",
             Action::RemoveTenant { .. } => "remove_tenant",
             Action::CreateUser { .. } => "create_user",
             Action::UpdateUser { .. } => "update_user",

@@ -42,4 +42,6 @@ pub use role::RoleLease;
 pub use state::ClusterState;
 pub use tenant::{Ack, NewTenant, Tenant, TenantPlacement, TenantSettings};
 pub use user::{NewToken, NewUser, Token, User, UserRole};
-pub use version::{HOLDERS_VERSION, OLDEST_WRITTEN, VERSION};
+pub use version::{
+    DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION, HOLDERS_VERSION, OLDEST_WRITTEN, VERSION,
+};

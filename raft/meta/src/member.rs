@@ -93,6 +93,9 @@ pub struct Member {
     /// Whether its latest incarnation has announced a clean stop. It stays set while the node is down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
+    /// Whether its latest incarnation has reported that it cannot write to its disk. It stays set while the node is down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_failing: bool,
 }
 
 impl Member {
@@ -139,6 +142,7 @@ impl NewMember {
             joined_at_ms: at_ms,
             changed_at_ms: at_ms,
             stopping: false,
+            disk_failing: false,
         }
     }
 }

@@ -65,6 +65,10 @@ pub struct Tenant {
     pub settings: TenantSettings,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at_ms: u64,
+    /// Whether its writes have caused evictions, and it has not been well below its budget since. A full cache may evict keys
+    /// to regain its replicas or to be upgraded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub full_cache: bool,
 }
 
 /// What a proposer states to create a tenant.
@@ -90,6 +94,7 @@ impl NewTenant {
             placement: self.placement,
             settings: self.settings,
             created_at_ms: at_ms,
+            full_cache: false,
         }
     }
 }

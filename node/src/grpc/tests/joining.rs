@@ -23,7 +23,7 @@ async fn whoever_reads_less_than_the_cluster_writes_is_refused() {
     let refused = rig.asks_to_join("old", VERSION - 1).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
     let words =
-        "the cluster metadata has version 7, but the node supports only versions up to 6: upgrade the node";
+        "the cluster metadata has version 8, but the node supports only versions up to 7: upgrade the node";
     assert_eq!(refused.message(), words);
     assert_eq!(rig.state().nodes().len(), 1, "nothing was agreed on");
 }

@@ -3,7 +3,7 @@
 //! A boot and a death take a node out of everything it held; who takes over is a placement, another command.
 
 use crate::{
-    Addresses, ClusterState, Member, Mode, NewMember, Outcome, Rejected, Status,
+    Addresses, ClusterState, Member, Mode, NewMember, Outcome, PartitionState, Rejected, Status,
     limits::{self, ensure_room},
 };
 use predis_types::{Epoch, Incarnation, NodeId, Replica, limits::MAX_NODES};
@@ -43,8 +43,9 @@ pub(super) fn boot(
         (member.addrs, member.zone, member.region) = (addrs.clone(), zone.to_owned(), region.to_owned());
         member.metadata_version = metadata_version;
         member.stopping = false;
+        member.disk_failing = false;
     });
-    Ok(vacate(state, node))
+    Ok(vacate(state, node, |_| true))
 }
 
 pub(super) fn down(
@@ -55,7 +56,7 @@ pub(super) fn down(
 ) -> Result<Outcome, Rejected> {
     ensure_live(state, Replica { node, incarnation })?;
     change(state, node, at_ms, |member| member.status = Status::Down);
-    Ok(vacate(state, node))
+    Ok(vacate(state, node, |_| true))
 }
 
 pub(super) fn announce_stop(
@@ -66,6 +67,29 @@ pub(super) fn announce_stop(
     ensure_live(state, Replica { node, incarnation })?;
     if let Some(member) = state.nodes.get_mut(&node) {
         member.stopping = true;
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn depose(
+    state: &mut ClusterState,
+    node: NodeId,
+    incarnation: Incarnation,
+) -> Result<Outcome, Rejected> {
+    let replica = Replica { node, incarnation };
+    ensure_live(state, replica)?;
+    Ok(vacate(state, node, |partition| partition.primary == Some(replica)))
+}
+
+pub(super) fn set_disk_failing(
+    state: &mut ClusterState,
+    node: NodeId,
+    incarnation: Incarnation,
+    failing: bool,
+) -> Result<Outcome, Rejected> {
+    ensure_live(state, Replica { node, incarnation })?;
+    if let Some(member) = state.nodes.get_mut(&node) {
+        member.disk_failing = failing;
     }
     Ok(Outcome::Done)
 }
@@ -110,12 +134,12 @@ pub(super) fn remove(state: &mut ClusterState, node: NodeId) -> Result<Outcome, 
     Ok(Outcome::Done)
 }
 
-/// Takes a node out of every in-sync set, and out of every primaryship with a new epoch.
-fn vacate(state: &mut ClusterState, node: NodeId) -> Outcome {
+/// Takes a node out of the in-sync set of every affected partition. Where it is the primary, a new epoch begins.
+fn vacate(state: &mut ClusterState, node: NodeId, is_affected: impl Fn(&PartitionState) -> bool) -> Outcome {
     let (mut without_primary, mut without_survivor) = (Vec::new(), Vec::new());
     let history = state.history();
     for (id, partition) in (0..=u16::MAX).map(predis_types::PartitionId).zip(&mut state.partitions) {
-        if partition.in_sync.iter().all(|replica| replica.node != node) {
+        if !is_affected(partition) || partition.in_sync.iter().all(|replica| replica.node != node) {
             continue;
         }
         if partition.primary.is_some_and(|primary| primary.node == node) {

@@ -37,6 +37,15 @@ pub(super) fn update(
     Ok(Outcome::Done)
 }
 
+pub(super) fn set_full_cache(
+    state: &mut ClusterState,
+    id: TenantId,
+    full: bool,
+) -> Result<Outcome, Rejected> {
+    find(state, id)?.full_cache = full;
+    Ok(Outcome::Done)
+}
+
 pub(super) fn remove(state: &mut ClusterState, id: TenantId, with_users: bool) -> Result<Outcome, Rejected> {
     if id == TenantId::default() {
         return Err(Rejected::DefaultTenant);

@@ -1,4 +1,4 @@
-//! Holds the encoding of the present version against files: `encoding/v6/{state,commands/NAME}.json`.
+//! Holds the encoding of the present version against files: `encoding/v8/{state,commands/NAME}.json`.
 //!
 //! `PREDIS_BLESS=1` writes them anew, which is for a version that was not released yet. After that, what changes its files
 //! makes a new one, which gets its own (see `src/version.rs`).
@@ -36,7 +36,7 @@ fn every_command_is_written_as_in_its_file() {
         assert_eq!(decode_command(&bytes).unwrap(), sample);
         // The second placement is there to make the sequence acceptable; the first one is the sample.
         if written.insert(name) {
-            compare(&format!("v7/commands/{name}.json"), &bytes);
+            compare(&format!("v8/commands/{name}.json"), &bytes);
         }
     }
 }
@@ -50,20 +50,20 @@ fn a_state_is_written_as_in_its_file_and_read_back_equal() {
         assert_eq!((again.digest(), again.applied_index()), (state.digest(), state.applied_index()));
     }
     // Before things are given back and removed, so that there is something of everything.
-    compare("v7/state.json", &encode_state(&state_after(FULL)));
+    compare("v8/state.json", &encode_state(&state_after(FULL)));
 }
 
 #[test]
 fn a_newer_version_is_refused_by_name() {
     let body = String::from_utf8(encode_state(&ClusterState::new())).unwrap();
-    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":8");
+    let newer = body.replace(&format!("\"version\":{VERSION}"), "\"version\":9");
     assert_ne!(body, newer);
     let error = decode_state(newer.as_bytes()).unwrap_err();
-    assert!(matches!(error, DecodeError::TooNew { found: 8, newest: VERSION }));
-    let words = "the data has metadata version 8, but this release reads versions up to 7: upgrade this node";
-    assert_eq!(error.to_string(), words);
-    let error = decode_command(br#"{"version":9,"body":{}}"#).unwrap_err();
     assert!(matches!(error, DecodeError::TooNew { found: 9, newest: VERSION }));
+    let words = "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
+    assert_eq!(error.to_string(), words);
+    let error = decode_command(br#"{"version":10,"body":{}}"#).unwrap_err();
+    assert!(matches!(error, DecodeError::TooNew { found: 10, newest: VERSION }));
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn the_log_of_version_4_is_written_the_same_again_but_for_its_first_command() {
 /// What releases wrote of every kind is read, and written the same for members that read no newer version.
 #[test]
 fn everything_of_earlier_versions_is_read_and_written_again() {
-    for level in [4, 5, 6] {
+    for level in [4, 5, 6, 7] {
         for file in fs::read_dir(files::path(&format!("v{level}/commands"))).unwrap() {
             let text = fs::read_to_string(file.unwrap().path()).unwrap();
             let command = decode_command(text.as_bytes()).unwrap();
@@ -70,7 +70,27 @@ fn everything_of_earlier_versions_is_read_and_written_again() {
         let unsayable = libraries.encode_at(level).err().map(|not_yet| not_yet.what);
         assert_eq!(unsayable, (level < 6).then_some("functions"));
         let stopping = decode_command(&read("v7/commands/stopping.json")).unwrap();
-        assert_eq!(stopping.encode_at(level).unwrap_err().what, "that a node is stopping");
+        let unsayable = stopping.encode_at(level).err().map(|not_yet| not_yet.what);
+        assert_eq!(unsayable, (level < 7).then_some("that a node is stopping"));
+        let depose = decode_command(&read("v8/commands/depose.json")).unwrap();
+        assert_eq!(depose.encode_at(level).unwrap_err().what, "that a primary is deposed");
+    }
+}
+
+#[test]
+fn failing_disks_and_full_caches_wait_for_version_8() {
+    for (name, what) in [
+        ("set_disk_failing", "that a node's disk is failing"),
+        ("set_full_cache", "that a tenant is a full cache"),
+    ] {
+        let command = decode_command(&read(&format!("v8/commands/{name}.json"))).unwrap();
+        let mut state = decode_state(&read("v8/state.json")).unwrap();
+        state.apply(state.applied_index() + 1, &command).unwrap();
+        for level in 4..8 {
+            assert_eq!(command.encode_at(level).unwrap_err().what, what);
+            assert_eq!(state.encode_at(level).unwrap_err().what, what);
+        }
+        assert_eq!(decode_state(&state.encode_at(8).unwrap()).unwrap().digest(), state.digest());
     }
 }
 

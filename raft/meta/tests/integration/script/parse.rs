@@ -187,9 +187,17 @@ pub fn action(words: &[&str]) -> Action {
             let Replica { node, incarnation } = replica(boot);
             Action::NodeDown { node, incarnation }
         }
+        ["depose", boot] => {
+            let Replica { node, incarnation } = replica(boot);
+            Action::Depose { node, incarnation }
+        }
         ["stopping", boot] => {
             let Replica { node, incarnation } = replica(boot);
             Action::Stopping { node, incarnation }
+        }
+        ["disk", boot, health @ ("failing" | "healthy")] => {
+            let Replica { node, incarnation } = replica(boot);
+            Action::SetDiskFailing { node, incarnation, failing: health == "failing" }
         }
         ["mode", id, mode] => {
             let mode = match mode {

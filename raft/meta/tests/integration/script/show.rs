@@ -62,11 +62,13 @@ fn node(member: &Member) -> String {
         joined_at_ms,
         changed_at_ms,
         stopping,
+        disk_failing,
     } = member;
     let stopping = if *stopping { " stopping" } else { "" };
+    let disk = if *disk_failing { " disk failing" } else { "" };
     format!(
         "  node {id}/{incarnation} {name} {status} {mode} weight {weight} understands {metadata_version} \
-         zone {zone:?} region {region:?} at {} {} {} joined {joined_at_ms} changed {changed_at_ms}{stopping}\n",
+         zone {zone:?} region {region:?} at {} {} {} joined {joined_at_ms} changed {changed_at_ms}{stopping}{disk}\n",
         addrs.resp, addrs.grpc, addrs.metrics
     )
 }

@@ -86,6 +86,8 @@ fn any(draw: &mut Draw<'_>, at_ms: u64) -> Action {
             let incarnation = draw.boot_of(node).incarnation;
             if draw.state.level() >= predis_meta::HOLDERS_VERSION && draw.rarely(3) {
                 Action::Stopping { node, incarnation }
+            } else if draw.state.level() >= predis_meta::DISK_HEALTH_VERSION && draw.rarely(3) {
+                Action::SetDiskFailing { node, incarnation, failing: draw.rarely(2) }
             } else {
                 Action::NodeDown { node, incarnation }
             }

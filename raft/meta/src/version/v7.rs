@@ -1,0 +1,57 @@
+//! Version 7 is version 8 without failing disks, deposed primaries and full caches, byte for byte:
+//! `tests/versions.rs` holds it to that.
+
+use super::chain::{Backward, Unsayable, Versioned};
+use super::v6::V6;
+use crate::{Action, ClusterState, MetaCommand, PartitionState};
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct V7<T>(pub(super) T);
+
+impl Versioned for V7<ClusterState> {
+    const VERSION: u32 = 7;
+    type Previous = V6<ClusterState>;
+
+    fn migrate(previous: V6<ClusterState>) -> Self {
+        V7(previous.0)
+    }
+}
+
+impl Backward for V7<ClusterState> {
+    type Past = V6<ClusterState>;
+
+    fn backward(&self) -> Result<V6<ClusterState>, Unsayable> {
+        let has_history = |partition: &PartitionState| {
+            !partition.last_holders.is_empty() || !partition.former_replicas.is_empty()
+        };
+        if self.0.partitions.iter().any(has_history) {
+            return Err(Unsayable("which nodes last held a partition"));
+        }
+        if self.0.nodes.values().any(|member| member.stopping) {
+            return Err(Unsayable("that a node is stopping"));
+        }
+        Ok(V6(self.0.clone()))
+    }
+}
+
+impl Versioned for V7<MetaCommand> {
+    const VERSION: u32 = 7;
+    type Previous = V6<MetaCommand>;
+
+    fn migrate(previous: V6<MetaCommand>) -> Self {
+        V7(previous.0)
+    }
+}
+
+impl Backward for V7<MetaCommand> {
+    type Past = V6<MetaCommand>;
+
+    fn backward(&self) -> Result<V6<MetaCommand>, Unsayable> {
+        match &self.0.action {
+            Action::Stopping { .. } => Err(Unsayable("that a node is stopping")),
+            _ => Ok(V6(self.0.clone())),
+        }
+    }
+}
