@@ -54,7 +54,7 @@ const RANGE_BYTES: usize = 2 << 20;
 const HUGE_FROM_BYTES: u64 = 1 << 20;
 
 /// How long mimalloc keeps free pages before it returns them to the system. With its default of 10 ms, nearly every value above
-/// 1 MiB is received into fresh pages, and clearing those costs as much as receiving the value.
+/// 16 MiB is received into fresh pages, and clearing those costs as much as receiving the value.
 const PURGE_DELAY_MS: c_long = 1000;
 
 /// The numbers of two options in `mimalloc.h`, for which its Rust bindings have no names.

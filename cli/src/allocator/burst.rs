@@ -1,5 +1,5 @@
-//! Detects the end of a burst of large values. mimalloc keeps their free pages for the next ones, and an idle node never gives
-//! it a reason to return them.
+//! Detects the end of a burst of large values. The allocator keeps their free pages for the next ones, and an idle node never
+//! gives it a reason to return them.
 
 /// A burst that has freed less than this is not worth a collection.
 const MIN_BYTES: u64 = 16 << 20;

@@ -1,7 +1,8 @@
-//! The heap in which a node packs allocations of 3.5 KiB to 1 MiB: blocks of records, index segments and larger values.
+//! The heap in which a node packs allocations of 3.5 KiB to 16 MiB: blocks of records, index segments, buffers and values.
 //!
 //! mimalloc rounds such sizes up by as much as a quarter, and memory that one thread has allocated is reused only by that
-//! thread. Here sizes are rounded to a cache line, and any thread reuses any free range.
+//! thread. It notices what other threads have freed only at every hundredth such allocation, so a thread that hands buffers of
+//! 4 MiB to another one holds 400 MiB. Here sizes are rounded to a cache line, and any thread reuses any free range.
 //!
 //! ```text
 //!   address --> owners --> one of 8 stripes, each with a lock:  regions of 64 MiB  [ used | free | used | untouched ]
@@ -22,9 +23,13 @@ use predis_types::lock;
 use super::free_list::FreeList;
 
 /// The sizes that are packed, and the unit to which they are rounded. `node/shard/src/cost.rs` charges values accordingly.
+/// Above the maximum, mimalloc gives an allocation a segment of its own, whose pages any thread can return to the system.
 const MIN_BYTES: usize = 3 * 1024 + 513;
-const MAX_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = SEGMENT_BYTES / 2;
 const UNIT_BYTES: usize = 64;
+
+/// An allocation above this size is *large*: clearing or copying it is worth avoiding.
+const LARGE_BYTES: usize = 1 << 20;
 
 const STRIPES: usize = 8;
 
@@ -105,7 +110,7 @@ pub(super) struct Heap {
     is_enabled: AtomicBool,
     stripes: [Stripe; STRIPES],
     owners: &'static Owners,
-    /// The total size of the allocations above `MAX_BYTES` that were freed since it was last taken.
+    /// The total size of the large allocations that were freed since it was last taken.
     large_freed_bytes: AtomicUsize,
 }
 
@@ -145,7 +150,7 @@ impl Heap {
         dirty_bytes > MIN_RELEASE_BYTES.max(used_bytes / RELEASE_SHARE)
     }
 
-    /// Returns the total size of the allocations that were too large to pack and have been freed since the last call.
+    /// Returns the total size of the large allocations that have been freed since the last call.
     pub(super) fn take_large_freed_bytes(&self) -> u64 {
         self.large_freed_bytes.swap(0, Relaxed) as u64
     }
@@ -251,9 +256,11 @@ unsafe impl GlobalAlloc for Heap {
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // Fresh pages from mimalloc need no clearing, so a large table takes memory only where it is written.
+        let packed = if layout.size() > LARGE_BYTES { None } else { self.pack(layout) };
         // SAFETY: the caller upholds the same contract, and a packed allocation has at least the layout's size.
         unsafe {
-            match self.pack(layout) {
+            match packed {
                 Some(pointer) => {
                     pointer.write_bytes(0, layout.size());
                     pointer
@@ -265,7 +272,7 @@ unsafe impl GlobalAlloc for Heap {
 
     #[inline]
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        if layout.size() > MAX_BYTES {
+        if layout.size() > LARGE_BYTES {
             self.large_freed_bytes.fetch_add(layout.size(), Relaxed);
         }
         match self.stripe_of(pointer, layout.size()) {
@@ -277,8 +284,19 @@ unsafe impl GlobalAlloc for Heap {
 
     #[inline]
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_bytes: usize) -> *mut u8 {
-        let is_packed = self.stripe_of(pointer, layout.size()).is_some();
+        let stripe = self.stripe_of(pointer, layout.size());
+        let is_packed = stripe.is_some();
         if is_packed && is_medium(new_bytes) && rounded(new_bytes) == rounded(layout.size()) {
+            return pointer;
+        }
+        if let Some(stripe) = stripe
+            && (LARGE_BYTES..layout.size()).contains(&new_bytes)
+        {
+            Heap::put(
+                stripe,
+                pointer.addr() + rounded(new_bytes),
+                rounded(layout.size()) - rounded(new_bytes),
+            );
             return pointer;
         }
         let may_pack = is_medium(new_bytes) && self.is_enabled.load(Relaxed);

@@ -76,7 +76,7 @@ fn contents_survive_other_threads_resizing_and_releasing() {
     let run = |seed| {
         let mut rng = SplitMix64::new(seed);
         let size = |rng: &mut SplitMix64| match rng.below(50) {
-            0 => MAX_BYTES - 2 + rng.below(5) as usize,
+            0 => LARGE_BYTES - 2 + rng.below(5) as usize,
             1..15 => MIN_BYTES - 3 + rng.below(70) as usize,
             _ => 1 + rng.below(20_000) as usize,
         };
@@ -126,13 +126,28 @@ fn values_that_other_threads_replace_take_little_more_than_their_size() {
 }
 
 #[test]
+fn large_buffers_that_another_thread_frees_are_reused_at_once() {
+    let heap = enabled_heap!();
+    for _ in 0..5 {
+        let mut buffer = Filled::new(heap, 1, 1, 7);
+        buffer.resize(MAX_BYTES + 1);
+        buffer.resize(MAX_BYTES);
+        let address = buffer.address;
+        buffer.resize(LARGE_BYTES + 1);
+        assert_eq!(buffer.address, address, "it shrinks in place");
+        thread::spawn(move || drop(buffer)).join().unwrap();
+    }
+    assert_eq!(touched_bytes(heap), MAX_BYTES);
+}
+
+#[test]
 fn a_heap_grows_by_regions_and_frees_what_mimalloc_allocated_before() {
     static OWNERS: Owners = Owners::new();
     static HEAP: Heap = Heap::new(&OWNERS);
     let early = Filled::new(&HEAP, 5_000, 8, 1);
     HEAP.enable();
-    let values: Vec<Filled> = (0..70).map(|byte| Filled::new(&HEAP, MAX_BYTES - 100, 8, byte)).collect();
+    let values: Vec<Filled> = (0..70).map(|byte| Filled::new(&HEAP, LARGE_BYTES - 100, 8, byte)).collect();
     assert!(HEAP.stripe_of(early.pointer(), 5_000).is_none());
-    assert!(values.iter().all(|value| HEAP.stripe_of(value.pointer(), MAX_BYTES).is_some()));
+    assert!(values.iter().all(|value| HEAP.stripe_of(value.pointer(), LARGE_BYTES).is_some()));
     assert_ne!(values[0].address / REGION_BYTES, values[69].address / REGION_BYTES);
 }
