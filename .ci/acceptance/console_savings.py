@@ -118,7 +118,7 @@ def check_figures(checks: lab.Checks, page: Page, url: str) -> None:
     """Recomputes the page's figures from its rates, and compares the CSV and the printed page."""
     visit(page, f"{url}/savings?period=year")
     rows = {row["name"]: row for row in report(page, url)["rows"]}
-    # The means move a little between two requests. The memory costs a cent a month.
+    # The means move a little between two requests. The memory costs a few cents a month.
     per_day = -rows["origin_reads"]["difference"] * 0.0864 * 0.4 + 15 / 30.4 - 24 * 0.02
     for label, expected in (("Net savings per year", 365 * per_day), ("Payback", 1000.5 / per_day)):
         shown = figure(page, label)
@@ -187,7 +187,7 @@ def savings(predis: str, base: int, folder: pathlib.Path, checks: lab.Checks, st
         return report(page, url, "?baseline=lru") if math.isclose(reads, expected_reads, rel_tol=0.005) else None
 
     found = lab.until("every read is in the history", 30, finished_report, 0.5)
-    ratios, multiple = found["rows"][0], found["lru_memory"]["multiple"]
+    ratios, multiple = found["rows"][0], found["lru_memory"]["key_multiple"]
     same_memory = send(start_node(predis, base + 3, folder, stack, "lru", MEMORY_BYTES), keys)
     more_memory = send(start_node(predis, base + 6, folder, stack, "lru", round(MEMORY_BYTES * multiple)), keys)
     print(

@@ -109,6 +109,8 @@ metrics! {
     HottestKeyShare = "hottest_key_share", Cluster, Exported;
     /// Memory used by keys, including replicas.
     MemoryBytes = "memory_bytes", Cluster, Exported;
+    /// The resident memory of the nodes' processes beyond their keys.
+    MemoryOverheadBytes = "memory_overhead_bytes", Cluster, ConsoleOnly;
     /// The sum of the nodes' memory limits.
     MemoryLimitBytes = "memory_limit_bytes", Cluster, Exported;
     /// Keys, not counting replicas.

@@ -56,6 +56,7 @@ fn measure_levels(now: &Snapshot, signals: &mut Signals) {
         Metric::MemoryBytes.id(),
         now.sum("predis_memory_used_bytes").map(|bytes| bytes + replica_bytes),
     );
+    signals.set(Metric::MemoryOverheadBytes.id(), overhead_bytes(now));
     signals.set(Metric::MemoryLimitBytes.id(), now.memory_limit_bytes());
     signals.set(Metric::Keys.id(), now.sum("predis_keys"));
     signals.set(Metric::Connections.id(), now.sum("predis_connected_clients"));
@@ -66,6 +67,21 @@ fn measure_levels(now: &Snapshot, signals: &mut Signals) {
     for tier in ["device", "host"] {
         signals.set(Metric::TierBytes.of(tier), now.labelled_sum("predis_tier_bytes", "tier", tier));
     }
+}
+
+/// Returns the resident memory that is not charged to keys. Nodes that share a process each report all of its memory.
+fn overhead_bytes(now: &Snapshot) -> Option<f64> {
+    let mut processes = BTreeSet::new();
+    let first_of_process = now.status.up_nodes().filter(|node| {
+        let host = node.grpc_addr.rsplit_once(':').map(|(host, _)| host);
+        now.node_sum(node.id, "predis_process_id").is_none_or(|id| processes.insert((host, id as u64)))
+    });
+    let resident_bytes: Option<f64> =
+        first_of_process.map(|node| now.node_sum(node.id, "predis_resident_memory_bytes")).sum();
+    let key_bytes =
+        now.sum("predis_memory_used_bytes")? + now.sum("predis_replica_memory_used_bytes").unwrap_or(0.0);
+    let device_bytes = now.labelled_sum("predis_tier_bytes", "tier", "device").unwrap_or(0.0);
+    Some((resident_bytes? + device_bytes - key_bytes).max(0.0))
 }
 
 fn measure_rates(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &mut Signals) {

@@ -109,6 +109,18 @@ fn nodes_in_one_process_count_its_cpu_time_once() {
 }
 
 #[test]
+fn the_overhead_is_each_process_without_its_keys_in_host_memory() {
+    let page = |id: u32| {
+        format!(
+            "predis_process_id {id}\npredis_resident_memory_bytes 1000\npredis_memory_used_bytes 300\n\
+             predis_replica_memory_used_bytes 200\npredis_tier_bytes{{tier=\"device\"}} 100"
+        )
+    };
+    let now = snapshot(15.0, &[&page(7), &page(7), &page(8)]);
+    assert_signal(&signals(&snapshot(10.0, &["", "", ""]), &now), "memory_overhead_bytes", 800.0);
+}
+
+#[test]
 fn a_shadow_changes_only_the_reads_of_its_own_tenant() {
     let shadow = |requests: u64, extra: Option<i64>| {
         let labels = "{tenant=\"shop\",policy=\"lru\"}";

@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 pub(super) const DAY_S: f64 = 86_400.0;
 const MONTH_DAYS: f64 = 30.4;
 
+/// What a Redis process takes beyond its keys. `docs/reference/benchmarks.md` has the measurement.
+const REDIS_OVERHEAD_BYTES: f64 = 12.0 * 1024.0 * 1024.0;
+
 /// The time that costs are stated for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -121,8 +124,9 @@ impl Comparison {
             }
         };
         let lookup_ms = price(Field::NetworkMs) + Figure::of(Input::Latency, usage.latency_us) / 1e3;
+        let process_bytes = usage.memory_bytes.map(|bytes| bytes + usage.overhead_bytes.unwrap_or(0.0));
         let cluster_cost = Figure::of(Input::Nodes, usage.nodes) * 24.0 * price(Field::NodeHour)
-            + Figure::of(Input::Memory, usage.memory_bytes) / 1e9 * price(Field::GigabyteMonth) / MONTH_DAYS;
+            + Figure::of(Input::Memory, process_bytes) / 1e9 * price(Field::GigabyteMonth) / MONTH_DAYS;
         let baseline = if kind == Baseline::NoCache {
             side(0.0.into(), 0.0.into(), 0.0.into())
         } else {
@@ -181,7 +185,7 @@ impl Comparison {
                 "hit_ratio",
                 "Hit ratio",
                 Unit::Ratio,
-                format!("hits ÷ reads{}", for_redis("; Redis is simulated with the same traffic and memory")),
+                format!("hits ÷ reads{}", for_redis("; Redis is simulated with the same traffic and budget")),
                 &|side| side.hit_ratio.clone(),
             ),
             row("origin_reads", "Origin reads", Unit::PerSecond, "reads − hits".to_owned(), &|side| {
@@ -206,7 +210,7 @@ impl Comparison {
                 "Cache cost",
                 Unit::Money,
                 format!(
-                    "node-hours in {days} × cost per node-hour + GB-months × memory cost{}",
+                    "node-hours in {days} × cost per node-hour + GB-months of the processes × memory cost{}",
                     for_redis("; for Redis, the cost that you entered")
                 ),
                 &|side| side.cache_cost_per_day.clone(),
@@ -241,10 +245,12 @@ pub(super) enum LruMemory {
     Measured {
         bound: Bound,
         bytes: f64,
-        /// The memory that Predis used.
+        /// The memory that Predis's processes used.
         predis_bytes: f64,
         /// `bytes` divided by `predis_bytes`.
         multiple: f64,
+        /// The same ratio for the memory of keys alone.
+        key_multiple: f64,
         curve: Vec<CurvePoint>,
     },
     /// No tenant was full, so every policy would have kept the same keys.
@@ -268,10 +274,13 @@ impl LruMemory {
             return LruMemory::Unknown { missing: Input::Memory };
         };
         // The mean is lower if the cache was still filling for a part of the time.
-        let predis_bytes = mean_bytes.max(curve.scaled_bytes);
+        let key_bytes = mean_bytes.max(curve.scaled_bytes);
+        let overhead_bytes = usage.overhead_bytes.unwrap_or(0.0);
+        let predis_bytes = key_bytes + overhead_bytes;
+        let lru_overhead_bytes = overhead_bytes.min(usage.nodes.unwrap_or(0.0) * REDIS_OVERHEAD_BYTES);
         let reads = hits + misses;
         // Tenants that are not full would gain nothing from more memory, so only that of the others is scaled.
-        let bytes_at = |factor: f64| predis_bytes + (factor - 1.0) * curve.scaled_bytes;
+        let bytes_at = |factor: f64| lru_overhead_bytes + key_bytes + (factor - 1.0) * curve.scaled_bytes;
         let equivalent = lru_equivalent(&curve.lead, reads);
         let bytes = bytes_at(equivalent.factor());
         let points = MEMORY_MULTIPLES.iter().zip(curve.lead).map(|(multiple, lead)| CurvePoint {
@@ -288,6 +297,7 @@ impl LruMemory {
             bytes,
             predis_bytes,
             multiple: bytes / predis_bytes,
+            key_multiple: (bytes - lru_overhead_bytes) / key_bytes,
             curve: points.collect(),
         }
     }
@@ -304,6 +314,7 @@ pub(super) mod tests {
         hits_beyond_baseline: Some(500.0),
         nodes: Some(3.0),
         memory_bytes: Some(20e9),
+        overhead_bytes: None,
         latency_us: Some(100.0),
     };
 
@@ -413,6 +424,23 @@ pub(super) mod tests {
         let comparison = Comparison::new(&usage, &prices(), Baseline::NoCache);
         assert_eq!(comparison.rows(Period::Day)[0].missing, [Input::Reads]);
         assert_close(comparison.net_savings_per_day().value(), -37.0);
+    }
+
+    #[test]
+    fn memory_beyond_the_keys_counts_against_predis() {
+        let usage = Usage { overhead_bytes: Some(20e9), ..USAGE };
+        assert_close(
+            Comparison::new(&usage, &prices(), Baseline::Lru).predis.cache_cost_per_day.value(),
+            38.0,
+        );
+        let lead = MEMORY_MULTIPLES.map(|multiple| 1_000.0 * (2.0 - multiple.factor));
+        let LruMemory::Measured { multiple, key_multiple, .. } =
+            LruMemory::new(&usage, Some(&LruCurve { lead, scaled_bytes: 20e9 }))
+        else {
+            panic!("the memory was not measured");
+        };
+        assert_close(Some(multiple), 1.0 + 3.0 * REDIS_OVERHEAD_BYTES / 40e9);
+        assert_close(Some(key_multiple), 2.0);
     }
 
     #[test]

@@ -35,7 +35,7 @@ struct Formulas {
 const FORMULAS: Formulas = Formulas {
     net_savings: "baseline's total cost − Predis's total cost",
     payback: "migration cost ÷ net savings per day",
-    lru_memory: "the size at which simulated LRU has as many hits as Predis",
+    lru_memory: "the size at which simulated LRU has as many hits as Predis, comparing whole processes",
 };
 
 #[derive(Serialize)]

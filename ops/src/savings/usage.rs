@@ -23,7 +23,10 @@ pub(super) struct Usage {
     /// Hits per second that the baseline's Redis would have missed.
     pub(super) hits_beyond_baseline: Option<f64>,
     pub(super) nodes: Option<f64>,
+    /// The memory of keys, including replicas.
     pub(super) memory_bytes: Option<f64>,
+    /// The memory of the processes beyond that. History from the previous release does not have it.
+    pub(super) overhead_bytes: Option<f64>,
     pub(super) latency_us: Option<f64>,
 }
 
@@ -89,6 +92,7 @@ pub(super) async fn means(history: &History, baseline: Baseline, range: TimeRang
             hits_beyond_baseline: lead,
             nodes: mean(history, Metric::NodesUp.id(), range).await,
             memory_bytes: mean(history, Metric::MemoryBytes.id(), range).await,
+            overhead_bytes: mean(history, Metric::MemoryOverheadBytes.id(), range).await,
             latency_us: mean(history, Metric::LatencyUs.id(), range).await,
         },
         measured_s: hits.map(|mean| mean.weight),
@@ -116,14 +120,21 @@ pub(super) async fn points(history: &History, baseline: Baseline, range: TimeRan
     let from = first_at.map_or(range.from, |at| range.from.max(at - overview.step_s));
 
     let beyond_id = series_of(baseline);
-    let ids = [hits_id, Metric::Misses.id(), beyond_id, Metric::NodesUp.id(), Metric::MemoryBytes.id()];
+    let ids = [
+        hits_id,
+        Metric::Misses.id(),
+        beyond_id,
+        Metric::NodesUp.id(),
+        Metric::MemoryBytes.id(),
+        Metric::MemoryOverheadBytes.id(),
+    ];
     let query = history.query(&ids, TimeRange { from, to: range.to }, MAX_POINTS).await;
-    let [hits, misses, beyond, nodes, memory] = ids.each_ref().map(|wanted| {
+    let [hits, misses, beyond, nodes, memory, overhead] = ids.each_ref().map(|wanted| {
         query.series.iter().find(|(id, _)| id == wanted).map_or(&[][..], |(_, points)| points.as_slice())
     });
     let usage = hits.iter().map(|point| {
-        let [misses, hits_beyond_baseline, nodes, memory_bytes] =
-            [misses, beyond, nodes, memory].map(|points| {
+        let [misses, hits_beyond_baseline, nodes, memory_bytes, overhead_bytes] =
+            [misses, beyond, nodes, memory, overhead].map(|points| {
                 let nearest = points.partition_point(|other| other.at < point.at - query.step_s / 2.0);
                 points
                     .get(nearest)
@@ -136,6 +147,7 @@ pub(super) async fn points(history: &History, baseline: Baseline, range: TimeRan
             hits_beyond_baseline,
             nodes,
             memory_bytes,
+            overhead_bytes,
             latency_us: None,
         };
         (point.at, usage)
