@@ -100,7 +100,7 @@ pub(crate) struct File {
     /// not wait.
     #[schemars(range(min = 0, max = 86_400), extend("x-value" = "SECONDS", "x-change" = "restart"))]
     pub(crate) drain_timeout: u32,
-    /// Memory budget for keys on this node, replicas included, as a size such as 512mb or 8gb. Defaults to 75% of the
+    /// Memory budget for keys on this node, replicas included, as a size such as 512mb or 8gb. Defaults to at most 75% of the
     /// container's memory limit, or to no limit if there is none or `host_memory` is set.
     #[schemars(regex(pattern = SIZE), extend("minimum" = 1, "x-value" = "SIZE", "x-change" = "reload",
         "x-rule" = "a number of bytes, or one with k, kb, m, mb, g, gb, t or tb"))]

@@ -4,8 +4,11 @@
 use indicatif::HumanBytes;
 use std::{fs, path::Path};
 
-/// Besides its keys a node needs memory for buffers, the replication backlog and fragmentation: this share of the limit.
+/// Besides its keys a node needs memory for buffers, the replication backlog and fragmentation: at least this share of the limit.
 const HEADROOM_DIVISOR: u64 = 4;
+
+/// What a node needs however small its budget is: the executable, the cluster metadata, shadow caches and minimal buffers.
+const FIXED_BYTES: u64 = 64 << 20;
 
 /// Version 1 of cgroups writes a number near `i64::MAX` for no limit.
 const UNLIMITED: u64 = 1 << 60;
@@ -13,9 +16,17 @@ const UNLIMITED: u64 = 1 << 60;
 /// The budget that this process's memory limit allows, if it has one. Logs it.
 pub(super) fn memory_budget() -> Option<u64> {
     let limit = memory_limit(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)?;
-    let budget = limit - limit / HEADROOM_DIVISOR;
+    let budget = budget_within(limit);
     tracing::info!(limit = %HumanBytes(limit), budget = %HumanBytes(budget), "--memory is not set: the memory budget is derived from the container's limit");
     Some(budget)
+}
+
+/// Returns the budget for a limit. Below 1 GiB, the fixed costs make it less than three quarters.
+fn budget_within(limit_bytes: u64) -> u64 {
+    // During a failover, backlogs and full syncs add up to a quarter of the budget.
+    let fitting_bytes = limit_bytes.saturating_sub(FIXED_BYTES) * 4 / 5;
+    let headroom_bytes = limit_bytes / HEADROOM_DIVISOR;
+    fitting_bytes.clamp(headroom_bytes, limit_bytes - headroom_bytes)
 }
 
 /// The lowest limit of the process's cgroup and its ancestors. `membership` is the text of `/proc/self/cgroup`.
@@ -62,6 +73,12 @@ mod tests {
         assert_eq!(limit("0::/pod/app\n", &nested), Some(500));
         let first_version = "5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n";
         assert_eq!(limit(first_version, &[("memory/memory.limit_in_bytes", "2000\n")]), Some(2000));
+    }
+
+    #[test]
+    fn a_small_container_leaves_a_larger_share_free() {
+        let budgets_mib = [64, 128, 256, 512, 1024, 8192].map(|mib| budget_within(mib << 20) >> 20);
+        assert_eq!(budgets_mib, [16, 51, 153, 358, 768, 6144]);
     }
 
     #[test]
