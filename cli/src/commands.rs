@@ -88,6 +88,12 @@ enum Command {
 impl Cli {
     /// Runs the subcommand that was asked for.
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if matches!(
+            self.command,
+            Command::Standalone(_) | Command::Server(_) | Command::Up(_) | Command::Demo(_)
+        ) {
+            predis_node::panics::abort_on_panic();
+        }
         match self.command {
             Command::Standalone(args) => standalone::run(args),
             Command::Server(args) => server::run(*args),

@@ -89,8 +89,7 @@ impl Live<'_> {
         let learned = learns
             .then(|| train(&load, observer.as_ref(), self.clock, self.seed, self.sabotage, self.journal))
             .transpose()?;
-        let mut screen =
-            Screen::open(self.journal.clone()).context("cannot use the terminal").map_err(Failure::failed)?;
+        let mut screen = Screen::open().context("cannot use the terminal").map_err(Failure::failed)?;
         self.journal.echo(false);
         let (began, begins_at) = (Instant::now(), self.journal.elapsed());
         let mut seen = Seen::default();

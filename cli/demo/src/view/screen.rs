@@ -1,20 +1,16 @@
 //! Owns the terminal while the view is open (raw mode, alternate screen) and always restores it.
 //!
-//! A panic in the view restores the terminal before it is reported. A panic on any other thread becomes a journal
-//! entry, because printing it would corrupt the screen.
+//! A panic on any thread ends the process. The panic hook that ratatui adds restores the terminal first.
 
 use super::{Scene, draw};
-use crate::journal::{Journal, Severity};
 use ratatui::{
     DefaultTerminal,
     crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers},
 };
 use std::{
-    io, panic,
-    sync::{
-        Arc,
-        mpsc::{self, Receiver, RecvTimeoutError},
-    },
+    io,
+    mem::ManuallyDrop,
+    sync::mpsc::{self, Receiver, RecvTimeoutError},
     thread,
     time::Duration,
 };
@@ -30,24 +26,15 @@ pub(crate) enum Input {
 
 /// The terminal.
 pub(crate) struct Screen {
-    terminal: DefaultTerminal,
+    /// Its destructor is skipped, because it panics if the terminal has been closed.
+    terminal: ManuallyDrop<DefaultTerminal>,
     inputs: Receiver<Input>,
 }
 
 impl Screen {
     /// Takes the terminal.
-    pub(crate) fn open(journal: Arc<Journal>) -> io::Result<Screen> {
-        let terminal = ratatui::try_init()?;
-        // The hook that gives the terminal back first.
-        let restoring = panic::take_hook();
-        let viewer = thread::current().id();
-        panic::set_hook(Box::new(move |info| {
-            if thread::current().id() == viewer {
-                restoring(info);
-            } else {
-                journal.note(Severity::Bad, info.to_string().replace('\n', " "));
-            }
-        }));
+    pub(crate) fn open() -> io::Result<Screen> {
+        let terminal = ManuallyDrop::new(ratatui::try_init()?);
         Ok(Screen { terminal, inputs: read_keys() })
     }
 
@@ -97,12 +84,9 @@ fn input(event: &Event) -> Option<Input> {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // In a panic the hook has done it already, and may not be changed.
-        if !thread::panicking() {
-            // It may be gone.
-            let _ = ratatui::try_restore();
-            drop(panic::take_hook());
-        }
+        // The terminal may have been closed.
+        let _ = ratatui::try_restore();
+        let _ = self.terminal.show_cursor();
     }
 }
 

@@ -1,0 +1,52 @@
+//! Ends the process when one of a node's threads panics.
+//!
+//! A panic in the middle of an operation leaves a shard with changes that its replicas and the append-only log lack. Tokio
+//! would end only the task, and unwinding would release the partition to other clients. A panic hook runs before
+//! unwinding, while the partition is still locked or checked out. Aborting there means that nothing can serve, save or log
+//! the half-changed data, and it costs requests nothing. To the cluster, the panic is a crash.
+
+use predis_types::planted::{self, Bug};
+use std::{
+    panic::{self, PanicHookInfo},
+    process, thread,
+    time::Duration,
+};
+
+/// How long reporting a panic may take. The log may be a pipe that nobody reads, or a file on a disk that hangs.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The name prefixes of the threads of the console's store, which shares a process with nodes in `predis up`. Its
+/// database panics on damaged files, and the store recovers from that. These threads never access a partition.
+const CONSOLE_STORE_THREADS: [&str; 3] = ["ops-store", "sled-io-", "log flusher"];
+
+/// Tokio panics with this text if a task polls a timer while a stopping node drops its runtimes. That happens at an
+/// `await`, where no lock is held, and amounts to the cancellation that the task was about to get anyway.
+const RUNTIME_SHUTTING_DOWN: &str = "context was found, but it is being shutdown.";
+
+/// Returns true if a panic on the current thread must end the process.
+pub fn is_fatal(info: &PanicHookInfo<'_>) -> bool {
+    let is_console_store = |name: &str| CONSOLE_STORE_THREADS.iter().any(|prefix| name.starts_with(prefix));
+    !thread::current().name().is_some_and(is_console_store)
+        && !info.to_string().ends_with(RUNTIME_SHUTTING_DOWN)
+        && !planted::active(Bug::PanicIgnored)
+}
+
+/// Makes every [fatal](is_fatal) panic abort the process. A program that runs nodes must call this before it boots one.
+pub fn abort_on_panic() {
+    let print = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        if !is_fatal(info) {
+            return print(info);
+        }
+        // If no thread can be started, the report is still worth the risk that it blocks.
+        let _ = thread::Builder::new().spawn(|| {
+            thread::sleep(REPORT_TIMEOUT);
+            process::abort();
+        });
+        print(info);
+        // A daemon has no standard error, so the panic also goes to the log.
+        tracing::error!(panic = info.to_string(), "aborting without saving, because of a bug in Predis");
+        // Unlike `exit`, this runs no exit handlers, which could wait for the locks that this thread holds.
+        process::abort();
+    }));
+}
