@@ -1,4 +1,4 @@
-//! A disk has no space left for a while. The node stops, as often as it is started again, until there is some.
+//! A disk has no space left for a while. The node waits without a lease until there is some.
 
 use super::{Fault, Victim};
 use crate::world::World;
@@ -22,6 +22,7 @@ impl World {
     pub fn clear_disk(&mut self, node: u64) {
         if let Some(host) = self.hosts.get(&node) {
             host.disk().fill(false);
+            host.disk().limit_file_space(None);
         }
     }
 }

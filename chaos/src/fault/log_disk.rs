@@ -1,7 +1,7 @@
 //! The disk of the append-only log is slow, full or damaged, or fails a sync. The disk of the Raft log stays healthy.
 
 use super::{Fault, Victim};
-use crate::world::{Host, OnDamage, World};
+use crate::world::{Host, LogDamage, OnDamage, World};
 use std::time::Duration;
 
 pub(super) const FAILED_SYNC: Fault = Fault {
@@ -42,10 +42,10 @@ impl World {
         }
     }
 
-    /// Flips a bit in the log of a node that is not running.
-    pub(crate) fn damage_log(&mut self, node: u64, on_damage: OnDamage) {
+    /// Damages the log of a node that is not running.
+    pub(crate) fn damage_log(&mut self, node: u64, damage: LogDamage, on_damage: OnDamage) {
         let host = self.hosts.get_mut(&node).filter(|host| !host.is_running());
-        if let Some(place) = host.and_then(|host| host.log_disk_mut().flip_bit(on_damage)) {
+        if let Some(place) = host.and_then(|host| host.log_disk_mut().damage(damage, on_damage)) {
             self.note(format!("log-damage {node} {place}"));
         }
     }

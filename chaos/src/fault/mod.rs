@@ -22,11 +22,14 @@ mod log_disk;
 mod long_command;
 mod lost_answer;
 mod one_way;
+mod outage;
+mod panic;
 mod partition;
 mod pause;
 mod power_loss;
 mod region;
 mod reorder;
+mod saved_keys;
 mod slow_disk;
 mod slow_node;
 mod stop;
@@ -86,6 +89,8 @@ pub const LONG_COMMAND: Fault = long_command::FAULT;
 pub const WEIGHT: Fault = weight::FAULT;
 /// Nodes are cut off from the others.
 pub const PARTITION: Fault = partition::FAULT;
+/// An operation panics after its first write.
+pub const PANIC: Fault = panic::FAULT;
 /// A node stops cleanly and starts again.
 pub const STOP: Fault = stop::FAULT;
 /// A sync of the append-only log fails.
@@ -144,6 +149,7 @@ pub const KINDS: &[&str] = &[
     "failed-sync",
     "failover",
     "flap",
+    "gone",
     "hold",
     "join",
     "leave",
@@ -156,6 +162,8 @@ pub const KINDS: &[&str] = &[
     "move",
     "move-home",
     "one-way",
+    "outage",
+    "panic",
     "partition",
     "pause",
     "power-loss",
@@ -167,6 +175,8 @@ pub const KINDS: &[&str] = &[
     "restart",
     "retry",
     "rollout",
+    "save-damage",
+    "save-full",
     "slow-disk",
     "slow-log",
     "slow-node",

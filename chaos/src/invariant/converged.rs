@@ -1,20 +1,39 @@
 //! Nodes that applied the same log hold the same state, and in the end all nodes have applied it all, every slot is served,
-//! and every copy that there is to be is in sync.
+//! and every copy that there is to be is in sync. Only a move that an idle, full cache has no memory for may stay pending.
 
 use super::Invariant;
 use crate::{
     oracle::{Entry, Observed},
     world::{DAMPING, World},
 };
+use predis_meta::ClusterState;
 use predis_node::is_settled;
 use predis_types::{Clock, SLOTS, probe::Event};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// How long the metadata must be unchanged before pending moves count as blocked.
+const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 
 /// See the module.
 #[derive(Default)]
 pub struct Converged {
     // Log index -> the digest after it, and whose it was.
     digests: BTreeMap<u64, (u64, u64)>,
+    last_applied_at: Duration,
+}
+
+impl Converged {
+    /// An idle, full cache evicts keys to regain its replicas, but not to follow a change of weights.
+    fn is_only_unbalanced(&self, world: &World, state: &ClusterState) -> bool {
+        let copies = state.cluster().map_or(0, |cluster| usize::from(cluster.copies));
+        world.has_fired(&["weight"])
+            && world.elapsed() >= self.last_applied_at + BLOCKED_AFTER
+            && state.tenants().values().any(|tenant| tenant.full_cache)
+            && state.partitions().iter().all(|partition| partition.in_sync.len() >= copies)
+    }
 }
 
 impl Invariant for Converged {
@@ -24,6 +43,7 @@ impl Invariant for Converged {
 
     fn observe(&mut self, entry: &Entry) -> Result<(), String> {
         let Observed::Probe(Event::Applied { index, digest }) = entry.what else { return Ok(()) };
+        self.last_applied_at = entry.at;
         let (first, by) = *self.digests.entry(index).or_insert((digest, entry.who));
         if first == digest {
             return Ok(());
@@ -43,7 +63,9 @@ impl Invariant for Converged {
                     return Err(format!("node {node}: {}", serving.lease.not_ready_reason()));
                 }
                 let published = running.meta().published();
-                if !is_settled(&published.state, &DAMPING, host.clock().wall_ms()) {
+                if !is_settled(&published.state, &DAMPING, host.clock().wall_ms())
+                    && !self.is_only_unbalanced(world, &published.state)
+                {
                     return Err(format!("node {node}: copies are missing or not in sync, or on their way"));
                 }
                 if running.meta().is_joint() {

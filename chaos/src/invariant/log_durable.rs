@@ -115,8 +115,7 @@ impl LogDurable {
     }
 
     fn check_partitions(&mut self, world: &World) -> Result<(), String> {
-        let published = world.hosts().values().filter_map(|host| host.with(|node| node.meta().published()));
-        let Some(latest) = published.max_by_key(|published| published.index) else {
+        let Some(latest) = world.latest_metadata() else {
             self.vacant_since = None;
             return Ok(());
         };

@@ -6,6 +6,7 @@
 mod busy_stays_up;
 mod committed_copies;
 mod converged;
+mod damaged_files;
 mod durable;
 mod expiry;
 mod fail_stop;
@@ -15,6 +16,7 @@ mod isolation;
 mod lease_fences;
 mod linearizable;
 mod log_durable;
+mod log_keeps_replicas;
 mod losses;
 mod metadata_linearizable;
 mod models;
@@ -24,10 +26,13 @@ mod no_lost_data;
 mod one_acknowledger;
 mod one_lease_holder;
 mod queue;
+mod queued_writes;
 mod recovered;
+mod replica_resumes;
 mod replicas_equal;
 mod rollouts;
 mod staleness;
+mod steps_aside;
 mod transactions;
 mod votes;
 
@@ -102,5 +107,10 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(isolation::Isolation::default()),
         Box::new(log_durable::LogDurable::default()),
         Box::new(replicas_equal::ReplicasEqual),
+        Box::new(damaged_files::DamagedFilesKept::default()),
+        Box::new(queued_writes::NoQueuedAck::default()),
+        Box::new(steps_aside::BadDiskStepsAside::default()),
+        Box::new(log_keeps_replicas::LogKeepsReplicas::default()),
+        Box::new(replica_resumes::ReplicaResumes::default()),
     ]
 }

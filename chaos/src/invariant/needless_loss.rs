@@ -94,9 +94,9 @@ impl Invariant for NoNeedlessLoss {
     }
 
     fn look(&mut self, world: &World) -> Result<(), String> {
-        let published = world.hosts().values().filter_map(|host| host.with(|node| node.meta().published()));
-        let latest = published.max_by_key(|published| published.index);
-        let Some(latest) = latest.filter(|latest| latest.index > self.index) else { return Ok(()) };
+        let Some(latest) = world.latest_metadata().filter(|latest| latest.index > self.index) else {
+            return Ok(());
+        };
         self.index = latest.index;
         let mut partitions = (0..).map(PartitionId).zip(latest.state.partitions());
         partitions.try_for_each(|(id, partition)| self.follow(world, &latest.state, id, partition))

@@ -217,6 +217,18 @@ pub enum Observed {
     },
 }
 
+impl Observed {
+    /// Returns the key and the start time, if this is an acknowledged write to a key with one writer.
+    pub fn acknowledged_write(&self) -> Option<(&str, Duration)> {
+        match self {
+            Observed::KeyWritten { key, started, .. }
+            | Observed::LineWritten { key, started, .. }
+            | Observed::ListAppended { key, started, .. } => Some((key, *started)),
+            _ => None,
+        }
+    }
+}
+
 /// An observation, when and of whom: a node's number, or a client's from 1000 on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {

@@ -6,7 +6,7 @@ use super::{
     log_outages::{RECOVERY, outage, run_until},
     logged, numbers,
 };
-use crate::world::{Layout, LogMode, OnDamage, World};
+use crate::world::{Layout, LogDamage, LogMode, OnDamage, World};
 use predis_types::{Rng, SplitMix64};
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -32,7 +32,7 @@ pub(super) const DAMAGED: Scenario = Scenario {
     about: "a bit flips in the log of a node whose partitions have replicas",
     nodes: logged(3, 2, LogMode::Always),
     excuses: &[],
-    script: damage_script,
+    script: |rng, nodes| damage_script(rng, nodes, LogDamage::FlippedBit),
 };
 
 pub(super) const DAMAGED_UNREPLICATED: Scenario = Scenario {
@@ -42,6 +42,42 @@ pub(super) const DAMAGED_UNREPLICATED: Scenario = Scenario {
     ..DAMAGED
 };
 
+pub(super) const FILE_MISSING: Scenario = Scenario {
+    name: "log-file-missing",
+    about: "a file of a node's log is missing or truncated",
+    script: |rng, nodes| {
+        let damage =
+            any(rng, &[LogDamage::MissingSegment, LogDamage::MissingManifest, LogDamage::TruncatedManifest]);
+        damage_script(rng, nodes, damage)
+    },
+    ..DAMAGED
+};
+
+pub(super) const ONE_FULL: Scenario = Scenario {
+    name: "log-one-full-disk",
+    about: "one node's log disk stays full, so the node must step aside",
+    script: one_full_script,
+    ..SLOW
+};
+
+const ONE_NODE: Nodes = logged(1, 1, LogMode::EverySecond);
+
+pub(super) const UNWRITABLE: Scenario = Scenario {
+    name: "log-unwritable",
+    about: "the log's disk fills up while writers wait for a slow sync",
+    nodes: Nodes { layout: Layout { is_async_only: true, ..ONE_NODE.layout }, ..ONE_NODE },
+    excuses: &[],
+    script: unwritable_script,
+};
+
+pub(super) const FAILED_SYNC: Scenario = Scenario {
+    name: "log-failed-sync",
+    about: "the only node restarts after a failed sync, and then loses power",
+    nodes: logged(1, 1, LogMode::Changing),
+    excuses: &[],
+    script: failed_sync_script,
+};
+
 /// Less free space than the 64 MiB that the log keeps in reserve.
 const NEARLY_FULL_BYTES: u64 = 48 << 20;
 
@@ -49,6 +85,10 @@ const NEARLY_FULL_BYTES: u64 = 48 << 20;
 fn with_any_policy(rng: &mut SplitMix64) -> Script {
     let policy = any(rng, &["always", "everysec"]);
     vec![at(Duration::ZERO, move |world: &mut World| world.set("appendfsync", policy))]
+}
+
+fn disable_compaction(world: &mut World) {
+    world.set("auto-aof-rewrite-percentage", "0");
 }
 
 fn one_or_all(rng: &mut SplitMix64, nodes: u64) -> RangeInclusive<u64> {
@@ -87,10 +127,53 @@ fn full_script(rng: &mut SplitMix64, nodes: u64) -> Script {
     script
 }
 
-fn damage_script(rng: &mut SplitMix64, nodes: u64) -> Script {
-    // Without compactions, the flipped bit is in a segment that is needed, and many syncs have followed it.
-    let mut script =
-        vec![at(Duration::ZERO, |world: &mut World| world.set("auto-aof-rewrite-percentage", "0"))];
+fn one_full_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = with_any_policy(rng);
+    let node = any_node(rng, nodes);
+    let free_bytes = any(rng, &[NEARLY_FULL_BYTES, 0]);
+    let begin = between(rng, 400, 1_000);
+    let end = begin + between(rng, 6_000, 7_000);
+    script.push(at(begin, move |world: &mut World| world.fill_log_disk(node, free_bytes)));
+    script.push(at(end, move |world: &mut World| world.clear_log_disk(node)));
+    script
+}
+
+fn unwritable_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = vec![at(Duration::ZERO, disable_compaction)];
+    let node = any_node(rng, nodes);
+    let mut time = between(rng, 400, 1_000);
+    for _ in 0..4 {
+        // Writers wait once a sync has taken a second.
+        let more = between(rng, 1_500, 2_500);
+        script.push(at(time, move |world: &mut World| world.slow_log(node, more)));
+        time += between(rng, 2_000, 2_500);
+        script.push(at(time, move |world: &mut World| world.fill_log_disk(node, 0)));
+        script.push(at(time, move |world: &mut World| world.quick_disk(node)));
+        time += between(rng, 1_500, 2_000);
+        script.push(at(time, move |world: &mut World| world.clear_log_disk(node)));
+        time += between(rng, 1_000, 2_000);
+    }
+    let last_start = outage(&mut script, rng, nodes, time);
+    run_until(&mut script, last_start + RECOVERY);
+    script
+}
+
+fn failed_sync_script(rng: &mut SplitMix64, nodes: u64) -> Script {
+    let mut script = with_any_policy(rng);
+    // A compaction would replace the segment whose end is only in the page cache.
+    script.push(at(Duration::ZERO, disable_compaction));
+    let node = any_node(rng, nodes);
+    let failure = between(rng, 500, 1_500);
+    script.push(at(failure, move |world: &mut World| world.fail_log_sync(node)));
+    let time = failure + between(rng, 500, 5_000);
+    let last_start = outage(&mut script, rng, nodes, time);
+    run_until(&mut script, last_start + RECOVERY);
+    script
+}
+
+fn damage_script(rng: &mut SplitMix64, nodes: u64, damage: LogDamage) -> Script {
+    // Without compactions, the damage is in a segment that is needed, and many syncs have followed it.
+    let mut script = vec![at(Duration::ZERO, disable_compaction)];
     let time = between(rng, 1_500, 2_500);
     let victims = one_or_all(rng, nodes);
     let is_outage = victims == numbers(nodes);
@@ -105,7 +188,11 @@ fn damage_script(rng: &mut SplitMix64, nodes: u64) -> Script {
         }
         let has_replicas = !is_outage && world.layout().copies != Some(1);
         victims.for_each(|node| world.lose_power(node));
-        world.damage_log(damaged, if has_replicas { OnDamage::MustResync } else { OnDamage::MayExit });
+        world.damage_log(
+            damaged,
+            damage,
+            if has_replicas { OnDamage::MustResync } else { OnDamage::MayExit },
+        );
     }));
     // The log that was cut must load again. By then the node has had time to find the damage.
     let again = time + between(rng, 6_000, 7_000);

@@ -3,9 +3,11 @@
 //! A script is drawn from the seed before it is played; only whom a fault hits may depend on the run (the leader,
 //! say). A long run plays several scripts of its scenario, one after the other.
 
+mod absent_node;
 mod all_stop;
 mod async_last_holder;
 mod back_within_lease;
+mod bad_saves;
 mod blocked_threads;
 mod clock_jumps;
 mod clocks_far_off;
@@ -29,6 +31,7 @@ mod leader_crash;
 mod leader_cut_off;
 mod log_bad_disks;
 mod log_outages;
+mod log_resync;
 mod log_under_faults;
 mod long_commands;
 mod long_links;
@@ -37,6 +40,7 @@ mod many_partitions;
 mod models_under_faults;
 mod no_eviction;
 mod one_way_partition;
+mod panics;
 mod partition_and_heal;
 mod pause_primary;
 mod power_loss;
@@ -159,6 +163,21 @@ pub const ALL: &[Scenario] = &[
     log_bad_disks::FULL,
     log_bad_disks::DAMAGED,
     log_bad_disks::DAMAGED_UNREPLICATED,
+    log_bad_disks::FILE_MISSING,
+    log_bad_disks::ONE_FULL,
+    log_bad_disks::UNWRITABLE,
+    log_bad_disks::FAILED_SYNC,
+    log_resync::SCENARIO,
+    absent_node::ALWAYS,
+    absent_node::EVERYSEC,
+    absent_node::QUORUM,
+    absent_node::SNAPSHOTS,
+    bad_saves::DAMAGED,
+    bad_saves::DAMAGED_UNREPLICATED,
+    bad_saves::FULL,
+    panics::WITH_SNAPSHOTS,
+    panics::WITH_LOG,
+    full_memory::IDLE_RESTART,
 ];
 
 /// How many nodes most scenarios start with.
@@ -193,6 +212,7 @@ const fn near(count: u64) -> Nodes {
         has_control_thread: false,
         is_only_busy: false,
         is_async_only: false,
+        has_lists: false,
         transfers: Transfers::None,
         log: LogMode::Off,
         settings: &[],
@@ -203,7 +223,14 @@ const fn near(count: u64) -> Nodes {
 /// A cluster with the append-only log and a replication factor of `copies`. It has few partitions, so that each is written often.
 const fn logged(count: u64, copies: u8, log: LogMode) -> Nodes {
     let usual = near(count).layout;
-    let layout = Layout { partitions: Some(8), copies: Some(copies), log, settings: log.settings(), ..usual };
+    let layout = Layout {
+        partitions: Some(8),
+        copies: Some(copies),
+        has_lists: true,
+        log,
+        settings: log.settings(),
+        ..usual
+    };
     Nodes { count, layout }
 }
 

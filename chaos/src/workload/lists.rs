@@ -19,6 +19,9 @@ use std::{
 
 const LISTS: u64 = 8;
 
+/// The client that uses the default tenant.
+const ASYNC_CLIENT: u64 = 1019;
+
 const APPEND: &str = "redis.call('RPUSH', KEYS[1], ARGV[1]) return redis.call('APPEND', KEYS[2], ARGV[1])";
 
 /// How long a node may take to reply to a READONLY read.
@@ -46,7 +49,7 @@ pub(super) async fn lists(
 ) {
     let mut rng = SplitMix64::new(seed);
     let mut client = Client { who, session, login, oracle: oracle.clone() };
-    let keys: Vec<String> = (0..LISTS).map(|index| format!("{{list-{who}-{index}}}")).collect();
+    let keys: Vec<String> = hash_tags(who).collect();
     let mut number = 0;
     while !lock(&oracle).is_quiet() {
         tokio::time::sleep(Duration::from_millis(1 + rng.below(12))).await;
@@ -63,6 +66,15 @@ pub(super) async fn lists(
     for key in &keys {
         client.compare_replicas(key, &nodes).await;
     }
+}
+
+fn hash_tags(who: u64) -> impl Iterator<Item = String> {
+    (0..LISTS).map(move |index| format!("{{list-{who}-{index}}}"))
+}
+
+/// The names of the default tenant's lists.
+pub(crate) fn async_lists() -> impl Iterator<Item = String> {
+    hash_tags(ASYNC_CLIENT).map(|tag| pair(&tag).0)
 }
 
 /// The names of the list and of the string that is written with it.

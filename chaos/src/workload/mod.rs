@@ -17,7 +17,7 @@
 //! Clients 2, 5, 12 and 14 to 18 come by the nodes' proxy endpoints. 8 and 9 are there only where there are regions, 10 only where there
 //! is a tenant with little memory. Where that tenant never evicts, the queue is one of its keys. A layout without
 //! quorum tenants has the first three clients only. Clients 15 to 18 are there only in a layout with transfers,
-//! and 19 to 21 only in one with the append-only log.
+//! 19 and 20 only in one with lists, and 21 only in one with the append-only log.
 
 mod copies;
 mod deadlines;
@@ -34,6 +34,7 @@ mod settings;
 mod tenant;
 mod transfers;
 
+pub(crate) use lists::async_lists;
 pub use metadata::{PREFIX as METADATA_PREFIX, metadata};
 pub use queue::QUEUE;
 pub(crate) use tenant::CACHE_NAME;
@@ -55,12 +56,14 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
     let count = if layout.is_async_only { 3 } else { 22 };
     let has_log = layout.log.is_on();
+    let has_lists = layout.has_lists;
     let has_transfers = layout.transfers != Transfers::None;
     (0..count).filter(move |client| match client {
         8 | 9 => has_regions,
         10 => has_cache,
         15..19 => has_transfers,
-        19.. => has_log,
+        19 | 20 => has_lists,
+        21 => has_log,
         _ => true,
     })
 }

@@ -16,8 +16,9 @@ use predis_engine::Engine;
 use predis_node::{Damping, Node, Profile};
 use predis_raft::{Disk, DiskFaults, MemoryDisk};
 use predis_replica::StreamConfig;
-use predis_types::{Clock, NodeId, Rng, SplitMix64, lock, mix64};
+use predis_types::{Clock, NodeId, PartitionId, Rng, SplitMix64, lock, mix64};
 use std::{
+    collections::BTreeMap,
     future::Future,
     pin::Pin,
     sync::{
@@ -46,8 +47,16 @@ pub enum Fate {
     Running,
     /// It was told to stop, and exited without an error.
     Stopped,
-    /// It was killed, or failed.
+    /// It was killed or failed, or what it saved has been damaged.
     Died,
+}
+
+/// Saved keys that were damaged while their node was down.
+pub(crate) struct DamagedSave {
+    /// The files with keys, as the damage has left them.
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
+    /// The partitions that the save had.
+    pub(crate) partitions: Vec<PartitionId>,
 }
 
 /// One simulated machine.
@@ -76,6 +85,7 @@ pub struct Host {
     boots: u64,
     /// The boots whose processes stopped cleanly.
     clean_stops: Vec<u64>,
+    damaged_save: Option<DamagedSave>,
     faults_at_boot: DiskFaults,
     /// For the process that is there now.
     broken_device: Arc<AtomicBool>,
@@ -128,6 +138,7 @@ impl Host {
             ran_at_ms: 0,
             boots: 0,
             clean_stops: Vec::new(),
+            damaged_save: None,
             faults_at_boot: DiskFaults::default(),
             broken_device: Arc::default(),
             slot: Slot::default(),
@@ -170,6 +181,17 @@ impl Host {
     /// Notes that its process has stopped cleanly.
     pub(super) fn note_clean_stop(&mut self) {
         self.clean_stops.push(self.boots - 1);
+    }
+
+    /// Notes that the keys which its earlier processes saved are damaged.
+    pub(crate) fn note_damaged_save(&mut self, save: DamagedSave) {
+        self.clean_stops.clear();
+        self.damaged_save = Some(save);
+    }
+
+    /// Its saved keys, if they were damaged.
+    pub(crate) fn damaged_save(&self) -> Option<&DamagedSave> {
+        self.damaged_save.as_ref()
     }
 
     /// What became of the process of a boot, counted from 0.

@@ -35,6 +35,8 @@ pub struct Layout {
     pub is_only_busy: bool,
     /// Whether all tenants are async, so that a partition waits for its last holder only for `lost-after`.
     pub is_async_only: bool,
+    /// Whether clients append to lists, which shows writes that were lost, repeated or applied in part.
+    pub has_lists: bool,
     /// Whether clients transfer amounts between accounts in different slots.
     pub transfers: Transfers,
     /// Whether the append-only log is on, and when it syncs.

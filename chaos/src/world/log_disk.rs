@@ -21,10 +21,23 @@ pub(crate) enum OnDamage {
     MayExit,
 }
 
-/// A flipped bit.
+/// What happens to a log while its node is down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogDamage {
+    /// A bit flips in the first half of the largest segment. Damage at the end cannot be told from a torn write.
+    FlippedBit,
+    /// The largest segment is deleted.
+    MissingSegment,
+    /// The manifest is deleted.
+    MissingManifest,
+    /// The manifest loses its end.
+    TruncatedManifest,
+}
+
+/// A damaged file, and its content before the damage.
 struct Damage {
     file: String,
-    offset: usize,
+    intact: Vec<u8>,
 }
 
 /// One machine's log disk.
@@ -33,7 +46,8 @@ pub(crate) struct LogDisk {
     rng: SplitMix64,
     /// The latency while it is healthy; `None` if the log is off.
     latency: Option<Duration>,
-    is_full: bool,
+    /// The free space while it is too little for writes.
+    free_bytes: Option<u64>,
     /// The number of injected sync failures that no process has exited for yet.
     failed_syncs: u64,
     /// The damage that a process may exit for.
@@ -49,7 +63,7 @@ impl LogDisk {
             directory: MemoryDirectory::default(),
             rng,
             latency: mode.is_on().then_some(latency),
-            is_full: false,
+            free_bytes: None,
             failed_syncs: 0,
             fatal_damage: None,
         };
@@ -76,13 +90,18 @@ impl LogDisk {
 
     /// Leaves too little free space for writes. `None` frees the space again.
     pub(crate) fn set_free_bytes(&mut self, bytes: Option<u64>) {
-        self.is_full = bytes.is_some();
+        self.free_bytes = bytes;
         self.directory.set_free_bytes(bytes);
     }
 
     /// Whether it has too little free space for writes.
     pub(crate) fn is_full(&self) -> bool {
-        self.is_full
+        self.free_bytes.is_some()
+    }
+
+    /// Whether not a single byte can be written.
+    pub(crate) fn is_unwritable(&self) -> bool {
+        self.free_bytes == Some(0)
     }
 
     /// Makes its next sync fail.
@@ -91,26 +110,38 @@ impl LogDisk {
         self.directory.fail_next_sync();
     }
 
-    /// Flips a bit and returns where. The bit is in the first half of the largest segment, because damage at the end of a
-    /// log cannot be told from a torn write.
-    pub(crate) fn flip_bit(&mut self, on_damage: OnDamage) -> Option<String> {
-        let segments = self.directory.files().into_iter().filter(|(name, _)| name.ends_with(".log"));
-        let (file, bytes) =
-            segments.max_by_key(|(_, bytes)| bytes.len()).filter(|(_, bytes)| bytes.len() > 1)?;
-        let offset = self.rng.below(bytes.len() as u64 / 2) as usize;
-        self.directory.flip_bit(&file, offset);
-        let place = format!("{file}, offset {offset} of {}", bytes.len());
-        self.fatal_damage = (on_damage == OnDamage::MayExit).then_some(Damage { file, offset });
-        Some(place)
+    /// Damages a file, and returns a description for the trace.
+    pub(crate) fn damage(&mut self, damage: LogDamage, on_damage: OnDamage) -> Option<String> {
+        let is_in_segment = matches!(damage, LogDamage::FlippedBit | LogDamage::MissingSegment);
+        let suffix = if is_in_segment { ".log" } else { "manifest" };
+        let files = self.directory.files().into_iter().filter(|(name, _)| name.ends_with(suffix));
+        let (file, intact) =
+            files.max_by_key(|(_, bytes)| bytes.len()).filter(|(_, bytes)| bytes.len() > 1)?;
+        let offset = self.rng.below(intact.len() as u64 / 2) as usize;
+        match damage {
+            LogDamage::FlippedBit => self.directory.flip_bit(&file, offset),
+            LogDamage::MissingSegment | LogDamage::MissingManifest => self.directory.set_file(&file, None),
+            LogDamage::TruncatedManifest => self.directory.set_file(&file, Some(intact[..offset].to_vec())),
+        }
+        let description = format!("{damage:?} {file}, offset {offset} of {}", intact.len());
+        self.fatal_damage = (on_damage == OnDamage::MayExit).then_some(Damage { file, intact });
+        Some(description)
+    }
+
+    /// Returns a copy of its files on a healthy disk, as a process that started now would find them.
+    pub(crate) fn copy(&self) -> MemoryDirectory {
+        let copy = MemoryDirectory::default();
+        self.directory.files().into_iter().for_each(|(name, content)| copy.set_file(&name, Some(content)));
+        copy
     }
 
     /// Returns true if an injected fault explains that a process exited with this reason. Each fault explains one exit.
-    /// A flipped bit is then restored, so the run can show that the node left the rest of its log intact.
+    /// A damaged file is then restored, so the run can show that the node left the rest of its log intact.
     pub(super) fn excuse_exit(&mut self, reason: &str) -> bool {
         if reason.contains("the append-only log is damaged") {
             let damage = self.fatal_damage.take().filter(|damage| reason.contains(&damage.file));
-            let Some(Damage { file, offset }) = damage else { return false };
-            self.directory.flip_bit(&file, offset);
+            let Some(Damage { file, intact }) = damage else { return false };
+            self.directory.set_file(&file, Some(intact));
             return true;
         }
         let is_failed_sync = self.failed_syncs > 0 && reason.contains("append-only log");

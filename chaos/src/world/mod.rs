@@ -27,10 +27,12 @@ mod task_ids;
 pub use clock::{SimClock, WorldTime};
 pub use courier::Odds;
 pub(crate) use host::DAMPING;
+pub(crate) use host::DamagedSave;
 pub use host::{Fate, Host, HostSpec};
 pub use layout::{CacheUse, Layout, LogMode, Transfers};
 pub(crate) use links::Cut;
-pub(crate) use log_disk::OnDamage;
+pub(crate) use log_disk::{LogDamage, OnDamage};
+pub(crate) use panics::{Panic, expect_panic};
 pub use task_ids::alone;
 
 use crate::{oracle::Oracle, workload};
@@ -38,7 +40,7 @@ use layout::Map;
 use links::Links;
 pub(crate) use orders::Order;
 use predis_meta::Action;
-use predis_raft::DiskFaults;
+use predis_raft::{DiskFaults, Published};
 use predis_types::{NodeId, Rng, SplitMix64, lock, mix64};
 use std::{
     collections::BTreeMap,
@@ -250,12 +252,23 @@ impl World {
             Ok(()) if stopped => self.note(format!("stopped {node}")),
             Err(reason) if was_failed => {
                 self.note(format!("fail-stop {node} {reason}"));
-                self.revive_at.insert(node, self.elapsed() + REVIVE_AFTER);
+                self.restart_soon(node);
             }
             Err(reason) => return Err(format!("node {node}: {reason}")),
             Ok(()) => return Err(format!("node {node} ended and has not left")),
         }
         Ok(())
+    }
+
+    /// Restarts a node whose process has failed, after the delay of a service manager.
+    pub(crate) fn restart_soon(&mut self, node: u64) {
+        self.revive_at.insert(node, self.elapsed() + REVIVE_AFTER);
+    }
+
+    /// The most advanced cluster metadata that a running node has.
+    pub(crate) fn latest_metadata(&self) -> Option<Published> {
+        let published = self.hosts.values().filter_map(|host| host.with(|node| node.meta().published()));
+        published.max_by_key(|published| published.index)
     }
 
     /// Whether every client has finished.

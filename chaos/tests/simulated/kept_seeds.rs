@@ -3,7 +3,7 @@
 use predis_chaos::{run::run, scenario};
 
 /// Scenario, seed, and what was wrong under it.
-const KEPT: [(&str, u64, &str); 9] = [
+const KEPT: [(&str, u64, &str); 11] = [
     (
         "disk-faults",
         9695,
@@ -29,6 +29,16 @@ const KEPT: [(&str, u64, &str); 9] = [
     ),
     ("pause-primary", 880_047, "the full sync of a long list took a round trip for each small page"),
     ("device-faults", 35, "a primary went on evicting after its replicas had room again"),
+    (
+        "device-faults",
+        990_257,
+        "a restarted node of an idle cache had forgotten that it may evict for a replica",
+    ),
+    (
+        "log-everysec-node-gone",
+        68,
+        "leaders kept stepping down, because nodes that waited to boot asked for no lease",
+    ),
 ];
 
 #[test]
