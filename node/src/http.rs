@@ -1,4 +1,4 @@
-//! The HTTP port: `/metrics`, `/healthz`, `/readyz`.
+//! The HTTP port: `/metrics`, `/healthz`, `/servingz`, `/readyz`.
 //!
 //! Knows how to answer, not what is measured.
 
@@ -16,7 +16,10 @@ pub trait Pages: Send + Sync + 'static {
     /// The metrics in Prometheus's text format.
     fn metrics(&self) -> String;
 
-    /// `Ok` when clients may be sent here, else what is missing.
+    /// `Ok` when clients may be sent here, even if some partitions are unavailable, else what is missing.
+    fn serving(&self) -> Result<(), String>;
+
+    /// `Ok` when a write to any key would be accepted here, else what is missing.
     fn ready(&self) -> Result<(), String>;
 }
 
@@ -77,6 +80,10 @@ fn answer(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes
     match request.uri().path() {
         "/metrics" => page(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", pages.metrics()),
         "/healthz" => page(StatusCode::OK, TEXT, "ok\n".to_owned()),
+        "/servingz" => match pages.serving() {
+            Ok(()) => page(StatusCode::OK, TEXT, "serving\n".to_owned()),
+            Err(missing) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not serving: {missing}\n")),
+        },
         "/readyz" => match pages.ready() {
             Ok(()) => page(StatusCode::OK, TEXT, "ready\n".to_owned()),
             Err(missing) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {missing}\n")),
@@ -84,7 +91,7 @@ fn answer(pages: &dyn Pages, request: &Request<Incoming>) -> Response<Full<Bytes
         _ => page(
             StatusCode::NOT_FOUND,
             TEXT,
-            "not found: the paths are /metrics, /healthz and /readyz\n".to_owned(),
+            "not found: the paths are /metrics, /healthz, /servingz and /readyz\n".to_owned(),
         ),
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::{agent::min_in_sync, regions};
 use predis_meta::{Ack, ClusterState, PartitionState};
+use predis_types::NodeId;
 
 /// What is missing for that, by the agreed state.
 pub fn missing(state: &ClusterState) -> Option<String> {
-    let is_quorum = state.tenants().values().any(|tenant| tenant.settings.ack == Ack::Quorum);
-    let needed = if is_quorum { min_in_sync(state) } else { 0 };
+    let needed = needed_in_sync(state);
     (0..).zip(state.partitions()).find_map(|(id, partition): (u16, _)| {
         let led = partition.primary.is_some_and(|primary| state.is_live(primary));
         let in_sync = partition.in_sync.len();
@@ -18,6 +18,12 @@ pub fn missing(state: &ClusterState) -> Option<String> {
             () => None,
         }
     })
+}
+
+/// Returns how many in-sync replicas a partition needs to accept the writes of every tenant.
+fn needed_in_sync(state: &ClusterState) -> usize {
+    let is_quorum = state.tenants().values().any(|tenant| tenant.settings.ack == Ack::Quorum);
+    if is_quorum { min_in_sync(state) } else { 0 }
 }
 
 /// A node that has started stops waiting for replicas when none has come into sync for this long, in microseconds. They may not
@@ -34,7 +40,12 @@ pub struct Startup {
 }
 
 impl Startup {
-    /// What the node still waits for. `unreplicated` is the result of [`unreplicated`].
+    /// Returns true once the node has stopped waiting.
+    pub fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    /// What the node still waits for. `unreplicated` is the result of [`unreplicated`] or [`recovering`].
     pub fn waits_for(&mut self, unreplicated: &[u16], now_us: u64) -> Option<String> {
         let unchanged = self.fewest.filter(|(fewest, _)| *fewest <= unreplicated.len());
         let (_, since_us) = *self.fewest.insert(unchanged.unwrap_or((unreplicated.len(), now_us)));
@@ -59,6 +70,27 @@ pub fn unreplicated(state: &ClusterState) -> Vec<u16> {
         .filter(|(_, partition)| lacks_replica(partition))
         .map(|(id, _)| id)
         .collect()
+}
+
+/// Returns the partitions that must recover before `node`, which has just started, gets clients and the next node may be
+/// restarted. Partitions that only suffer from another node's absence are left out, because that may last indefinitely.
+pub fn recovering(state: &ClusterState, node: NodeId) -> Vec<u16> {
+    let home = regions::home(state);
+    let needed = needed_in_sync(state).max(2);
+    let is_down = |node: &NodeId| state.node(*node).is_some_and(|member| !member.is_up());
+    let is_recovering = |partition: &PartitionState| {
+        // This holds even before the leader has assigned the node its replicas again.
+        if partition.primary.is_some() && partition.former_replicas.contains(&node) {
+            return partition.in_sync.len() < needed;
+        }
+        let assigned = partition.replicas.iter().filter_map(|node| state.node(*node));
+        let expected = assigned.filter(|member| member.is_up() && !regions::is_apart(home, member)).count();
+        (partition.primary.is_none() || partition.in_sync.len() < expected.min(needed))
+            && !partition.former_replicas.iter().any(is_down)
+            && !partition.last_holders.iter().any(|holder| is_down(&holder.node))
+    };
+    let partitions = (0..).zip(state.partitions());
+    partitions.filter(|(_, partition)| is_recovering(partition)).map(|(id, _)| id).collect()
 }
 
 #[cfg(test)]

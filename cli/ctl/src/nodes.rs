@@ -49,7 +49,7 @@ pub(crate) fn table(nodes: &[Node]) -> String {
         vec![
             node.id.to_string(),
             node.name.clone(),
-            node.status.clone(),
+            status(node),
             mode(node),
             node.role.clone(),
             node.resp_addr.clone(),
@@ -71,7 +71,7 @@ fn details(node: &Node) -> String {
          clock       {}\npartitions  {} as primary, {} assigned replicas",
         node.id,
         node.name,
-        node.status,
+        status(node),
         mode(node),
         node.role,
         node.resp_addr,
@@ -86,6 +86,10 @@ fn details(node: &Node) -> String {
         node.primaries,
         node.seats,
     )
+}
+
+fn status(node: &Node) -> String {
+    if node.disk_failing { format!("{} (disk failing)", node.status) } else { node.status.clone() }
 }
 
 /// Returns the node's mode, or the remaining time of its quarantine.
@@ -108,6 +112,21 @@ pub(crate) fn json(node: &Node) -> Value {
         "incarnation": node.incarnation, "primaries": node.primaries, "seats": node.seats,
         "metadata_version": node.metadata_version, "clock_offset_ms": node.clock_offset_ms,
         "judges_by_ms": node.judges_by_ms, "furthest": known(node.furthest), "furthest_us": known(node.furthest_us),
-        "left_out_until_ms": node.left_out_until_ms, "group": node.group,
+        "left_out_until_ms": node.left_out_until_ms, "group": node.group, "disk_failing": node.disk_failing,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_disk_shows_in_every_format() {
+        for disk_failing in [false, true] {
+            let node = Node { status: "up".into(), disk_failing, ..Node::default() };
+            assert_eq!(json(&node)["disk_failing"], disk_failing);
+            assert_eq!(details(&node).contains("up (disk failing)"), disk_failing);
+            assert_eq!(table(&[node]).contains("up (disk failing)"), disk_failing);
+        }
+    }
 }

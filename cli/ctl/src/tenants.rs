@@ -166,6 +166,6 @@ pub(crate) fn json(tenant: &Tenant) -> Value {
         "id": tenant.id, "name": tenant.name, "placement": tenant.placement, "ack": tenant.ack,
         "policy": tenant.policy, "memory_bytes": tenant.memory_bytes,
         "max_ops_per_second": tenant.max_ops_per_second, "max_connections": tenant.max_connections,
-        "created_at_ms": tenant.created_at_ms, "users": tenant.users,
+        "created_at_ms": tenant.created_at_ms, "users": tenant.users, "full_cache": tenant.full_cache,
     })
 }

@@ -152,7 +152,7 @@ mod tests {
             settings: settings.clone(),
         };
         let NewTenant { id, name, placement, settings } = tenant;
-        let tenant = Tenant { id, name, placement, settings, created_at_ms: 1 };
+        let tenant = Tenant { id, name, placement, settings, created_at_ms: 1, full_cache: false };
         let state = TenantState::new(&tenant, None);
         state.set_limits(&tenant.settings);
         Arc::new(state)

@@ -1,9 +1,10 @@
 //! Follows the agreed state: topology, shards and tenants are what it says.
 
+use crate::redundancy;
 use crate::regions;
 use crate::state::NodeState;
-use predis_engine::{Assignment, MoveEviction};
-use predis_meta::{Ack, ClusterState, Mode, PartitionState};
+use predis_engine::Assignment;
+use predis_meta::{Ack, ClusterState, PartitionState};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
@@ -19,9 +20,6 @@ pub const MAX_STALENESS: &str = "max-staleness-ms";
 
 /// The setting that says how many bytes a second a node sends in pages of copies.
 pub const COPY_RATE: &str = "copy-rate";
-
-/// The setting that says whether keys are evicted to make room for a replica.
-pub const EVICT_FOR_MOVES: &str = "evict-for-moves";
 
 /// How often a partition that a long command occupies is tried again.
 const RETAIN_AGAIN: Duration = Duration::from_millis(10);
@@ -108,7 +106,7 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     serving.engine.replication.set_min_in_sync(min_in_sync(&published.state));
     let copies = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
     serving.engine.replication.set_replication_factor(copies.min(published.state.nodes().len()));
-    serving.engine.memory.set_move_eviction(move_eviction(&published.state));
+    serving.engine.memory.set_move_eviction(redundancy::move_eviction(&published.state, serving.node()));
     serving.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
     serving.engine.executor.set_metadata_version(published.state.level());
     let copy_rate = published.state.config().get(COPY_RATE);
@@ -138,17 +136,6 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
 pub fn min_in_sync(state: &ClusterState) -> usize {
     let set = state.config().get(MIN_IN_SYNC).and_then(|text| text.parse().ok());
     set.unwrap_or_else(|| state.cluster().map_or(1, |cluster| usize::from(cluster.copies / 2 + 1)))
-}
-
-/// Under `auto` a drain never evicts: an operator can call it off, or add memory first.
-fn move_eviction(state: &ClusterState) -> MoveEviction {
-    let mut draining = state.nodes().values().filter(|member| member.is_up() && member.mode != Mode::Active);
-    match state.config().get(EVICT_FOR_MOVES).map(String::as_str) {
-        Some("yes") => MoveEviction::Always,
-        Some("no") => MoveEviction::Never,
-        _ if draining.any(|member| state.seats_of(member.id).next().is_some()) => MoveEviction::Never,
-        _ => MoveEviction::WhenFull,
-    }
 }
 
 /// How old a copy may be that reads are answered from, in microseconds; `None`: as old as it may be.

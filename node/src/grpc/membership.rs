@@ -2,7 +2,7 @@
 
 use super::{Shared, codes};
 use crate::{
-    agent::{WRONG_CLOCK, refusal_name},
+    agent::{WRONG_CLOCK, refusal_name, utilization},
     http::Pages,
     links,
     supervisor::{Desk, RenewAnswer, Said, Sent},
@@ -12,8 +12,8 @@ use predis_meta::{Action, Addresses, ClusterState, Member, MetaCommand, NewMembe
 use predis_proto::node::{
     GateReply, GateRequest, Granted, Heard, HeardReply, HeardRequest, IdentifyReply, IdentifyRequest,
     InsightsReply, InsightsRequest, JoinReply, JoinRequest, MetricsReply, MetricsRequest, Move, Peer,
-    Refused, RenewReply, RenewRequest, VitalsReply, VitalsRequest, node_client::NodeClient,
-    node_server::Node, renew_reply,
+    Refused, RenewReply, RenewRequest, UtilizationReply, UtilizationRequest, VitalsReply, VitalsRequest,
+    node_client::NodeClient, node_server::Node, renew_reply,
 };
 use predis_raft::{CallError, Channels, ProposeError};
 use predis_replica::Renewal;
@@ -267,6 +267,14 @@ impl Node for Membership {
     async fn gate(&self, request: Request<GateRequest>) -> Result<Response<GateReply>, Status> {
         let reply = super::gate::local(&self.0, request.get_ref().after_ms);
         Ok(Response::new(GateReply { encoded: prost::Message::encode_to_vec(&reply).into() }))
+    }
+
+    async fn utilization(
+        &self,
+        _: Request<UtilizationRequest>,
+    ) -> Result<Response<UtilizationReply>, Status> {
+        let running = self.0.status.running().ok_or_else(|| Status::unavailable("this node is not up"))?;
+        Ok(Response::new(utilization(&running.serving)))
     }
 
     async fn heard(&self, _: Request<HeardRequest>) -> Result<Response<HeardReply>, Status> {

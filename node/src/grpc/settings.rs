@@ -3,11 +3,11 @@
 //! One row a setting. What a setting does is for whoever obeys it.
 
 use crate::agent::{
-    ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, EVICT_FOR_MOVES, MAX_STALENESS, MIN_IN_SYNC,
-    MODEL_SIGNERS,
+    ANYBODY, BUSY_TIMEOUT, COPY_RATE, DRIFT_THRESHOLDS, MAX_STALENESS, MIN_IN_SYNC, MODEL_SIGNERS,
 };
 use crate::durations;
 use crate::links::{MOST_ROUND_TRIP_MS, ROUND_TRIP};
+use crate::redundancy::EVICT_FOR_MOVES;
 use crate::regions::{HOME_REGION, MOST_REGION_COPIES, NO_HOME, REGION_COPIES};
 use crate::supervisor::LOST_AFTER;
 use predis_access::REQUIRE_AUTH;

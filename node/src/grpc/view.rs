@@ -105,6 +105,7 @@ fn node(
         left_out_until_ms: None,
         group: predis_rollout::Labels::of(state, member.id).group,
         last_clean_stop: Some(last_clean_stop(state, member)),
+        disk_failing: member.disk_failing,
     }
 }
 
@@ -149,5 +150,6 @@ pub(super) fn tenant(state: &ClusterState, tenant: &Tenant) -> admin::Tenant {
         max_connections: settings.max_connections,
         created_at_ms: tenant.created_at_ms,
         users: state.users_of(tenant.id).count() as u32,
+        full_cache: tenant.full_cache,
     }
 }

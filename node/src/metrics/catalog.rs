@@ -83,6 +83,9 @@ catalog! {
             "Members of the cluster by status: up or down.";
         CLUSTER_PARTITIONS = Gauge("predis_cluster_partitions", "partitions", ["primary"])
             "Partitions that have a primary (yes) and that have none (no).";
+        PARTITIONS_UNDER_REPLICATED = Gauge("predis_partitions_under_replicated", "partitions", [])
+            "Partitions that have a primary, but fewer in-sync replicas than both the replication factor and \
+             the number of members.";
         PARTITIONS_LOST_TOTAL = Counter("predis_partitions_lost_total", "events", [])
             "Times that a partition restarted empty or from out-of-date data, over the life of the cluster.";
         CLOCK_OFFSET_SECONDS = Gauge("predis_clock_offset_seconds", "seconds", ["node"])
@@ -141,6 +144,11 @@ catalog! {
         REPLICA_MEMORY_LIMIT_BYTES = Gauge("predis_replica_memory_limit_bytes", "bytes", ["tenant"])
             "Target limit for the memory of the tenant's keys in the replicas that this node holds for \
              other primaries. Absent if there is no limit.";
+        FULL_CACHE = Gauge("predis_full_cache", "0 or 1", ["tenant"])
+            "1 if the cluster metadata records the tenant as a full cache.";
+        EVICTING_SYNCS_TOTAL = Counter("predis_evicting_syncs_total", "full syncs", ["tenant"])
+            "Full syncs to this node that did not fit into the tenant's budget, and for which its keys were \
+             evicted.";
     }
 
     "Replication, as a primary" {

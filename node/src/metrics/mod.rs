@@ -16,6 +16,7 @@ pub(crate) use continued::ContinuedCounters;
 
 use crate::links;
 use crate::node::{Running, Status};
+use crate::redundancy;
 use crate::tls::Tls;
 use catalog::Metric;
 use page::Page;
@@ -83,6 +84,9 @@ fn metadata(page: &mut Page, status: &Status) {
         &catalog::CLUSTER_PARTITIONS,
         &[(&[("primary", "yes")][..], served), (&[("primary", "no")][..], state.partitions().len() - served)],
     );
+    let is_short = redundancy::is_under_replicated(state);
+    let short = state.partitions().iter().filter(|partition| is_short(partition)).count();
+    page.family(&catalog::PARTITIONS_UNDER_REPLICATED, &[(&[][..], short)]);
     page.family(
         &catalog::PARTITIONS_LOST_TOTAL,
         &[(&[][..], state.partitions().iter().map(|partition| partition.lost).sum::<u64>())],
@@ -225,6 +229,10 @@ fn keys(page: &mut Page, running: &Running) {
     let samples: Vec<_> = labels.iter().map(|label| &label[..]).zip(connections).collect();
     page.family(&catalog::TENANT_CONNECTIONS, &samples);
     budgets(page, running, &tenants);
+    let full = state.tenants().values().map(|tenant| u8::from(tenant.full_cache));
+    page.family(&catalog::FULL_CACHE, &Vec::from_iter(labels.iter().copied().zip(full)));
+    let syncs = tenants.iter().map(|(id, _)| serving.engine.memory.evicting_syncs(*id));
+    page.family(&catalog::EVICTING_SYNCS_TOTAL, &Vec::from_iter(labels.iter().copied().zip(syncs)));
     if let Some(bytes) = serving.engine.memory.limit_bytes() {
         page.family(&catalog::MEMORY_BUDGET_BYTES, &[(&[][..], bytes)]);
     }

@@ -53,7 +53,7 @@ pub(super) fn is_departing(state: &ClusterState, member: &Member) -> bool {
 }
 
 /// Whether a member that is down said so itself, when it was stopped.
-pub(super) fn stopped(state: &ClusterState, member: &Member) -> bool {
+pub fn stopped(state: &ClusterState, member: &Member) -> bool {
     let subject = format!("node {}/{}", member.id, member.incarnation);
     let down = |entry: &&AuditEntry| entry.action == "node_down" && entry.subject == subject;
     state.audit().iter().rev().find(down).is_some_and(|entry| entry.actor == format!("node:{}", member.id))

@@ -175,6 +175,10 @@ pub struct Node {
     /// that does not report it.
     #[prost(uint64, optional, tag = "22")]
     pub last_clean_stop: ::core::option::Option<u64>,
+    /// Whether the member has reported that it cannot write to its disk. It then hands its partitions over to healthy
+    /// replicas. Always false below metadata version 8.
+    #[prost(bool, tag = "23")]
+    pub disk_failing: bool,
 }
 /// A range of hash slots and the nodes that hold it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -248,6 +252,10 @@ pub struct Tenant {
     /// The number of users of the tenant.
     #[prost(uint32, tag = "10")]
     pub users: u32,
+    /// Whether the tenant's writes have caused evictions, and it has not been well below its budget since. A full cache may
+    /// evict keys to regain its replicas or to be upgraded. Always false below metadata version 8.
+    #[prost(bool, tag = "11")]
+    pub full_cache: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchRequest {}

@@ -248,6 +248,21 @@ pub struct GateReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub encoded: ::prost::bytes::Bytes,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UtilizationRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UtilizationReply {
+    #[prost(message, repeated, tag = "1")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantUtilization>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantUtilization {
+    #[prost(uint32, tag = "1")]
+    pub tenant: u32,
+    /// The memory that the tenant uses, in thousandths of what it may use. 0 if there is no limit.
+    #[prost(uint32, tag = "2")]
+    pub permille: u32,
+}
 /// Generated client implementations.
 pub mod node_client {
     #![allow(
@@ -509,6 +524,31 @@ pub mod node_client {
             req.extensions_mut().insert(GrpcMethod::new("predis.node.v1.Node", "Gate"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns how much of its memory budget each tenant uses on the node. Needs metadata version 8.
+        pub async fn utilization(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UtilizationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UtilizationReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/predis.node.v1.Node/Utilization",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("predis.node.v1.Node", "Utilization"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -565,6 +605,14 @@ pub mod node_server {
             &self,
             request: tonic::Request<super::GateRequest>,
         ) -> std::result::Result<tonic::Response<super::GateReply>, tonic::Status>;
+        /// Returns how much of its memory budget each tenant uses on the node. Needs metadata version 8.
+        async fn utilization(
+            &self,
+            request: tonic::Request<super::UtilizationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UtilizationReply>,
+            tonic::Status,
+        >;
     }
     /// Membership and leases. Any member can be called, and forwards to the Raft leader what only the leader can do.
     #[derive(Debug)]
@@ -972,6 +1020,49 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/predis.node.v1.Node/Utilization" => {
+                    #[allow(non_camel_case_types)]
+                    struct UtilizationSvc<T: Node>(pub Arc<T>);
+                    impl<T: Node> tonic::server::UnaryService<super::UtilizationRequest>
+                    for UtilizationSvc<T> {
+                        type Response = super::UtilizationReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UtilizationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::utilization(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UtilizationSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

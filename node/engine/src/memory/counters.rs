@@ -14,6 +14,8 @@ pub(super) struct TenantCounters {
     pub(super) total: Counters,
     /// The counts since the last CONFIG RESETSTAT.
     pub(super) since_reset: Counters,
+    /// The full syncs that were admitted although they did not fit.
+    pub(super) evicting_syncs: u64,
 }
 
 /// The counts that have been collected from shards.

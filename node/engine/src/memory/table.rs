@@ -129,12 +129,13 @@ impl TenantTable {
         self.tenants.get(&tenant).map_or(0, |tenant| tenant.last_eviction_us.load(Relaxed))
     }
 
-    /// Records that one of the tenant's writes is causing an eviction.
+    /// Records that one of the tenant's writes is causing an eviction, unless the policy has no key to evict.
     pub(super) fn record_eviction(&self, tenant: TenantId, now_us: u64) {
         // Most writes to a full cache reach this point. Rounding the time up to the next second means that the shared atomic
         // is written only once a second.
-        if let Some(Tenant { last_eviction_us, .. }) = self.tenants.get(&tenant)
+        if let Some(Tenant { last_eviction_us, primary_pool, .. }) = self.tenants.get(&tenant)
             && last_eviction_us.load(Relaxed) / 1_000_000 <= now_us / 1_000_000
+            && primary_pool.has_victims()
         {
             last_eviction_us.store((now_us / 1_000_000 + 1) * 1_000_000, Relaxed);
         }

@@ -1,0 +1,81 @@
+//! Which partitions are short of replicas, and which full syncs may evict keys; pure.
+
+use crate::{regions, supervisor::stopped};
+use predis_engine::MoveEviction;
+use predis_meta::{ClusterState, Member, Mode, PartitionState};
+use predis_rollout::{Labels, Rollout, members_of};
+use predis_types::{Incarnation, NodeId, PartitionId};
+use std::collections::BTreeSet;
+
+/// The setting that says whether keys are evicted to make room for a replica.
+pub const EVICT_FOR_MOVES: &str = "evict-for-moves";
+
+/// How long a partition waits for a lost replica to return before keys are evicted to replace it, in microseconds.
+const FAILURE_WAIT_US: u64 = 10_000_000;
+
+/// The same after a clean stop, which is usually part of a restart.
+const CLEAN_STOP_WAIT_US: u64 = 60_000_000;
+
+/// Returns a test for whether a partition is served with fewer in-sync replicas than the replication factor. A cluster
+/// with fewer members than that is expected to have one replica on each.
+pub fn is_under_replicated(state: &ClusterState) -> impl Fn(&PartitionState) -> bool {
+    let home = regions::home(state);
+    let can_be_in_sync =
+        |member: &&Member| member.incarnation > Incarnation(0) && !regions::is_apart(home, member);
+    let members = state.nodes().values().filter(can_be_in_sync).count();
+    let expected = state.cluster().map_or(0, |cluster| members.min(cluster.copies.into()));
+    move |partition| partition.primary.is_some() && partition.in_sync.len() < expected
+}
+
+/// Returns which full syncs to `node` may evict keys.
+pub fn move_eviction(state: &ClusterState, node: NodeId) -> MoveEviction {
+    match state.config().get(EVICT_FOR_MOVES).map(String::as_str) {
+        Some("yes") => MoveEviction::Always,
+        Some("no") => MoveEviction::Never,
+        _ => automatic_eviction(state, node),
+    }
+}
+
+/// A drain never evicts, because an operator can cancel it or add memory first. It does not hold up the replacement of
+/// lost replicas either.
+fn automatic_eviction(state: &ClusterState, node: NodeId) -> MoveEviction {
+    let members = || state.nodes().values();
+    let is_draining = members().any(|member| {
+        member.is_up() && member.mode != Mode::Active && state.seats_of(member.id).next().is_some()
+    });
+    let restarting: BTreeSet<NodeId> = members()
+        .filter(|member| !member.is_up() && (member.stopping || stopped(state, member)))
+        .map(|member| member.id)
+        .collect();
+    let is_rollout_target = Rollout::of(state)
+        .is_some_and(|rollout| !rollout.is_over() && rollout.terms.to == Labels::of(state, node).group);
+    // Replicas in other regions never join an in-sync set, so the metadata does not show which of them are missing.
+    let is_remote = state.node(node).is_some_and(|member| regions::is_apart(regions::home(state), member));
+    let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining_its_share(state, node));
+    let is_short = is_under_replicated(state);
+    let wait_us = |partition: &PartitionState| {
+        if !is_short(partition) {
+            needs_all.then_some(0)
+        } else if partition.former_replicas.is_disjoint(&restarting) {
+            Some(FAILURE_WAIT_US)
+        } else {
+            Some(CLEAN_STOP_WAIT_US)
+        }
+    };
+    let partitions = (0..).map(PartitionId).zip(state.partitions());
+    MoveEviction::WhenFull {
+        required: partitions.filter_map(|(id, partition)| Some((id, wait_us(partition)?))).collect(),
+        allows_rebalancing: !is_draining,
+    }
+}
+
+/// Returns true if `node` has restarted, and has fewer replicas in sync than the average of its group. The replicas that it
+/// gets back may be slightly larger than those that it had, and the cluster could otherwise never settle.
+fn is_regaining_its_share(state: &ClusterState, node: NodeId) -> bool {
+    let home = regions::home(state);
+    let mut group = members_of(state, &Labels::of(state, node).group);
+    group.retain(|member| member.is_up() && member.mode == Mode::Active && !regions::is_apart(home, member));
+    let in_sync = || state.partitions().iter().flat_map(|partition| &partition.in_sync);
+    group.iter().any(|member| member.id == node && member.incarnation > Incarnation(1))
+        && in_sync().filter(|replica| replica.node == node).count() * group.len() < in_sync().count()
+}
