@@ -199,3 +199,17 @@ tests:
           - exp_labels: {severity: warning, tenant: shop, model: 1a}
             exp_annotations: {summary: "Model 1a of tenant shop was rolled back"}
       - {alertname: PredisModelRolledBack, eval_time: 41m}
+  # A short resync raises no alert, and neither does the stale view of a node that is cut off.
+  - interval: 1m
+    input_series:
+      - {series: 'predis_partitions_under_replicated{instance="a"}', values: 0 170x2 0x5 92x9 0x10}
+      - {series: 'predis_lease_valid{instance="a"}', values: 1x30}
+      - {series: 'predis_partitions_under_replicated{instance="b"}', values: 170x30}
+      - {series: 'predis_lease_valid{instance="b"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: PredisPartitionsUnderReplicated, eval_time: 3m}
+      - {alertname: PredisPartitionsUnderReplicated, eval_time: 14m}
+      - alertname: PredisPartitionsUnderReplicated
+        eval_time: 16m
+        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "Partitions that are short of replicas: 92"}}]
+      - {alertname: PredisPartitionsUnderReplicated, eval_time: 22m}

@@ -54,6 +54,15 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "Partitions have no primary"}
+      # A node without a lease may be cut off, with metadata that is out of date.
+      - alert: PredisPartitionsUnderReplicated
+        expr: >-
+          max by (job, namespace, service) (
+            predis_partitions_under_replicated{job=~".*"} and predis_lease_valid{job=~".*"} == 1
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Partitions that are short of replicas: {{ $value }}"}
       - alert: PredisNoLease
         expr: predis_lease_valid{job=~".*"} == 0
         for: 30s

@@ -27,8 +27,10 @@ causes! {
     NoMajority,
     DataLost,
     NodeDown,
+    DiskFailing,
     Certificate,
     Rollout,
+    SyncEviction,
     SlowNode,
     Flush,
     Deletes,
@@ -89,8 +91,12 @@ impl Cause {
 
     pub(super) fn subject_kind(self) -> Option<SubjectKind> {
         match self {
-            Cause::NodeDown | Cause::Certificate | Cause::SlowNode => Some(SubjectKind::Node),
-            Cause::MemoryFull | Cause::TenantBurst | Cause::Model => Some(SubjectKind::Tenant),
+            Cause::NodeDown | Cause::DiskFailing | Cause::Certificate | Cause::SlowNode => {
+                Some(SubjectKind::Node)
+            }
+            Cause::SyncEviction | Cause::MemoryFull | Cause::TenantBurst | Cause::Model => {
+                Some(SubjectKind::Tenant)
+            }
             _ => None,
         }
     }
@@ -137,6 +143,14 @@ impl Cause {
                     return, remove it with `predis ctl cluster forget`.",
                 charts: &[Metric::NodesUp, Metric::Errors, Metric::Calls, Metric::HitRatio],
             },
+            Cause::DiskFailing => Description {
+                title: "Disk failing",
+                meaning: "A node cannot write to its disk, which is full or faulty. It hands its partitions over to \
+                    healthy replicas, where there are any.",
+                advice: "Read the end of the node's log, and free space on its disk or repair it. The node takes \
+                    partitions again by itself once it can write.",
+                charts: &[Metric::Errors, Metric::Calls],
+            },
             Cause::Certificate => Description {
                 title: "Certificate expiring",
                 meaning: "A node's TLS certificate is about to expire. After that, clients and other nodes cannot \
@@ -152,6 +166,14 @@ impl Cause {
                 advice: "Compare the two groups on the Rollouts page. If the rollout is still running, roll it \
                     back. Fix the new nodes before you start another.",
                 charts: &[Metric::HitRatio, Metric::Errors, Metric::LatencyUs, Metric::Calls],
+            },
+            Cause::SyncEviction => Description {
+                title: "Keys evicted for replicas",
+                meaning: "New replicas did not fit into a tenant's budget, so keys were evicted to make room. A full \
+                    cache does this to regain its replicas after a node is lost, and during an upgrade.",
+                advice: "Expect more misses until the cache has its memory back. Restart or replace any node that is \
+                    down. To keep the keys and go without the replicas, set `evict-for-moves` to `no`.",
+                charts: &[Metric::TenantEvictions, Metric::Keys, Metric::HitRatio],
             },
             Cause::SlowNode => Description {
                 title: "Slow node",

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::snapshot::Snapshot;
 use predis_proto::admin::{Node, RolloutPhase};
+use std::collections::BTreeSet;
 
 /// A certificate opens an incident when it has fewer days left.
 pub(super) const CERTIFICATE_WARNING_DAYS: f64 = 14.0;
@@ -36,9 +37,11 @@ pub(super) fn of(now: &Snapshot, previous: &Snapshot, planned: &PlannedChanges) 
     facts.extend(data_lost(now, previous));
     for node in &now.status.nodes {
         facts.extend(node_down(now, node, planned.presence(node)));
+        facts.extend(disk_failing(node));
         facts.extend(certificate(now, node));
     }
     facts.extend(rollback(now));
+    facts.extend(sync_evictions(now, previous));
     facts
 }
 
@@ -78,6 +81,32 @@ fn node_down(now: &Snapshot, node: &Node, presence: Presence) -> Option<Fact> {
             ..fact(format!("{name} is down: it was stopped, and has not returned within {RESTART_GRACE_S} s"))
         }),
     }
+}
+
+fn disk_failing(node: &Node) -> Option<Fact> {
+    (node.disk_failing && !node.is_down()).then(|| {
+        Fact::new(Cause::DiskFailing.of(&node.name), format!("{} cannot write to its disk", node.name))
+    })
+}
+
+fn sync_evictions(now: &Snapshot, previous: &Snapshot) -> Vec<Fact> {
+    const SYNCS: &str = "predis_evicting_syncs_total";
+    let mut tenants = BTreeSet::new();
+    for (node, metrics) in &now.metrics {
+        // The counts cover the life of a process, so a node's first poll says nothing about the present.
+        let Some(before) = previous.metrics.get(node) else { continue };
+        for sample in metrics.named(SYNCS).filter(|sample| sample.value > 0.0) {
+            let earlier = before.named(SYNCS).find(|earlier| earlier.labels == sample.labels);
+            if earlier.is_some_and(|earlier| earlier.value < sample.value) {
+                tenants.insert(sample.label("tenant"));
+            }
+        }
+    }
+    let fact = |tenant| {
+        let evidence = format!("keys of tenant {tenant} are evicted to make room for new replicas");
+        Fact::new(Cause::SyncEviction.of(tenant), evidence)
+    };
+    tenants.into_iter().map(fact).collect()
 }
 
 fn certificate(now: &Snapshot, node: &Node) -> Option<Fact> {

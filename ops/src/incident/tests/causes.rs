@@ -29,6 +29,14 @@ fn inject(cause: Cause, cluster: &mut Cluster) -> &'static str {
             cluster.kill(2);
             (&[("errors", 100.0), ("cluster_errors", 100.0), ("calls", 200.0)], "node-2")
         }
+        Cause::DiskFailing => {
+            cluster.node(2).disk_failing = true;
+            (&[], "node-2")
+        }
+        Cause::SyncEviction => {
+            cluster.evicting_syncs_per_poll = 3;
+            (&[], "shop")
+        }
         Cause::Certificate => {
             cluster.status.nodes.truncate(1);
             cluster.metrics =
@@ -87,6 +95,7 @@ fn each_fault_opens_one_incident_with_its_cause_which_ends_with_the_fault() {
         cluster.status.nodes = healthy.status.nodes;
         cluster.metrics = healthy.metrics;
         cluster.values = healthy.values;
+        cluster.evicting_syncs_per_poll = 0;
         cluster.error = None;
         cluster.poll(7);
         assert_eq!(cluster.incidents.open_count(), 1, "{cause}");
@@ -174,6 +183,14 @@ fn only_losses_since_the_first_poll_count_and_each_is_reported() {
         [2, 3].map(|lost| format!("{lost} partitions restarted empty or from out-of-date data"))
     );
     assert_eq!(cluster.all().len(), 1);
+}
+
+#[test]
+fn syncs_that_evicted_before_the_first_poll_open_no_incident() {
+    let mut cluster = Cluster::new();
+    cluster.evicting_syncs = 90;
+    cluster.poll(3);
+    assert_eq!(cluster.diagnoses(), []);
 }
 
 #[test]

@@ -38,6 +38,8 @@ struct Cluster {
     status: StatusReply,
     /// The metrics of each node, in the Prometheus format.
     metrics: &'static str,
+    evicting_syncs: u64,
+    evicting_syncs_per_poll: u64,
     rollout: Option<Rollout>,
     models: Vec<Model>,
     values: BTreeMap<SeriesId, f64>,
@@ -98,6 +100,8 @@ impl Cluster {
             at: START,
             status,
             metrics: "predis_lease_valid 1",
+            evicting_syncs: 0,
+            evicting_syncs_per_poll: 0,
             rollout: None,
             models: Vec::new(),
             values: values.into(),
@@ -166,10 +170,14 @@ impl Cluster {
     }
 
     fn snapshot(&self) -> Snapshot {
+        let page = format!(
+            "{}\npredis_evicting_syncs_total{{tenant=\"shop\"}} {}",
+            self.metrics, self.evicting_syncs
+        );
         Snapshot {
             at: self.at,
             status: self.status.clone(),
-            metrics: self.status.up_nodes().map(|node| (node.id, Metrics::parse(self.metrics))).collect(),
+            metrics: self.status.up_nodes().map(|node| (node.id, Metrics::parse(&page))).collect(),
             rollout: self.rollout.clone(),
             models: self.models.clone(),
             ..Snapshot::default()
@@ -199,6 +207,7 @@ impl Cluster {
     fn poll(&mut self, count: usize) {
         for _ in 0..count {
             self.at += POLL_S;
+            self.evicting_syncs += self.evicting_syncs_per_poll;
             let snapshot = self.snapshot();
             let observation = Observation {
                 at: self.at,

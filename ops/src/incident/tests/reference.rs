@@ -69,6 +69,8 @@ fn trigger(cause: Cause) -> String {
              is anomalous, most errors are `CLUSTERDOWN`, `TRYAGAIN` or `AMBIGUOUS`, and nothing else explains them."
         ),
         Cause::DataLost => "The cluster's count of lost partitions has risen since the previous poll.".to_owned(),
+        Cause::DiskFailing => "A node that is up has recorded in the cluster metadata that its disk is failing.".to_owned(),
+        Cause::SyncEviction => "`predis_evicting_syncs_total` has risen on a node since the previous poll.".to_owned(),
         Cause::NodeDown => format!(
             "A node is down or has restarted without a clean stop, or it stopped cleanly {RESTART_GRACE_S} s ago and has \
              not returned. It is also the cause if `calls`, `keys` or the cluster's own errors are anomalous while a node \
