@@ -363,11 +363,8 @@ def upgrade_and_rotate(scene: Scene) -> None:
     set_key(customer, "kept")
     count_keys = customer.onboarding("Connect")[0].replace(" ping", " dbsize")
     keys_before = int(customer.shell(count_keys))
-    # docs/guides/deploy.md prescribes this for a full cache without traffic, whose rollout could otherwise stall.
-    customer.ctl("config set evict-for-moves yes")
     with watching_services(scene):
         check_all_ok(scene.checks, customer.shell(upgrade), ["console", "trainer", "Prometheus"])
-    customer.ctl("config unset evict-for-moves")
     keys_after = int(customer.shell(count_keys))
     print(f"    the upgrade has kept {keys_after} of {keys_before} keys")
     scene.check(keys_after >= 0.99 * keys_before, "the upgrade has lost keys")

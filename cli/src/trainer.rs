@@ -29,6 +29,9 @@ pub(crate) const EVERY: Duration = Duration::from_secs(2);
 pub(crate) struct TrainerArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
+    /// The gRPC addresses of further nodes, separated by commas. They are tried if the node at --addr does not reply.
+    #[arg(long, value_name = "HOST:PORT", env = "PREDIS_SEEDS", value_delimiter = ',', value_parser = address)]
+    seeds: Vec<String>,
     #[command(flatten)]
     key: KeyArgs,
     /// Build a new candidate this often even if the traffic has not changed.
@@ -45,6 +48,13 @@ pub(crate) struct TrainerArgs {
     max_duration: Duration,
 }
 
+fn address(text: &str) -> Result<String, &'static str> {
+    match text.trim().rsplit_once(':') {
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.trim().to_owned()),
+        _ => Err("must be HOST:PORT"),
+    }
+}
+
 fn points(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|points| (0.0..=100.0).contains(points)).ok_or("must be a number from 0 to 100")
 }
@@ -59,8 +69,8 @@ pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
         every_ms: millis(args.every),
         ..Terms::default()
     };
-    let trainer =
-        Trainer::new(args.cluster.members()?, args.key.read()?.to_vec(), Arc::new(SystemClock), terms);
+    let members = args.cluster.members()?.with_seeds(&args.seeds);
+    let trainer = Trainer::new(members, args.key.read()?.to_vec(), Arc::new(SystemClock), terms);
     let runtime = crate::threads::start("trainer").map_err(Failure::failed)?;
     runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;

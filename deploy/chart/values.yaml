@@ -35,6 +35,9 @@ groups:
 
 # How long a terminating pod may spend moving its replicas to other nodes.
 drainSeconds: 120
+# The nodes' readiness probe: /servingz, or /readyz for an image that lacks it. If empty, an image that already runs keeps
+# its probe, an image tagged 0.1.x gets /readyz, and any other gets /servingz.
+readinessPath: ""
 # The StorageClass of all volumes. If empty, the cluster's default class is used.
 storageClass: ""
 # Overrides the volume size of every group, such as 20Gi.

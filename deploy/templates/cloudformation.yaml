@@ -144,7 +144,7 @@ Resources:
       Port: {{ port }}
       HealthCheckProtocol: HTTPS
       HealthCheckPort: "9090"
-      HealthCheckPath: /readyz
+      HealthCheckPath: /servingz
       HealthCheckIntervalSeconds: 10
       HealthCheckTimeoutSeconds: 5
       TargetGroupAttributes: [{Key: deregistration_delay.timeout_seconds, Value: "30"}]

@@ -87,6 +87,9 @@ services:
     mem_limit: 512m
     healthcheck: {disable: true}
     command: trainer --addr blue-1:7379 --tls-authority /ca.crt --token-file /tokens/trainer.token --key /trainer/signing.key
+    environment:
+      # An older image ignores this variable, but would reject the flag.
+      PREDIS_SEEDS: "{% for node in groups[0].nodes %}{{ node.name }}:7379{{ "" if loop.last else "," }}{% endfor %}"
     volumes:
       - ./certs/ca.crt:/ca.crt:ro
       - ./tokens/trainer:/tokens:ro

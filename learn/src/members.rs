@@ -74,8 +74,8 @@ impl Nodes {
 /// The members of a cluster, as they were last known.
 pub struct Members {
     reach: Arc<dyn Reach>,
-    /// The address that was given, which may outlive all members.
-    seed: String,
+    /// The addresses that were given, which may outlive all members.
+    seeds: Vec<String>,
     /// Who answered last comes first.
     addrs: Vec<String>,
     channels: BTreeMap<String, AdminChannel>,
@@ -84,7 +84,19 @@ pub struct Members {
 impl Members {
     /// Those that the node at this address knows.
     pub fn new(reach: Arc<dyn Reach>, addr: String) -> Members {
-        Members { reach, addrs: vec![addr.clone()], seed: addr, channels: BTreeMap::new() }
+        Members { reach, addrs: vec![addr.clone()], seeds: vec![addr], channels: BTreeMap::new() }
+    }
+
+    /// Adds addresses to try if the first node does not reply.
+    #[must_use]
+    pub fn with_seeds(mut self, seeds: &[String]) -> Members {
+        for seed in seeds {
+            if !self.seeds.contains(seed) {
+                self.seeds.push(seed.clone());
+                self.addrs.push(seed.clone());
+            }
+        }
+        self
     }
 
     /// Asks whoever answers who is up.
@@ -114,7 +126,7 @@ impl Members {
             all.insert(node.id, self.channel(&node.grpc_addr).await);
         }
         self.addrs = vec![addr.to_owned()];
-        for other in status.nodes.into_iter().map(|node| node.grpc_addr).chain([self.seed.clone()]) {
+        for other in status.nodes.into_iter().map(|node| node.grpc_addr).chain(self.seeds.clone()) {
             if !self.addrs.contains(&other) {
                 self.addrs.push(other);
             }

@@ -49,6 +49,25 @@ checkov.io/skip2: CKV_K8S_15=A node must be able to start while its registry is 
 - {name: shm, mountPath: /dev/shm}
 {{- end }}
 
+{{/*
+The path of the readiness probe for `image`. An older image has no /servingz, so an image that already runs in this
+release keeps its probe. The first pod shows that probe while its StatefulSet is being recreated.
+*/}}
+{{- define "predis.readinessPath" -}}
+{{- $release := .root.Release }}
+{{- $path := regexMatch `:0\.1\.[0-9]+$` .image | ternary "/readyz" "/servingz" }}
+{{- range $name, $_ := .root.Values.groups }}
+{{- $set := lookup "apps/v1" "StatefulSet" $release.Namespace (print $release.Name "-" $name) }}
+{{- $pod := dig "spec" "template" (lookup "v1" "Pod" $release.Namespace (print $release.Name "-" $name "-1")) $set }}
+{{- range dig "spec" "containers" list $pod }}
+{{- if and (eq .name "predis") (eq .image $.image) }}
+{{- $path = dig "readinessProbe" "httpGet" "path" $path . }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- .root.Values.readinessPath | default $path }}
+{{- end }}
+
 {{/* The image of the console and the trainer. */}}
 {{- define "predis.image" -}}
 {{- dig .Values.founder "image" "" .Values.groups | quote }}

@@ -2,6 +2,11 @@
 {{- $secret := dict "root" $ "name" .secret }}
 {{- if and .enabled (not (include "predis.isSecretMissing" $secret)) }}
 {{- $labels := printf "app.kubernetes.io/name: predis-trainer\napp.kubernetes.io/instance: %q" $.Release.Name }}
+{{- $seeds := list }}
+{{- range until (int (dig $.Values.founder "nodes" 0 $.Values.groups)) }}
+{{- $pod := printf "%s-%s-%d" $.Release.Name $.Values.founder (add1 .) }}
+{{- $seeds = append $seeds (printf "%s.%s-nodes.%s.svc:7379" $pod $.Release.Name $.Release.Namespace) }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -37,6 +42,9 @@ spec:
             {{- range .extraArgs }}
             - {{ replace "$" "$$" . | quote }}
             {{- end }}
+          env:
+            # An older image ignores this variable, but would reject the flag.
+            - {name: PREDIS_SEEDS, value: {{ join "," $seeds | quote }}}
           resources:
             requests: {cpu: 100m, memory: {{ .memoryLimit }}}
             limits: {cpu: "1", memory: {{ .memoryLimit }}}
