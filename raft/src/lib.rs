@@ -25,11 +25,11 @@ mod transport;
 mod types;
 mod voters;
 
-pub use disk::{Change, Disk, DiskFaults, FileDisk, MemoryDisk, Pair, Pending, Space};
+pub use disk::{Change, Disk, DiskFaults, FileDisk, MemoryDisk, MetadataDisk, Pair, Pending, Space};
 pub use error::{ProposeError, RecoverError, StartError};
 pub use first_run::is_whole;
 pub use generation::Generation;
-pub use last_known::last_known;
+pub use last_known::{last_known, last_known_state};
 pub use metadata::{Agreed, Decision, GENERATION, Leadership, MetaRaft, RollCall, Standing};
 pub use options::{Options, Timing};
 pub use runtime::seeded;

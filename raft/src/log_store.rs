@@ -145,7 +145,7 @@ impl LogStore {
     /// Refuses an answer to `from..to` that lacks an entry between the first and the last one of the log.
     fn check_whole(&self, from: u64, to: u64, indexes: &[u64]) -> io::Result<()> {
         let first = indexes.first().copied().unwrap_or(to);
-        let missing = (first..).zip(indexes).find(|(expected, found)| expected != *found);
+        let missing = (first..=u64::MAX).zip(indexes).find(|(expected, found)| expected != *found);
         let next = first.saturating_add(indexes.len() as u64);
         let last = if first > from || next < to { self.last_entry()? } else { None };
         let last = last.map_or(0, |last| last.log_id.index);

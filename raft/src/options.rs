@@ -1,6 +1,6 @@
 //! What a member of the metadata group is told before it starts.
 
-use crate::{disk::Disk, transport::Connector};
+use crate::{disk::MetadataDisk, transport::Connector};
 use openraft::SnapshotPolicy;
 use predis_types::{ClusterId, NodeId, probe::Probe};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -43,7 +43,7 @@ pub struct Options {
     /// A snapshot is written after this many log entries.
     pub snapshot_every: u64,
     /// Where it keeps its log.
-    pub disk: Arc<dyn Disk>,
+    pub disk: Arc<MetadataDisk>,
     /// How it reaches the others.
     pub connector: Arc<dyn Connector>,
     /// Who watches.

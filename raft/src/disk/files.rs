@@ -6,9 +6,10 @@
 //! ```
 //! There is no other file that anything depends on. Every error names its file.
 
-use super::{Change, Disk, Pair, Pending, Space, check_sizes, sled};
-use redb::{Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, TableDefinition};
+use super::{Change, Disk, Pair, Pending, Space, backend::Backend, check_sizes, sled};
+use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, Write},
     path::{Path, PathBuf},
@@ -16,7 +17,7 @@ use std::{
 };
 
 /// What the database keeps in memory of what it has on the disk.
-const CACHE_BYTES: usize = 16 << 20;
+const CACHE_BYTES: usize = 1 << 20;
 
 type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
 
@@ -30,6 +31,7 @@ struct Inner {
     directory: PathBuf,
     path: PathBuf,
     log: Database,
+    backend: Backend,
 }
 
 impl FileDisk {
@@ -46,7 +48,7 @@ impl FileDisk {
             let new = folder.join("log.new");
             // One that was not finished.
             remove(fs::remove_file(&new))?;
-            let disk = FileDisk::with(directory, new.clone(), |builder| builder.create(&new))?;
+            let disk = FileDisk::with(directory, new.clone(), Backend::of_file(File::create_new(&new)?)?)?;
             for (space, pairs) in before {
                 disk.write(space, pairs.into_iter().map(|(key, value)| Change::Put(key, value)).collect())?;
             }
@@ -56,20 +58,22 @@ impl FileDisk {
             sync_directory(&folder)?;
             sync_directory(directory)?;
         }
-        let disk = FileDisk::with(directory, path.clone(), |builder| builder.open(&path))?;
+        let file =
+            File::options().read(true).write(true).open(&path).map_err(|error| in_file(&path, &error))?;
+        // redb would create a new database in an empty file.
+        if file.metadata()?.len() == 0 {
+            return Err(in_file(&path, &io::Error::other("it is empty")));
+        }
+        let disk = FileDisk::with(directory, path, Backend::of_file(file)?)?;
         sled::remove(&folder)?;
         Ok(disk)
     }
 
-    fn with(
-        directory: &Path,
-        path: PathBuf,
-        open: impl FnOnce(&redb::Builder) -> Result<Database, DatabaseError>,
-    ) -> io::Result<FileDisk> {
+    fn with(directory: &Path, path: PathBuf, backend: Backend) -> io::Result<FileDisk> {
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES);
-        let log = open(&builder).map_err(|error| named(&path, error))?;
-        let inner = Inner { directory: directory.to_owned(), path, log };
+        let log = builder.create_with_backend(backend.clone()).map_err(|error| named(&path, error))?;
+        let inner = Inner { directory: directory.to_owned(), path, log, backend };
         // Reading a table that was never written to would be an error.
         inner.change(Durability::Immediate, |change| {
             for space in [Space::Log, Space::Vote] {
@@ -112,9 +116,13 @@ impl Inner {
         result().map_err(|error| named(&self.path, error))
     }
 
-    /// What was committed before without being durable is so with the next commit that is.
+    /// Makes all earlier commits durable, by following them with a durable one.
     fn sync(&self) -> io::Result<()> {
-        self.change(Durability::Immediate, |_| Ok(()))
+        let drain = || self.backend.drain().map_err(|error| in_file(&self.path, &error));
+        // Draining first keeps repeated attempts from growing the queue.
+        drain()?;
+        self.change(Durability::Immediate, |_| Ok(()))?;
+        drain()
     }
 
     fn put_file(&self, name: &str, content: &[u8]) -> io::Result<()> {
@@ -126,8 +134,40 @@ impl Inner {
             fs::rename(&temporary, &path)?;
             sync_directory(&self.directory)
         };
-        put().map_err(|error| io::Error::new(error.kind(), format!("file {}: {error}", path.display())))
+        // A partial file would keep the last of the disk's space.
+        put().inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(|error| in_file(&path, &error))
     }
+
+    fn remove_file(&self, name: &str) -> io::Result<()> {
+        let path = self.directory.join(name);
+        remove(fs::remove_file(&path))
+            .and_then(|()| sync_directory(&self.directory))
+            .map_err(|error| in_file(&path, &error))
+    }
+
+    fn preserve_file(&self, name: &str, folder: &str) -> io::Result<()> {
+        let path = self.directory.join(name);
+        let folder = self.directory.join(folder);
+        let target = folder.join(name);
+        let preserve = || -> io::Result<()> {
+            fs::create_dir_all(&folder)?;
+            // Files are replaced and never modified, so a link is as good as a copy, and it needs no space.
+            match fs::hard_link(&path, &target) {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
+                // A file that cannot be read is of no use where it is.
+                Err(_) if fs::read(&path).is_err() => fs::rename(&path, &target)?,
+                Err(_) => fs::copy(&path, &target).and_then(|_| File::open(&target)?.sync_all())?,
+            }
+            sync_directory(&folder)?;
+            sync_directory(&self.directory)
+        };
+        preserve().map_err(|error| in_file(&target, &error))
+    }
+}
+
+fn in_file(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("file {}: {error}", path.display()))
 }
 
 /// The error of a file, by its name.
@@ -202,11 +242,37 @@ impl Disk for FileDisk {
     }
 
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        match fs::read(self.inner.directory.join(name)) {
+        let path = self.inner.directory.join(name);
+        match fs::read(&path) {
             Ok(content) => Ok(Some(content)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+            Err(error) => Err(in_file(&path, &error)),
         }
+    }
+
+    fn list_files(&self) -> io::Result<BTreeMap<String, u64>> {
+        let mut sizes = BTreeMap::new();
+        for entry in fs::read_dir(&self.inner.directory)? {
+            let entry = entry?;
+            // A temporary file may have been renamed since it was listed.
+            let size_bytes = entry.metadata().map_or(0, |metadata| metadata.len());
+            sizes.insert(entry.file_name().to_string_lossy().into_owned(), size_bytes);
+        }
+        Ok(sizes)
+    }
+
+    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
+        let (inner, name) = (self.inner.clone(), name.to_owned());
+        Box::pin(blocking(move || inner.remove_file(&name)))
+    }
+
+    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
+        let (inner, name, folder) = (self.inner.clone(), name.to_owned(), folder.to_owned());
+        Box::pin(blocking(move || inner.preserve_file(&name, &folder)))
+    }
+
+    fn path_of(&self, name: &str) -> String {
+        self.inner.directory.join(name).display().to_string()
     }
 }
 
@@ -234,10 +300,11 @@ mod tests {
         }
 
         fn disk(&self) -> io::Result<FileDisk> {
-            let backend = self.clone();
-            FileDisk::with(Path::new("/nowhere"), "/nowhere/raft/log".into(), |builder| {
-                builder.create_with_backend(backend)
-            })
+            FileDisk::with(
+                Path::new("/nowhere"),
+                "/nowhere/raft/log".into(),
+                Backend::new(self.clone(), None),
+            )
         }
     }
 
@@ -311,6 +378,27 @@ mod tests {
             "{failed}"
         );
         assert!(disk.sync().await.is_err(), "nothing after it is safe either");
+    }
+
+    #[tokio::test]
+    async fn a_full_disk_can_be_opened_and_gets_the_writes_once_it_has_space() {
+        let file = Volatile::default();
+        let disk = file.disk().unwrap();
+        put(&disk, 0, 100).unwrap();
+        disk.sync().await.unwrap();
+
+        let file = file.after_a_loss_of_power();
+        file.0.lock().unwrap().full = true;
+        let disk = file.disk().unwrap();
+        // This is more than the cache holds, so reads depend on the queue.
+        (1..40).for_each(|key| put(&disk, key, 100_000).unwrap());
+        assert_eq!(disk.sync().await.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert_eq!(keys(&disk).len(), 40);
+        assert_eq!(keys(&file.after_a_loss_of_power().disk().unwrap()), [0]);
+
+        file.0.lock().unwrap().full = false;
+        disk.sync().await.unwrap();
+        assert_eq!(keys(&file.after_a_loss_of_power().disk().unwrap()).len(), 40);
     }
 
     #[tokio::test]

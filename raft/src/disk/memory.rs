@@ -159,7 +159,9 @@ impl MemoryDisk {
 
 impl Inner {
     fn push(&mut self, what: Write) -> io::Result<u64> {
-        self.check_space()?;
+        if matches!(what, Write::File(..)) {
+            self.check_space()?;
+        }
         if let (Write::File(_, content), Some(free_bytes)) = (&what, self.file_space_bytes) {
             self.file_space_bytes =
                 Some(free_bytes.checked_sub(content.len()).ok_or_else(|| self.no_space())?);
@@ -271,6 +273,31 @@ impl Disk for MemoryDisk {
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         Ok(self.working()?.files.get(name).cloned())
     }
+
+    fn list_files(&self) -> io::Result<BTreeMap<String, u64>> {
+        Ok(self.working()?.files.iter().map(|(name, content)| (name.clone(), content.len() as u64)).collect())
+    }
+
+    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>> {
+        Box::pin(async move {
+            self.spin().await;
+            let mut inner = self.working()?;
+            let freed_bytes = inner.files.remove(name).map_or(0, |content| content.len());
+            inner.file_space_bytes = inner.file_space_bytes.map(|free_bytes| free_bytes + freed_bytes);
+            Ok(())
+        })
+    }
+
+    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>> {
+        Box::pin(async move {
+            self.spin().await;
+            let mut inner = self.working()?;
+            inner.check_space()?;
+            let content = inner.files.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
+            inner.files.insert(format!("{folder}/{name}"), content);
+            Ok(())
+        })
+    }
 }
 
 #[cfg(test)]
@@ -355,13 +382,12 @@ mod tests {
         let disk = MemoryDisk::new();
         disk.write(Space::Log, put(1)).unwrap();
         disk.fill(true);
-        let refused = disk.write(Space::Log, put(2)).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
-        disk.sync().await.unwrap_err();
+        disk.write(Space::Log, put(2)).unwrap();
+        assert_eq!(disk.sync().await.unwrap_err().kind(), io::ErrorKind::StorageFull);
         disk.put_file("f", vec![1]).await.unwrap_err();
-        assert_eq!(disk.faults(), DiskFaults { full: 3, ..DiskFaults::default() });
+        assert_eq!(disk.faults(), DiskFaults { full: 2, ..DiskFaults::default() });
         assert_eq!(disk.get(Space::Log, &[1]).unwrap(), Some(vec![1]));
-        assert_eq!(disk.get(Space::Log, &[2]).unwrap(), None);
+        assert_eq!(disk.unsynced(), 2);
         disk.fill(false);
         disk.sync().await.unwrap();
         disk.crash(0);

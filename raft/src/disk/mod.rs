@@ -8,14 +8,17 @@
 //! ```
 //! Knows nothing of what the bytes mean.
 
+mod backend;
 mod files;
 mod memory;
+mod metadata;
 mod sled;
 
 pub use files::FileDisk;
 pub use memory::{DiskFaults, MemoryDisk};
+pub use metadata::MetadataDisk;
 
-use std::{future::Future, io, pin::Pin};
+use std::{collections::BTreeMap, future::Future, io, pin::Pin};
 
 /// A future that a trait object can return.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -57,10 +60,17 @@ fn check_sizes(changes: &[Change]) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns true if an operation has failed for lack of space, so that it can be repeated later.
+fn is_out_of_space(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
+}
+
 /// Where a member keeps what must survive a crash.
 ///
 /// Reads see every write at once. A write survives a crash only if a [`Disk::sync`] that began after it has
 /// returned `Ok`. After an error of `sync` the caller must assume that nothing since the last success is safe.
+/// The exception is a lack of space: a write succeeds despite it, and the sync that reports it may be repeated.
 pub trait Disk: Send + Sync + 'static {
     /// The value of a key.
     fn get(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
@@ -82,4 +92,18 @@ pub trait Disk: Send + Sync + 'static {
 
     /// The content of a file.
     fn get_file(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
+
+    /// Returns the size of each file.
+    fn list_files(&self) -> io::Result<BTreeMap<String, u64>>;
+
+    /// Removes a file durably, if it exists. This works on a full disk.
+    fn remove_file<'a>(&'a self, name: &'a str) -> Pending<'a, io::Result<()>>;
+
+    /// Keeps a file's content durably as `folder/name`, where replacing or removing the file does not affect it.
+    fn preserve_file<'a>(&'a self, name: &'a str, folder: &'a str) -> Pending<'a, io::Result<()>>;
+
+    /// Returns the path of a file, for messages.
+    fn path_of(&self, name: &str) -> String {
+        name.to_owned()
+    }
 }

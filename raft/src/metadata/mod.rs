@@ -15,6 +15,7 @@ pub use majority::{Decision, GENERATION, RollCall, Standing};
 pub(crate) use whereabouts::Whereabouts;
 
 use crate::{
+    disk::MetadataDisk,
     error::{ProposeError, StartError},
     generation::{Fence, Generation},
     log_store::LogStore,
@@ -24,7 +25,7 @@ use crate::{
     types::{Proposal, Raft, Response},
 };
 use openraft::{BasicNode, ChangeMembers, ServerState};
-use predis_meta::{MetaCommand, Outcome, Rejected};
+use predis_meta::{Action, MetaCommand, Outcome, Rejected};
 use predis_proto::raft::raft_server::RaftServer;
 use predis_types::{
     ClusterId, NodeId,
@@ -73,6 +74,7 @@ pub struct MetaRaft {
     /// Whether it takes no proposals and confirms nothing, so that another one leads.
     silent: Arc<AtomicBool>,
     fence: Arc<Fence>,
+    disk: Arc<MetadataDisk>,
     // For going on without a majority.
     log: LogStore,
     machine: StateMachine,
@@ -121,6 +123,7 @@ impl MetaRaft {
             whereabouts,
             silent: Arc::default(),
             fence,
+            disk: options.disk,
             log,
             machine,
             heard: Arc::new(Mutex::new(Instant::now())),
@@ -155,6 +158,11 @@ impl MetaRaft {
     /// Which member it is.
     pub fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Returns the disk on which this member stores its state.
+    pub fn disk(&self) -> &MetadataDisk {
+        &self.disk
     }
 
     /// This member's copy of the metadata, which may lag.
@@ -228,9 +236,23 @@ impl MetaRaft {
     /// See [`ProposeError`]: only `Unavailable` is safe to repeat blindly.
     pub async fn propose(&self, command: &MetaCommand, limit: Duration) -> Result<Agreed, ProposeError> {
         let proposal = Proposal { command: leader::encode(command, &self.published())?, term: None };
+        // The disk keeps its error until this succeeds.
+        let _ = self.disk.flush().await;
+        // A node repeats its own commands after a crash, so only those may be acknowledged while writes are deferred.
+        let disk_error = || {
+            let error = self.disk.error().filter(|_| !command.actor.starts_with("node:"))?;
+            Some(format!("node {} cannot store the cluster metadata: {error}", self.node))
+        };
+        if let Some(error) = disk_error() {
+            return Err(ProposeError::Unavailable(error));
+        }
+        if matches!(command.action, Action::IssueNode { .. }) {
+            self.disk.set_sole_member(false);
+        }
         let work = async {
             let (index, response) = self.propose_anywhere(proposal, limit).await?;
-            self.agreed(index, response).await
+            let agreed = self.agreed(index, response).await?;
+            disk_error().map_or(Ok(agreed), |error| Err(ProposeError::Unknown(error)))
         };
         let elapsed = |_| ProposeError::Unknown(format!("no reply within {limit:?}"));
         tokio::time::timeout(limit, work).await.map_err(elapsed)?
@@ -348,6 +370,7 @@ impl MetaRaft {
 
     /// Stops the member.
     pub async fn shutdown(&self) {
+        self.disk.close();
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "Raft did not stop cleanly");
         }

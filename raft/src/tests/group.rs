@@ -164,7 +164,7 @@ impl Group {
             node: NodeId(node),
             timing,
             snapshot_every: 20,
-            disk: Arc::new(disk.clone()),
+            disk: crate::MetadataDisk::new(Arc::new(disk.clone())),
             connector: Arc::new(self.board.clone()),
             probe: Arc::new(NoProbe),
             seeds: BTreeMap::new(),
