@@ -4,7 +4,7 @@
 //! dropped it. So a crash at any moment leaves a valid log.
 
 use crate::{
-    Directory, Manifest, Payloads, Pending, WriteError,
+    Directory, Manifest, Payloads, Pending, Stamp, WriteError,
     frame::Location,
     manifest::{self, Segment, segment_name, segment_number},
 };
@@ -95,6 +95,20 @@ impl LogFiles {
     /// Returns the size of the log, in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.manifest.sealed_bytes() + self.offsets.written
+    }
+
+    /// Returns the stamp of the log.
+    pub fn stamp(&self) -> Stamp {
+        self.manifest.stamp()
+    }
+
+    /// Returns a manifest with which the frames so far can be read while more are appended.
+    pub fn sealed_manifest(&self) -> Manifest {
+        let mut manifest = self.manifest.clone();
+        if let Some(segment) = manifest.segments.last_mut() {
+            segment.size_bytes.get_or_insert(self.offsets.written);
+        }
+        manifest
     }
 
     /// Returns the number of segments.
@@ -237,7 +251,10 @@ impl LogFiles {
             // The directory has never been writable, so there is nothing to delete.
             Err(_) if self.manifest.last_number == 0 => return Ok(()),
             Err(error)
-                if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+                if !matches!(
+                    error.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
+                ) =>
             {
                 return Err(error);
             }
@@ -247,9 +264,7 @@ impl LogFiles {
     }
 
     fn seal(&mut self) {
-        if let Some(segment) = self.manifest.segments.last_mut() {
-            segment.size_bytes.get_or_insert(self.offsets.written);
-        }
+        self.manifest = self.sealed_manifest();
         self.offsets = Offsets::default();
         self.is_manifest_stale = true;
     }

@@ -27,6 +27,14 @@ pub struct Manifest {
     pub(crate) segments: Vec<Segment>,
 }
 
+/// Identifies a log and how far it has advanced. A node stores it outside the log, to recognize an older copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    salt: u32,
+    segment: u64,
+    is_sealed: bool,
+}
+
 /// The description of one segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,6 +64,11 @@ pub(crate) fn segment_name(number: u64) -> String {
 
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
     name.strip_suffix(".log")?.parse().ok().filter(|number| segment_name(*number) == name)
+}
+
+/// Returns true if `name` is the manifest or a segment of a log.
+pub fn is_log_file(name: &str) -> bool {
+    name == FILE || segment_number(name).is_some()
 }
 
 impl Manifest {
@@ -99,6 +112,25 @@ impl Manifest {
 
     fn checksum(&self) -> io::Result<u32> {
         Ok(crc32fast::hash(&serde_json::to_vec(self)?))
+    }
+
+    /// Returns the stamp of the log in this state.
+    pub fn stamp(&self) -> Stamp {
+        let is_sealed = self.segments.last().is_none_or(|last| last.size_bytes.is_some());
+        Stamp { salt: self.salt, segment: self.last_number, is_sealed }
+    }
+
+    /// Returns true if this is the log from which `stamp` was taken, in the same state or a later one.
+    pub fn has_reached(&self, stamp: Stamp) -> bool {
+        let own = self.stamp();
+        own.salt == stamp.salt && (own.segment, own.is_sealed) >= (stamp.segment, stamp.is_sealed)
+    }
+
+    /// Records that the node has had writes after the end of this log.
+    pub fn mark_outdated(&mut self) {
+        if let Some(last) = self.segments.last_mut() {
+            last.end = last.end.max(Continuity::Cut);
+        }
     }
 
     /// Returns the number of segments.

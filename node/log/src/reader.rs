@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use std::io;
 
 /// How much is read from the disk at a time, unless a frame is larger.
-const READ_BYTES: u64 = 4 << 20;
+const READ_BYTES: u64 = 1 << 20;
 
 /// What a segment has at some offset.
 pub(crate) enum Frame {

@@ -28,7 +28,7 @@ pub enum Continuity {
     Complete = 0,
     /// A crash may have taken the writes since the last sync.
     MayLackTail = 1,
-    /// A repair has removed all writes after some point.
+    /// It lacks all writes after some point, because of a repair or because the node went on without it.
     Cut = 2,
     /// A repair has removed writes from the middle, so the replica is in a state that its partition never had.
     HasGaps = 3,

@@ -6,7 +6,7 @@ use crate::{
     manifest::{Segment, segment_name},
     reader::{Frame, SegmentReader},
     record::decode_all,
-    replay::Replay,
+    replay::{Limits, Replay},
 };
 use predis_replica::StreamConfig;
 use predis_types::{
@@ -26,6 +26,9 @@ const QUEUED_BATCHES: usize = 8;
 /// Times are converted only if the clock has moved by more than this. Smaller differences are noise between the nodes' clocks,
 /// and converting would make a replica's expiry times differ from its primary's.
 const CLOCK_TOLERANCE_MS: u64 = 100;
+
+/// How much of the end of a segment is searched for a frame that says how far the segment was synced.
+const TAIL_BYTES: u64 = 1 << 20;
 
 /// The end of a segment that a crash left incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -47,6 +50,8 @@ pub struct Recovery {
     pub torn_tail: Option<TornTail>,
     /// The manifest with every segment sealed, from which writing can continue.
     pub manifest: Manifest,
+    /// The records that an interrupted compaction has left in the last segment, in ascending order. Its first record is 1.
+    pub redundant_records: Vec<u64>,
 }
 
 /// What the reading task passes to the replay.
@@ -66,18 +71,77 @@ enum Item {
 /// Fails at the first damage. `sink` then has partial data.
 pub async fn recover(
     directory: &Arc<dyn Directory>,
-    mut manifest: Manifest,
+    manifest: Manifest,
     config: StreamConfig,
     wall_ahead_ms: i64,
     sink: &mut impl Sink,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Recovery, ReadError> {
+    let replay = Replay::new(config, None);
+    let (mut recovery, superseded) =
+        read_all(directory, manifest, replay, wall_ahead_ms, sink, &mut progress).await?;
+    let older =
+        rebuild(directory, &recovery.manifest, config, superseded, wall_ahead_ms, sink, progress).await?;
+    recovery.replicas.extend(older);
+    Ok(recovery)
+}
+
+/// Like [`recover`], but only for the last complete replicas of `partitions`, which a running node has discarded.
+///
+/// # Errors
+/// As [`recover`].
+pub async fn recover_superseded(
+    directory: &Arc<dyn Directory>,
+    manifest: &Manifest,
+    config: StreamConfig,
+    partitions: &[PartitionId],
+    wall_ahead_ms: i64,
+    sink: &mut impl Sink,
+) -> Result<BTreeMap<PartitionId, RecoveredReplica>, ReadError> {
+    let limits = partitions.iter().map(|id| (*id, u64::MAX)).collect();
+    rebuild(directory, manifest, config, limits, wall_ahead_ms, sink, |_, _| {}).await
+}
+
+/// Rebuilds the last replica of each partition that was complete before its limit. They count as superseded and out of date.
+async fn rebuild(
+    directory: &Arc<dyn Directory>,
+    manifest: &Manifest,
+    config: StreamConfig,
+    mut limits: Limits,
+    wall_ahead_ms: i64,
+    sink: &mut impl Sink,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<BTreeMap<PartitionId, RecoveredReplica>, ReadError> {
+    let mut replicas = BTreeMap::new();
+    while !limits.is_empty() {
+        let replay = Replay::new(config, Some(limits));
+        let (recovery, earlier) =
+            read_all(directory, manifest.clone(), replay, wall_ahead_ms, sink, &mut progress).await?;
+        replicas.extend(recovery.replicas);
+        limits = earlier;
+    }
+    for replica in replicas.values_mut() {
+        replica.is_superseded = true;
+        replica.continuity = replica.continuity.max(Continuity::Cut);
+    }
+    Ok(replicas)
+}
+
+/// Makes one pass over all segments. Also returns the limits of the superseded replicas.
+async fn read_all(
+    directory: &Arc<dyn Directory>,
+    mut manifest: Manifest,
+    mut replay: Replay,
+    wall_ahead_ms: i64,
+    sink: &mut impl Sink,
+    progress: &mut impl FnMut(u64, u64),
+) -> Result<(Recovery, Limits), ReadError> {
     let files = directory.list().await?;
     let size_of =
         |segment: &Segment| segment.size_bytes.or(files.get(&segment_name(segment.number)).copied());
     let total_bytes = manifest.segments.iter().filter_map(size_of).sum();
     let mut read_bytes = 0;
-    let mut replay = Replay::new(config);
+    let mut redundant_records = Vec::new();
     let mut torn_tail = None;
     for segment in &mut manifest.segments {
         let name = segment_name(segment.number);
@@ -92,9 +156,14 @@ pub async fn recover(
             size_bytes,
             shift_ms: if shift_ms.unsigned_abs() > CLOCK_TOLERANCE_MS { shift_ms } else { 0 },
         };
+        if segment.size_bytes.is_none() && size_bytes > 0 {
+            scan.uncache_tail().await?;
+        }
+        let earlier_records = replay.record_number;
         let valid_bytes =
             scan.replay(&mut replay, sink, |offset| progress(read_bytes + offset, total_bytes)).await?;
         read_bytes += size_bytes;
+        redundant_records = replay.redundant.drain(..).map(|number| number - earlier_records).collect();
 
         let has_crashed = segment.size_bytes.replace(valid_bytes).is_none();
         if has_crashed && !manifest.syncs_before_commit && !planted::active(Bug::LostTailIgnored) {
@@ -106,7 +175,8 @@ pub async fn recover(
             torn_tail = Some(TornTail { file, offset: valid_bytes, size_bytes: size_bytes - valid_bytes });
         }
     }
-    Ok(Recovery { replicas: replay.finish(sink), torn_tail, manifest })
+    let (replicas, superseded) = replay.finish(sink);
+    Ok((Recovery { replicas, torn_tail, manifest, redundant_records }, superseded))
 }
 
 fn damage(directory: &dyn Directory, segment: &Segment, offset: u64, reason: &dyn Display) -> Damage {
@@ -125,6 +195,19 @@ struct Scan {
 }
 
 impl Scan {
+    /// Makes sure that whatever is not known to be synced is read from the disk. After a failed sync, Linux keeps the pages in
+    /// its cache and never writes them, so they would be loaded now and be missing after a reboot.
+    async fn uncache_tail(&self) -> io::Result<()> {
+        let offset = self.size_bytes.saturating_sub(TAIL_BYTES);
+        let tail = Location { salt: self.salt, segment: self.segment.number, offset };
+        // An error is reported with its offset when the replay reaches it.
+        let header =
+            SegmentReader::new(&*self.directory, tail, self.size_bytes).find_header().await.ok().flatten();
+        self.directory
+            .uncache(&segment_name(tail.segment), header.map_or(0, |header| header.synced_bytes))
+            .await
+    }
+
     /// Replays the segment, and returns the offset at which its valid frames end.
     async fn replay(
         &self,

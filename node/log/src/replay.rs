@@ -2,11 +2,17 @@
 //!
 //! Entries go through the state machine of a live replica. Those that are not known to be committed are therefore held back,
 //! and a new primary can still replace them.
+//!
+//! A replica is *superseded* when the snapshot of another one begins. If that snapshot never completes, a second replay can
+//! rebuild the superseded replica. So a full sync does not cost the old data, and the two are never in memory together.
 
 use crate::{Continuity, Record, SnapshotStart};
 use predis_changes::{ChangeError, Changes, read};
 use predis_replica::{Cursor, Entries, Follow, StreamConfig};
-use predis_types::{PartitionId, Sequence, TenantId};
+use predis_types::{
+    PartitionId, Sequence, TenantId,
+    planted::{self, Bug},
+};
 use std::collections::BTreeMap;
 
 /// Stores the keys of the replicas that are being rebuilt.
@@ -57,6 +63,8 @@ pub struct RecoveredReplica {
     pub lost: u64,
     /// What the replica is known to have.
     pub continuity: Continuity,
+    /// Whether later records describe another replica, so that no further ones can continue this one.
+    pub is_superseded: bool,
     /// Where the next page of its snapshot begins, or `None` once the snapshot is complete.
     cursor: Option<Cursor>,
 }
@@ -69,7 +77,14 @@ impl RecoveredReplica {
         config: StreamConfig,
     ) -> Self {
         let stream = Follow::restored(start.applied, start.epoch, config);
-        RecoveredReplica { stream, committed: start.committed, lost: start.lost, continuity, cursor }
+        RecoveredReplica {
+            stream,
+            committed: start.committed,
+            lost: start.lost,
+            continuity,
+            is_superseded: false,
+            cursor,
+        }
     }
 
     fn apply_up_to(
@@ -103,15 +118,33 @@ impl RecoveredReplica {
     }
 }
 
+/// For each partition to be replayed, the number of the first record that is ignored. The log's first record has number 1.
+pub(crate) type Limits = BTreeMap<PartitionId, u64>;
+
 /// The replicas that the records so far describe.
 pub(crate) struct Replay {
     config: StreamConfig,
+    /// `None` replays everything.
+    limits: Option<Limits>,
     replicas: BTreeMap<PartitionId, RecoveredReplica>,
+    /// The number of the latest record.
+    pub(crate) record_number: u64,
+    /// The record that superseded each partition's last complete replica.
+    superseded: Limits,
+    /// The numbers of the records that had no effect because their compaction was interrupted.
+    pub(crate) redundant: Vec<u64>,
 }
 
 impl Replay {
-    pub(crate) fn new(config: StreamConfig) -> Replay {
-        Replay { config, replicas: BTreeMap::new() }
+    pub(crate) fn new(config: StreamConfig, limits: Option<Limits>) -> Replay {
+        Replay {
+            config,
+            limits,
+            replicas: BTreeMap::new(),
+            record_number: 0,
+            superseded: Limits::new(),
+            redundant: Vec::new(),
+        }
     }
 
     /// Replays one record.
@@ -121,11 +154,27 @@ impl Replay {
         record: Record,
         sink: &mut impl Sink,
     ) -> Result<(), ReplayError> {
+        self.record_number += 1;
+        if self
+            .limits
+            .as_ref()
+            .is_some_and(|limits| limits.get(&id).is_none_or(|end| self.record_number >= *end))
+        {
+            return Ok(());
+        }
         match (record, self.replicas.get_mut(&id)) {
             // A crash has interrupted this compaction. The older segments still exist, and have built the replica.
             (Record::Snapshot { is_compaction: true, .. } | Record::Page { .. }, Some(replica))
-                if replica.cursor.is_none() => {}
-            (Record::Snapshot { start, continuity, .. }, _) => {
+                if replica.cursor.is_none() =>
+            {
+                self.redundant.push(self.record_number)
+            }
+            (Record::Snapshot { start, continuity, .. }, previous) => {
+                if previous.is_some_and(|previous| previous.cursor.is_none())
+                    && !planted::active(Bug::ResyncDiscardsLog)
+                {
+                    self.superseded.insert(id, self.record_number);
+                }
                 sink.clear(id, None);
                 let replica = RecoveredReplica::new(start, continuity, Some(Cursor::default()), self.config);
                 self.replicas.insert(id, replica);
@@ -159,6 +208,7 @@ impl Replay {
             (Record::Drop, Some(_)) => {
                 sink.clear(id, None);
                 self.replicas.remove(&id);
+                self.superseded.remove(&id);
             }
         }
         Ok(())
@@ -171,14 +221,19 @@ impl Replay {
             .for_each(|replica| replica.continuity = replica.continuity.max(continuity));
     }
 
-    /// Returns the replicas whose snapshots are complete, and removes the keys of the others.
-    pub(crate) fn finish(mut self, sink: &mut impl Sink) -> BTreeMap<PartitionId, RecoveredReplica> {
+    /// Returns the replicas whose snapshots are complete, and removes the keys of the others. Also returns the limits with
+    /// which another replay rebuilds the replicas that those others have superseded.
+    pub(crate) fn finish(
+        mut self,
+        sink: &mut impl Sink,
+    ) -> (BTreeMap<PartitionId, RecoveredReplica>, Limits) {
         self.replicas.retain(|id, replica| {
             if replica.cursor.is_some() {
                 sink.clear(*id, None);
             }
             replica.cursor.is_none()
         });
-        self.replicas
+        self.superseded.retain(|id, _| !self.replicas.contains_key(id));
+        (self.replicas, self.superseded)
     }
 }

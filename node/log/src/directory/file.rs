@@ -14,6 +14,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+/// The largest unit in which Linux caches a file. It drops only whole units.
+const CACHE_UNIT_BYTES: u64 = 2 << 20;
+
 /// A directory on a real disk.
 pub struct FileDirectory(Arc<Shared>);
 
@@ -132,6 +135,20 @@ impl Directory for FileDirectory {
             file.seek(SeekFrom::Start(offset))?;
             file.take(len).read_to_end(&mut content)?;
             Ok(content.into())
+        })
+    }
+
+    fn uncache(&self, name: &str, offset: u64) -> Pending<()> {
+        self.run(name, move |_, path| {
+            let file = File::open(path)?;
+            // Only clean pages can be dropped. A failed sync also leaves them clean.
+            let _ = file.sync_data();
+            Ok(rustix::fs::fadvise(
+                &file,
+                offset - offset % CACHE_UNIT_BYTES,
+                None,
+                rustix::fs::Advice::DontNeed,
+            )?)
         })
     }
 

@@ -234,6 +234,17 @@ impl Directory for MemoryDirectory {
         })
     }
 
+    fn uncache(&self, name: &str, offset: u64) -> Pending<()> {
+        self.run(name, move |disk, name| {
+            let MemoryFile { content, cached_only, .. } = disk.file(name)?;
+            for range in cached_only {
+                let dropped = content.iter_mut().take(range.end).skip(range.start.max(offset as usize));
+                dropped.for_each(|byte| *byte = 0);
+            }
+            Ok(())
+        })
+    }
+
     fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()> {
         self.run(name, |disk, name| {
             disk.ensure_space(name)?;

@@ -36,6 +36,9 @@ pub trait Directory: Send + Sync + 'static {
     /// Reads `len` bytes, or fewer if the file ends first. A bad sector is [`io::ErrorKind::InvalidData`].
     fn read(&self, name: &str, offset: u64, len: u64) -> Pending<Bytes>;
 
+    /// Syncs a file if possible, and drops its cached pages from `offset` on, so that reads return what is durable.
+    fn uncache(&self, name: &str, offset: u64) -> Pending<()>;
+
     /// Writes `pieces` to an existing file, starting at `offset`. With `should_sync`, the whole file is then made durable.
     fn write(
         &self,
