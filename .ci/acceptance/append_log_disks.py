@@ -187,7 +187,7 @@ def small_disk(case: LogCase) -> Iterator[pathlib.Path]:
 
 @contextlib.contextmanager
 def nearly_full(disk: pathlib.Path) -> Iterator[None]:
-    """Leaves 16 MiB free, which is half of what the log reserves on a small disk."""
+    """Leaves 16 MiB free, which is less than what the log reserves on a small disk."""
     filler = disk / "filler"
     with filler.open("wb") as file:
         os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(disk).free - 16 * MIB)

@@ -53,6 +53,9 @@ const RANGE_BYTES: usize = 2 << 20;
 /// From so many bytes of keys on huge pages pay: fewer misses in the processor's tables, for some MiB that are not used yet.
 const HUGE_FROM_BYTES: u64 = 1 << 20;
 
+/// With a smaller budget, those unused MiB matter more than the speed.
+const HUGE_FROM_BUDGET_BYTES: u64 = 128 << 20;
+
 /// How long mimalloc keeps free pages before it returns them to the system. With its default of 10 ms, nearly every value above
 /// 16 MiB is received into fresh pages, and clearing those costs as much as receiving the value.
 const PURGE_DELAY_MS: c_long = 1000;
@@ -100,7 +103,8 @@ pub(crate) async fn tend(status: Arc<Status>, began_small: bool) {
             release_heap().await;
         }
         let mut used = status.used_bytes();
-        if huge_from.take_if(|from| used >= *from).is_some() {
+        let is_small = status.tunables().memory_bytes().is_some_and(|bytes| bytes < HUGE_FROM_BUDGET_BYTES);
+        if huge_from.take_if(|from| used >= *from && !is_small).is_some() {
             allow_huge_pages(true);
         }
         (most, fullest) = (used.max(most), used.max(fullest));

@@ -232,6 +232,9 @@ fn start(
         metrics: port(METRICS_OFFSET),
     };
     let config = local::config(format!("node-{number}"), ports, args.memory, max_clients, start);
+    if let Some(orphaned) = predis_node::system::Orphaned::find(&directory, None).map_err(data_dir_failure)? {
+        orphaned.set_aside().map_err(data_dir_failure)?;
+    }
     let mut io = predis_node::system::open(&directory).map_err(data_dir_failure)?;
     attach(args, main, &mut io, number, gpu)?;
     LocalNode::boot(config, io)

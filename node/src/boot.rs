@@ -30,7 +30,7 @@ use ports::Ports;
 use predis_access::Access;
 use predis_device::DeviceQueue;
 use predis_engine::steady::SteadyTime;
-use predis_raft::{MetaRaft, Options};
+use predis_raft::{MetaRaft, MetadataDisk, Options, last_known};
 use predis_rollout::Labels;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
@@ -53,16 +53,25 @@ pub async fn boot(mut config: NodeConfig, mut io: Io) -> Result<Node, BootError>
     let planes = Planes::new(control.as_ref());
     let Ports { resp, proxy, user_sockets, grpc, metrics, addrs, inner_resp } =
         Ports::bind(&config, &io, &planes, tls.as_ref()).await?;
-    // Until the node belongs to a cluster, clients are told so instead of waiting.
-    let mut identity = tokio::select! {
-        identity = joining::identify(&config, &addrs, &io) => identity?,
+    let disk = MetadataDisk::new(io.disk.clone());
+    let identify = async {
+        let mut identity = joining::identify(&config, &addrs, &io).await?;
+        let is_alone = |members: BTreeMap<u64, String>| {
+            members.keys().eq([&identity.node.0]) || members.is_empty() && identity.founded.is_some()
+        };
+        disk.set_sole_member(last_known(&io.disk).is_ok_and(is_alone));
+        let incarnation = identity.boot(&*disk).await?;
+        Ok::<_, BootError>((identity, incarnation))
+    };
+    // Until the node belongs to a cluster and has stored that, clients get an error instead of waiting.
+    let (identity, incarnation) = tokio::select! {
+        identified = identify => identified?,
         never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
     };
     config.profile = config.profile.over(Duration::from_millis(identity.round_trip_ms.into()));
-    let incarnation = identity.boot(io.disk.as_ref()).await?;
     tracing::info!(node = %identity.node, cluster = %identity.cluster, %incarnation, "booting");
 
-    let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, &io)).await?;
+    let meta = planes.for_control(start_raft(&config, &identity, &addrs.grpc, disk, &io)).await?;
     access.update(&meta.published());
     let desk = Arc::new(
         planes.for_control(async { Desk::new(meta.clone(), io.clock.clone(), config.profile) }).await,
@@ -167,6 +176,7 @@ async fn start_raft(
     config: &NodeConfig,
     identity: &Identity,
     addr: &str,
+    disk: Arc<MetadataDisk>,
     io: &Io,
 ) -> Result<MetaRaft, BootError> {
     let places = match &config.start {
@@ -178,7 +188,7 @@ async fn start_raft(
         node: identity.node,
         timing: config.profile.raft,
         snapshot_every: config.profile.snapshot_every,
-        disk: io.disk.clone(),
+        disk,
         connector: io.connector.clone(),
         probe: io.probe.clone(),
         seeds: identity.peers.clone(),

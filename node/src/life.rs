@@ -5,6 +5,7 @@
 
 mod announce;
 mod bootstrap;
+mod holders;
 mod meanwhile;
 
 pub use announce::announcer;
@@ -132,7 +133,7 @@ impl Lives {
             if self.status.is_retiring() {
                 return Ok(End::Stopped);
             }
-            let boot = self.identity.boot(self.io.disk.as_ref()).await;
+            let boot = self.identity.boot(self.meta.disk()).await;
             incarnation = boot.map_err(|error| format!("data directory: {error}"))?;
             tracing::warn!(
                 %incarnation,
@@ -145,7 +146,7 @@ impl Lives {
     async fn leave(&mut self) -> Result<(), String> {
         self.status.doing("the node has left the cluster");
         self.status.latest.store(None);
-        let left = self.identity.leave(self.io.disk.as_ref()).await;
+        let left = self.identity.leave(self.meta.disk()).await;
         left.map_err(|error| format!("data directory: {error}"))
     }
 
@@ -170,7 +171,9 @@ impl Lives {
         let saves = match &previous {
             Some(previous) => previous.saves.clone(),
             None => {
-                let opened = Saves::open(self.io.disk.clone(), incarnation, self.io.clock.wall_ms()).await;
+                let saves = Saves::new(self.io.disk.clone(), self.io.clock.wall_ms());
+                let opened =
+                    saves.open(self.meta.disk(), incarnation, self.config.standalone.is_some()).await;
                 Arc::new(opened.map_err(|error| format!("data directory: {error}"))?)
             }
         };
@@ -183,6 +186,7 @@ impl Lives {
             saving::begin_loading(&serving);
         }
         self.status.latest.store(Some(serving.clone()));
+        agent::check_metadata_disk(&serving);
         agent::apply(&serving, &published);
         self.log.attach(&serving);
         Ok(Some(serving))
@@ -231,7 +235,7 @@ impl Lives {
                 reason = agents.join_next() => break Some(reason),
                 agreed_ms = links::longer_than(&self.meta, self.identity.round_trip_ms) => agreed_ms,
             };
-            let noted = self.identity.judge_by(agreed_ms, self.io.disk.as_ref()).await;
+            let noted = self.identity.judge_by(agreed_ms, self.meta.disk()).await;
             noted.map_err(|error| format!("data directory: {error}"))?;
             tracing::info!(
                 round_trip_ms = agreed_ms,
@@ -252,6 +256,9 @@ impl Lives {
         agents.shutdown().await;
         self.counters = server.counters_to_inherit();
         agent::retain_replicas(&serving).await;
+        if let Some(reason) = serving.saves.fatal_error() {
+            return Err(reason.clone());
+        }
         match ended {
             None => Ok(true),
             Some(Some(Err(error))) => Err(format!("a task of the node failed: {error}")),
@@ -285,8 +292,11 @@ impl Lives {
         agents.spawn(replication::keep_in_sync(serving.clone(), self.desk.clone()));
         agents.spawn(predis_server::cluster_bus::run(serving.context.clone()));
         agents.spawn(saving::keep(serving.clone()));
+        agents.spawn(saving::persist_flushes(serving.clone()));
+        agents.spawn(agent::watch_disk(serving.clone()));
         agents.spawn(agent::expire(serving.clone()));
         agents.spawn(agent::budget(serving.clone()));
+        agents.spawn(agent::track_full_caches(serving.clone()));
         agents.spawn(agent::watch_busy(serving.clone()));
         agents.spawn(agent::learn(serving.clone()));
         agents.spawn(agent::end_trials(serving.clone()));

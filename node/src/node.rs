@@ -15,7 +15,8 @@ use predis_meta::Addresses;
 use predis_raft::MetaRaft;
 use predis_rollout::GateLog;
 use predis_server::Server;
-use predis_server::standalone::Standalone;
+use predis_server::snapshots::Snapshots;
+use predis_server::standalone::{ShutdownMode, Standalone};
 use predis_server::tunables::Tunables;
 use predis_types::{NodeId, lock};
 use std::{
@@ -62,6 +63,8 @@ pub struct Status {
     doing: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
+    /// The wait of `/servingz`, which can end before that of `/readyz`.
+    serving_startup: Mutex<readiness::Startup>,
 }
 
 impl Status {
@@ -78,6 +81,7 @@ impl Status {
             gate_log: Arc::default(),
             continued_counters: Mutex::default(),
             startup: Mutex::default(),
+            serving_startup: Mutex::default(),
             doing: Mutex::new("starting"),
             retiring: AtomicBool::new(false),
         }
@@ -149,14 +153,30 @@ impl Status {
     pub fn running(&self) -> Option<Arc<Running>> {
         self.running.load_full()
     }
-}
 
-impl Pages for Status {
-    fn metrics(&self) -> String {
-        metrics::render(self)
+    /// Like [`Node::ready`], but a node that only serves reads because of its disk has started too.
+    ///
+    /// # Errors
+    /// What the node waits for.
+    pub fn started(&self) -> Result<(), String> {
+        let running = self.available()?;
+        let state = self.meta.published().state;
+        readiness::missing(&state).map_or(Ok(()), Err)?;
+        let now_us = running.serving.clock.mono_us();
+        lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
     }
 
-    fn ready(&self) -> Result<(), String> {
+    /// Takes the snapshot without which a standalone node must not stop.
+    ///
+    /// # Errors
+    /// Fails if the keys cannot be saved. The node then keeps serving.
+    pub async fn prepare_stop(&self) -> std::io::Result<()> {
+        let Some(running) = self.running() else { return Ok(()) };
+        running.serving.prepare_stop(ShutdownMode::Default).await
+    }
+
+    /// Returns the current incarnation if it can execute commands, or else the reason why it cannot.
+    fn available(&self) -> Result<Arc<Running>, String> {
         let Some(running) = self.running() else {
             return Err((*lock(&self.doing)).to_owned());
         };
@@ -170,10 +190,36 @@ impl Pages for Status {
         if running.serving.engine.log.is_loading() {
             return Err("loading the append-only log".to_owned());
         }
-        let state = self.meta.published().state;
-        readiness::missing(&state).map_or(Ok(()), Err)?;
-        let now_us = running.serving.clock.mono_us();
-        lock(&self.startup).waits_for(&readiness::unreplicated(&state), now_us).map_or(Ok(()), Err)
+        Ok(running)
+    }
+}
+
+impl Pages for Status {
+    fn metrics(&self) -> String {
+        metrics::render(self)
+    }
+
+    fn serving(&self) -> Result<(), String> {
+        let node = &self.available()?.serving;
+        let mut startup = lock(&self.serving_startup);
+        // Later loads are for single partitions, and the node keeps serving the others.
+        if startup.is_over() {
+            return Ok(());
+        }
+        if Snapshots::status(&**node).is_loading
+            || self.standalone().is_some_and(|standalone| standalone.is_importing())
+        {
+            return Err("loading saved keys".to_owned());
+        }
+        let recovering = readiness::recovering(&self.meta.published().state, self.node);
+        startup.waits_for(&recovering, node.clock.mono_us()).map_or(Ok(()), Err)
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        if let Some(problem) = self.running().and_then(|running| agent::disk_problem(&running.serving)) {
+            return Err(problem);
+        }
+        self.started()
     }
 }
 
@@ -244,7 +290,7 @@ impl Node {
         }
     }
 
-    /// `Ok` when clients may be sent here, else what is missing.
+    /// `Ok` when a write to any key would be accepted here, else what is missing.
     ///
     /// # Errors
     /// A few words on what the node waits for.

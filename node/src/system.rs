@@ -2,8 +2,10 @@
 //!
 //! What production, `predis up` and tests over real sockets pass to [`crate::boot`].
 
+mod orphans;
 mod unixsocket;
 
+pub use orphans::Orphaned;
 pub use unixsocket::listen_locally;
 
 use crate::{
@@ -75,14 +77,7 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
     // What is in it is nobody else's business: digests of tokens, the key that orders keys.
     DirBuilder::new().recursive(true).mode(0o700).create(data_dir).map_err(unusable)?;
     check_ours(data_dir)?;
-    let disk = FileDisk::open(data_dir).map_err(|source| {
-        let text = source.to_string();
-        if source.kind() == io::ErrorKind::WouldBlock || text.contains("could not acquire lock") {
-            DataDirError::InUse { path: data_dir.to_owned() }
-        } else {
-            unusable(source)
-        }
-    })?;
+    let disk = open_disk(data_dir)?;
     Ok(Io {
         binder: Arc::new(Tcp),
         connector: Arc::new(Tcp),
@@ -96,6 +91,18 @@ pub fn open(data_dir: &Path) -> Result<Io, DataDirError> {
         unixsocket: None,
         rings: Rings::new(0),
         probe: Arc::new(NoProbe),
+    })
+}
+
+fn open_disk(data_dir: &Path) -> Result<FileDisk, DataDirError> {
+    FileDisk::open(data_dir).map_err(|source| {
+        let path = data_dir.to_owned();
+        if source.kind() == io::ErrorKind::WouldBlock || source.to_string().contains("could not acquire lock")
+        {
+            DataDirError::InUse { path }
+        } else {
+            DataDirError::Unusable { path, source }
+        }
     })
 }
 

@@ -249,7 +249,6 @@ const TUNING: &[&str] = &[
     "set-proc-title",
     "slot-migration-max-failover-repl-bytes",
     "socket-mark-id",
-    "stop-writes-on-bgsave-error",
     "syslog-facility",
     "syslog-ident",
     "tcp-backlog",

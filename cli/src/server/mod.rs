@@ -22,7 +22,10 @@ use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 use predis_cli_common::stop;
-use predis_node::{BootError, Ending, IDENTITY_FILE, Node, NodeConfig, Start, system::DataDirError};
+use predis_node::{
+    BootError, Ending, IDENTITY_FILE, Node, NodeConfig, Start,
+    system::{DataDirError, Orphaned},
+};
 use reload::Reload;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -75,6 +78,15 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
         let data_dir = &resolved.file.data_dir;
         let cuda = device::open(&resolved.file)?;
+        if let Some(orphaned) = Orphaned::find(data_dir, resolved.file.append_log_dir.as_deref()).map_err(data_dir_failure)? {
+            if !sources.bootstrap && resolved.file.join.is_none() {
+                return Err(Failure::usage(anyhow!(
+                    "{} is missing: put it back, or use --join to set the other files aside and join as a new node",
+                    data_dir.join(IDENTITY_FILE).display()
+                )));
+            }
+            orphaned.set_aside().map_err(data_dir_failure)?;
+        }
         let mut io = predis_node::system::open(data_dir).map_err(data_dir_failure)?;
         log_directory::attach(&mut io, &resolved.file).await.map_err(Failure::failed)?;
         device::attach(&mut io, &resolved.file, cuda).map_err(Failure::failed)?;

@@ -26,7 +26,10 @@ use predis_cli_common::{
     output,
     stop::{Hangups, Signals},
 };
-use predis_node::{Ending, Io, Node, NodeConfig, system::DataDirError};
+use predis_node::{
+    Ending, IDENTITY_FILE, Io, Node, NodeConfig, Status,
+    system::{DataDirError, Orphaned},
+};
 use predis_redis_conf::Arguments;
 use process::Process;
 use settings::Settings;
@@ -115,7 +118,11 @@ fn version() -> String {
 
 async fn serve(mut settings: Settings, process: &mut Process, began_small: bool) -> Result<(), Failure> {
     let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
-    let io = open(&settings).await?;
+    let io = tokio::select! {
+        biased;
+        opened = open(&settings) => opened?,
+        _ = signals.next() => return Ok(()),
+    };
     process.write_pidfile(&settings.conf);
     let import = Import::prepare(&settings).map_err(Failure::failed)?;
     let boot = async {
@@ -134,12 +141,10 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
     let standalone = node.standalone().expect("the node was booted in standalone mode").clone();
     let mut log_level = standalone.watch_settings();
     let log_filter = process.log_filter();
+    let status = node.status().clone();
     let stop = tokio::select! {
         stop = operate(&mut node, &settings, import, process, hangups) => stop,
-        signal = signals.next() => {
-            tracing::info!(signal, "stopping");
-            Stop::Requested
-        }
+        () = stop_signal(&mut signals, &status) => Stop::Requested,
         () = standalone.shutdown_requested() => {
             tracing::info!("stopping: a client sent SHUTDOWN");
             Stop::Requested
@@ -158,14 +163,50 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
     }
 }
 
+/// Resolves when a signal has arrived and the keys are safe. As in Redis, a node that cannot save them keeps serving.
+async fn stop_signal(signals: &mut Signals, status: &Status) {
+    loop {
+        let signal = signals.next().await;
+        tracing::info!(signal, "stopping");
+        if status.prepare_stop().await.is_ok() {
+            return;
+        }
+    }
+}
+
+/// Makes way for a new node in a data directory that has lost its identity, unless the keys there may be the only copy.
+async fn replace_orphaned(orphaned: Orphaned, settings: &Settings) -> Result<(), Failure> {
+    let file = &settings.node.file;
+    if file.join.is_some() {
+        // The files stay in place unless another node is there to provide the keys.
+        join::admin_addresses(settings).await?;
+    } else if orphaned.has_keys() {
+        let alternative = match orphaned.rebuild_identity().await {
+            Some(path) => format!("rename {path} to take its place"),
+            None => "use --join to take the keys from a replica".to_owned(),
+        };
+        return Err(Failure::failed(anyhow!(
+            "{} is missing, and the keys beside it cannot be loaded without it. Put the file back, or {alternative}. \
+             To start empty, move {} away",
+            file.data_dir.join(IDENTITY_FILE).display(),
+            file.data_dir.display()
+        )));
+    }
+    orphaned.set_aside().map_err(server::data_dir_failure)
+}
+
 /// Locks the data directory, and opens the GPU and the Unix socket.
 async fn open(settings: &Settings) -> Result<Io, Failure> {
     let file = &settings.node.file;
     let cuda = device::open(file)?;
-    let mut io = predis_node::system::open(&file.data_dir).map_err(|error| match error {
+    let failure = |error| match error {
         DataDirError::InUse { .. } => Failure::failed(anyhow!("{error}: give each instance its own --dir")),
         error => server::data_dir_failure(error),
-    })?;
+    };
+    if let Some(orphaned) = Orphaned::find(&file.data_dir, file.append_log_dir.as_deref()).map_err(failure)? {
+        replace_orphaned(orphaned, settings).await?;
+    }
+    let mut io = predis_node::system::open(&file.data_dir).map_err(failure)?;
     log_directory::attach(&mut io, file).await.map_err(Failure::failed)?;
     device::attach(&mut io, file, cuda).map_err(Failure::failed)?;
     if let (Some(path), Some(mode)) = (&file.unixsocket, settings.conf.unixsocketperm) {
@@ -232,10 +273,12 @@ async fn complete_start(
     let addresses =
         Addresses { cluster: bound.resp.clone(), grpc: bound.grpc.clone(), metrics: bound.metrics.clone() };
     let data_dir = &settings.node.file.data_dir;
-    addresses
-        .write(data_dir)
-        .with_context(|| format!("cannot write to {}", data_dir.display()))
-        .map_err(Stop::StartFailed)?;
+    // A full disk must not keep the node from serving reads.
+    if Addresses::read(data_dir).ok().as_ref() != Some(&addresses)
+        && let Err(error) = addresses.write(data_dir)
+    {
+        tracing::warn!(%error, "cannot record the internal ports, so `predis ctl` and `predis health` need them as flags");
+    }
     tracing::info!(
         grpc = addresses.grpc,
         metrics = addresses.metrics,
@@ -260,7 +303,7 @@ async fn complete_start(
 }
 
 async fn until_ready(node: &mut Node) -> Result<(), Stop> {
-    while node.ready().is_err() {
+    while node.status().started().is_err() {
         if let Ok(ending) = tokio::time::timeout(READY_POLL, node.ended()).await {
             return Err(Stop::Ended(ending));
         }

@@ -11,7 +11,9 @@
 //! the data is sent.
 
 use super::{
-    partitions::{ChangeCapture, LockedPartition, Partitions, ReaderKind},
+    partitions::{
+        Admission, ChangeCapture, LocalReplica, LockedPartition, Partitions, ReaderKind, ReplicaRole,
+    },
     replication::{Replication, page_size_bytes},
 };
 use bytes::Bytes;
@@ -35,7 +37,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The position in a partition's replication stream that a backup represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The partition's epoch during the read.
+    /// The partition's epoch during the read, or the epoch of the last change if a replica was read.
     pub epoch: Epoch,
     /// The sequence number of the last change that the backup includes.
     pub sequence: Sequence,
@@ -132,6 +134,21 @@ impl Backup {
         self.start_reader(id, ReaderKind::Snapshot, self.partitions.buffer_limits.capture_bytes())
     }
 
+    /// Like [`Backup::snapshot_partition`], for this node's replica in either role. It needs no lease, and does not wait until
+    /// what it has read is committed. Also returns how many times the replica's partition had been lost.
+    ///
+    /// # Errors
+    /// Fails if this node has no complete replica, or if another snapshot is reading it.
+    pub fn snapshot_local(&self, id: PartitionId) -> Result<(PartitionReader, u64), ReadError> {
+        let mut locked = self.partitions.get(id).ok_or(ReadError::Unavailable)?.lock();
+        let summary = locked.replica_summary().ok_or(ReadError::Unavailable)?;
+        let replica = readable(&mut locked, summary.epoch).ok_or(ReadError::Unavailable)?;
+        let capture = ChangeCapture::new(ReaderKind::Snapshot, self.partitions.buffer_limits.capture_bytes());
+        let mut reader = self.attach_reader(id, summary.epoch, replica.captures_mut(), capture)?;
+        reader.awaits_commit = false;
+        Ok((reader, summary.lost))
+    }
+
     /// Starts a reader that fails if it falls more than `buffer_bytes` behind the partition's changes.
     pub(super) fn start_reader(
         &self,
@@ -151,16 +168,28 @@ impl Backup {
             Decision::Wait | Decision::TryAgain => return Err(ReadError::Moving),
         };
         let primary = locked.primary_in_epoch(epoch).ok_or(ReadError::Moving)?;
-        if primary.captures.iter().any(|capture| capture.kind.excludes(kind)) {
+        self.attach_reader(id, epoch, &mut primary.captures, ChangeCapture::new(kind, buffer_bytes))
+    }
+
+    fn attach_reader(
+        &self,
+        id: PartitionId,
+        epoch: Epoch,
+        captures: &mut Vec<ChangeCapture>,
+        capture: ChangeCapture,
+    ) -> Result<PartitionReader, ReadError> {
+        let kind = capture.kind;
+        if captures.iter().any(|other| other.kind.excludes(kind)) {
             return Err(ReadError::AlreadyReading);
         }
-        primary.captures.push(ChangeCapture::new(kind, buffer_bytes));
+        captures.push(capture);
         Ok(PartitionReader {
             partitions: self.partitions.clone(),
             page_bytes: self.page_bytes,
             id,
             epoch,
             kind,
+            awaits_commit: true,
             stage: Stage::Pages(Cursor::default()),
             assembler: PageAssembler::default(),
             unread: Vec::new(),
@@ -190,6 +219,20 @@ impl Backup {
     }
 }
 
+/// Returns the local replica if it is in `epoch`, and has a state that its partition has had.
+fn readable(locked: &mut LockedPartition, epoch: Epoch) -> Option<&mut LocalReplica> {
+    locked.replica.as_mut().filter(|replica| match &replica.role {
+        ReplicaRole::Primary(primary) => primary.stream.epoch() == epoch,
+        ReplicaRole::Replica(state) => {
+            let stream = &state.stream;
+            stream.epoch() == epoch
+                && stream.is_whole()
+                && !stream.is_spoiled()
+                && state.admission == Admission::Done
+        }
+    })
+}
+
 /// The progress of a [`PartitionReader`].
 enum Stage {
     /// The next page starts at this cursor. The primary is capturing its changes for the reader.
@@ -209,6 +252,8 @@ pub struct PartitionReader {
     id: PartitionId,
     epoch: Epoch,
     kind: ReaderKind,
+    /// Whether the cut is returned only once it is committed.
+    awaits_commit: bool,
     stage: Stage,
     /// Joins the pieces of the large collections in a backup's page, which take several reads.
     assembler: PageAssembler,
@@ -315,6 +360,14 @@ impl PartitionReader {
         later(change, self.partitions.now().steady.wall_ahead_ms)
     }
 
+    /// Removes this reader's capture from the replica, unless the epoch has changed.
+    fn take_capture(&self, locked: &mut LockedPartition) -> Option<ChangeCapture> {
+        locked.replica_summary().filter(|replica| replica.epoch == self.epoch)?;
+        let captures = locked.replica.as_mut()?.captures_mut();
+        let position = captures.iter().position(|capture| capture.kind == self.kind)?;
+        Some(captures.remove(position))
+    }
+
     /// Reads the page at `from` as an encoded change, and advances the stage. The result is empty if the page has no keys,
     /// if it is not complete yet, or if the partition is occupied.
     fn read_page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
@@ -324,30 +377,39 @@ impl PartitionReader {
             self.stage = Stage::Pages(from);
             return Ok(Bytes::new());
         }
-        let primary = locked.primary_in_epoch(self.epoch).ok_or(ReadError::PrimaryChanged)?;
         // The capture is put back only if more pages follow, so an error also stops the capturing.
-        let position = primary.captures.iter().position(|capture| capture.kind == self.kind);
-        let mut capture = primary.captures.remove(position.ok_or(ReadError::PrimaryChanged)?);
+        let mut capture = self.take_capture(&mut locked).ok_or(ReadError::PrimaryChanged)?;
         if capture.has_overflowed() {
             return Err(ReadError::BufferOverflow);
         }
-        let replica = locked.replica.as_mut().ok_or(ReadError::PrimaryChanged)?;
+        let replica = readable(&mut locked, self.epoch).ok_or(ReadError::PrimaryChanged)?;
         let (tenant, effects, next) = page(&replica.shard, from, &mut self.unread, self.page_bytes)
             .map_err(|_| ReadError::Unavailable)?;
         let at_ms = replica.shard.time_ms();
-        let primary = replica.as_primary_mut().ok_or(ReadError::PrimaryChanged)?;
         self.stage = match next {
             Some(next) => {
                 if self.kind.streams_changes() {
                     capture.refill(&mut self.held);
                 }
-                primary.captures.push(capture);
+                replica.captures_mut().push(capture);
                 Stage::Pages(next)
             }
             // The cut is taken under the same lock as the last page, so the changes end exactly at the cut.
             None => {
-                let cut = Cut { epoch: self.epoch, sequence: primary.stream.last() };
-                Stage::AwaitingCommit { changes: capture.into_changes(), cut }
+                let cut = match &replica.role {
+                    ReplicaRole::Primary(primary) => {
+                        Cut { epoch: self.epoch, sequence: primary.stream.last() }
+                    }
+                    ReplicaRole::Replica(state) => {
+                        Cut { epoch: state.stream.applied_epoch(), sequence: state.stream.applied() }
+                    }
+                };
+                let changes = capture.into_changes();
+                if self.awaits_commit {
+                    Stage::AwaitingCommit { changes, cut }
+                } else {
+                    Stage::Changes { changes, cut }
+                }
             }
         };
         drop(locked);
@@ -367,9 +429,8 @@ impl Drop for PartitionReader {
     fn drop(&mut self) {
         if let Stage::Pages(_) = self.stage
             && let Some(partition) = self.partitions.get(self.id)
-            && let Some(primary) = partition.lock().primary_in_epoch(self.epoch)
         {
-            primary.captures.retain(|capture| capture.kind != self.kind);
+            self.take_capture(&mut partition.lock());
         }
     }
 }

@@ -6,7 +6,7 @@
 //! memory        tenants' budgets, eviction, expiry, and the choice between host and GPU memory
 //! replication   changes sent to replicas, and who is in sync
 //! partitions    the locks, and the clock and lease on which decisions depend
-//! append_log    the records that wait for the disk
+//! append_log    the records that wait for the disk, and whether writes may begin
 //! ```
 //! Each module uses only those below it. The decisions themselves are made in pure crates: ownership and switchovers in
 //! `predis_replica`, eviction in `predis_policy`, and commands in `predis_shard`. The engine adds the locks and the clock. It has
@@ -27,14 +27,14 @@ mod threads;
 mod tests;
 
 pub use append_log::{
-    AppendLog, LoadProgress, LogBatch, LogFault, LogSettings, LogSignals, LogStatus, SyncPolicy,
-    WrittenPositions,
+    AppendLog, LoadProgress, LogBatch, LogFault, LogSettings, LogSignals, LogStatus, ReadOnlyReason,
+    SyncPolicy, WriteGate, WritePause, WrittenPositions,
 };
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
     Atomicity, Batch, DevicePut, Executor, FIRST_SCRIPT_KEY, IdLookup, IdResult, KeptLock, KeyCommand,
-    KeyspaceCommand, KeyspaceReply, KillCounts, LOG_FAILING, LookupRequest, LookupResult, OUT_OF_MEMORY,
-    OwnedCommand, PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
+    KeyspaceCommand, KeyspaceReply, KillCounts, LookupRequest, LookupResult, OUT_OF_MEMORY, OwnedCommand,
+    PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
     SCRIPT_LIMIT_US, ScriptCall, Suppressed, SuspendedScript, Transaction, TransactionCommand,
     TransactionEvent, TransactionHost, TransactionLocks, TransactionReplies, WatchVersion, time_reply,
 };
@@ -43,7 +43,7 @@ pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, Memory, ModelExperiment, Models, MoveEviction, NamedModel,
     ShadowReport, Tiers,
 };
-pub use partitions::{Caller, LongScript, Partitions, ReplicationQueue};
+pub use partitions::{Caller, Flush, Flushes, LongScript, Partitions, ReplicationQueue};
 pub use replicas::{
     Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,
 };

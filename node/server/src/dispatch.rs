@@ -220,7 +220,14 @@ mod tests {
 
     fn identity(role: Role, placement: TenantPlacement) -> Identity {
         let settings = TenantSettings::unlimited(Ack::Async, "lru");
-        let tenant = Tenant { id: TenantId(1), name: "acme".into(), placement, settings, created_at_ms: 1 };
+        let tenant = Tenant {
+            id: TenantId(1),
+            name: "acme".into(),
+            placement,
+            settings,
+            created_at_ms: 1,
+            full_cache: false,
+        };
         Identity::new(Arc::from("app"), Arc::new(TenantState::new(&tenant, PartitionCount::new(16))), role)
     }
 

@@ -3,7 +3,7 @@
 
 use crate::transaction::{QUEUED_ARGS, WATCHED_KEYS};
 use predis_access::{OverQuota, WrongPass};
-use predis_engine::{LOG_FAILING, OUT_OF_MEMORY, Rejection};
+use predis_engine::{OUT_OF_MEMORY, ReadOnlyReason, Rejection};
 use predis_resp::{LookupError, Reply, UNACKNOWLEDGED, WOULD_BLOCK, WrongArity};
 use predis_router::{CrossSlot, Endpoint, Route, Topology};
 use predis_types::{NodeId, PartitionId, Slot, limits::MAX_BULK_BYTES};
@@ -136,8 +136,8 @@ pub(crate) enum Error {
     NoReplicas,
     #[error("{OUT_OF_MEMORY}")]
     OutOfMemory,
-    #[error("{LOG_FAILING}")]
-    LogFailing,
+    #[error("{}", .0.error_text())]
+    WritesDisabled(ReadOnlyReason),
     #[error("ERR '{0}' cannot be executed in this context")]
     Unsupported(&'static str),
 }
@@ -175,7 +175,7 @@ impl Error {
             Rejection::NoReplicas => Error::NoReplicas,
             Rejection::Busy => Error::Busy,
             Rejection::OutOfMemory => Error::OutOfMemory,
-            Rejection::LogFailing => Error::LogFailing,
+            Rejection::ReadOnly(reason) => Error::WritesDisabled(reason),
             Rejection::Stale => Error::StaleReplica,
             Rejection::TryAgain | Rejection::Wait => Error::TryAgain,
         }

@@ -1,5 +1,6 @@
 //! What SAVE, BGSAVE, LASTSAVE and INFO need to know about snapshots. The node, which owns the disk, implements it.
 
+use crate::standalone::ShutdownMode;
 use predis_meta::ClusterState;
 use predis_raft::Pending;
 use std::io;
@@ -17,6 +18,12 @@ pub trait Snapshots: Send + Sync + 'static {
 
     /// Returns the current state of snapshots.
     fn status(&self) -> SnapshotStatus;
+
+    /// Applies a change of `save` or `stop-writes-on-bgsave-error`.
+    fn apply_settings(&self);
+
+    /// Takes the snapshot without which a standalone node must not stop. After an error, the node keeps serving.
+    fn prepare_stop(&self, mode: ShutdownMode) -> Pending<'_, io::Result<()>>;
 }
 
 /// The state of a node's snapshots.

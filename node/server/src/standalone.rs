@@ -16,7 +16,7 @@ pub use settings::{
     BindAddress, ListenSettings, LogLevel, Password, SaveRule, Settings, TlsAuthClients, TlsSettings,
 };
 
-use crate::append_log::{self, APPENDONLY, LOG_PARAMETERS};
+use crate::append_log::{self, APPENDFSYNC, APPENDONLY, LOG_PARAMETERS};
 use crate::commands::parameters::Change;
 use crate::tunables::Tunables;
 use crate::{Server, notifications};
@@ -49,10 +49,12 @@ pub enum ListenError {
 
 /// What a SHUTDOWN command says about saving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ShutdownMode {
+pub enum ShutdownMode {
     /// The node saves if it has a `save` rule.
     Default,
+    /// The node saves.
     Save,
+    /// The node does not save.
     NoSave,
 }
 
@@ -149,10 +151,15 @@ impl Standalone {
     /// says otherwise.
     pub fn saves_at_stop(&self) -> bool {
         let mode = *self.shutdown.borrow();
+        self.saves_in(mode.unwrap_or(ShutdownMode::Default))
+    }
+
+    /// Returns true if a stop in this mode saves the keys.
+    pub fn saves_in(&self, mode: ShutdownMode) -> bool {
         match mode {
-            Some(ShutdownMode::Save) => true,
-            Some(ShutdownMode::NoSave) => false,
-            Some(ShutdownMode::Default) | None => !self.settings().save.is_empty(),
+            ShutdownMode::Save => true,
+            ShutdownMode::NoSave => false,
+            ShutdownMode::Default => !self.settings().save.is_empty(),
         }
     }
 
@@ -166,10 +173,24 @@ impl Standalone {
                 "ignoring `appendonly no`, because the other nodes use the log: CONFIG SET turns it off on all"
             );
         }
+        if self.would_weaken_sync(state) {
+            tracing::warn!(
+                appendfsync = APPENDFSYNC.value(state),
+                "keeping the cluster's appendfsync, which is stricter than this node's: CONFIG SET changes it on all"
+            );
+        }
         self.log_settings.iter().try_for_each(|(name, value)| {
             append_log::ensure_supported(state.level(), name, value)
                 .map_err(|reason| format!("{name}: {reason}"))
         })
+    }
+
+    /// Returns true if this node was started with a weaker `appendfsync` than the other nodes' clients rely on.
+    fn would_weaken_sync(&self, state: &ClusterState) -> bool {
+        let strength = |policy: &str| ["no", "everysec", "always"].iter().position(|known| *known == policy);
+        let given = self.log_settings.get(APPENDFSYNC.name);
+        state.nodes().len() > 1
+            && given.is_some_and(|given| strength(given) < strength(&APPENDFSYNC.value(state)))
     }
 
     /// Returns true if the cluster's log stays on although this node was not started with `appendonly yes`. Turning it off
@@ -197,6 +218,9 @@ impl Standalone {
         // If `appendonly no` is ignored, so are the directives beside it.
         let is_ignored = keeps_log && self.log_settings.contains_key(APPENDONLY.name);
         for parameter in LOG_PARAMETERS.into_iter().filter(|_| !is_ignored) {
+            if parameter.name == APPENDFSYNC.name && self.would_weaken_sync(state) {
+                continue;
+            }
             let given = self.log_settings.get(parameter.name).cloned();
             let value = given.or_else(|| (is_alone && !keeps_log).then(|| parameter.default_value()));
             if let Some(action) = value.and_then(|value| parameter.action_to_set(state, &value)) {

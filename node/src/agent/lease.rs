@@ -39,7 +39,8 @@ pub async fn hold_lease(agent: LeaseAgent) -> Refusal {
                 "the data plane has stalled for longer than busy-timeout: the node stops renewing its lease"
             );
         }
-        if is_stuck {
+        // While Raft waits for disk space, the node cannot follow the metadata, so its partitions have to fail over.
+        if is_stuck || serving.meta.disk().is_stalled() {
             tokio::time::sleep(Duration::from_micros(agent.config.renew_every_us / 4)).await;
             continue;
         }

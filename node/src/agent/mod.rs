@@ -6,7 +6,9 @@
 //! hand_over  moves that came with a lease -> stop, drain, commit, resume or redirect
 //! expiry     expired keys, a bounded number at a time
 //! budget     the shards' budget, whenever the node's tunables change
+//! full_caches  records in the metadata which tenants are full caches
 //! busy       partitions that a command occupies for too long fail over
+//! disk       a node whose disk fails steps aside until it works again
 //! learn      policies draw conclusions, shadows see the traffic; trials end in time
 //! tiers      the warmest strings to the device, the coldest to the host
 //! drain      before the node stops, if it has the time: its copies are made elsewhere
@@ -15,9 +17,11 @@
 
 mod budget;
 mod busy;
+mod disk;
 mod drain;
 mod expiry;
 mod follow;
+mod full_caches;
 mod hand_over;
 mod learn;
 mod lease;
@@ -27,11 +31,11 @@ mod tiers;
 
 pub use budget::budget;
 pub use busy::{BUSY_TIMEOUT, watch_busy};
+pub use disk::{check_metadata_disk, disk_problem, watch_disk};
 pub use drain::{drain, end_draining};
 pub use expiry::expire;
-pub use follow::{
-    COPY_RATE, EVICT_FOR_MOVES, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync, retain_replicas,
-};
+pub use follow::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC, apply, follow, min_in_sync, retain_replicas};
+pub use full_caches::{track_full_caches, utilization};
 pub use hand_over::{carry_out, give_away};
 pub use learn::{DRIFT_THRESHOLDS, end_trials, learn};
 pub use lease::{LeaseAgent, WRONG_CLOCK, hold_lease, refusal_name};

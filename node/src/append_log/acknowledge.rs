@@ -50,17 +50,20 @@ pub(crate) async fn receive_durably(
         }
     }
     let is_always = log.syncs_before_commit() && !planted::active(Bug::ReplicaAckBeforeLogSync);
-    let awaits_sync = |id: PartitionId, reply: &ReplicaReply| matches!(reply, ReplicaReply::Ack(ack) if (is_always || is_joining(id)) && log.awaits_sync(id, ack.matched));
+    let awaits_sync = |id: PartitionId, reply: &ReplicaReply| match reply {
+        ReplicaReply::Ack(ack) => (is_always || is_joining(id)) && log.awaits_sync(id, ack.matched),
+        _ => false,
+    };
     let any_awaits_sync = || partitions.iter().zip(&replies).any(|(id, reply)| awaits_sync(*id, reply));
     if !log.settings().syncs_before_commit() && any_awaits_sync() {
         log.request_sync();
     }
-    if tokio::time::timeout(DISK_TIMEOUT, log.wait_until(|| !log.is_congested() && !any_awaits_sync()))
+    if tokio::time::timeout(DISK_TIMEOUT, log.wait_until(|| !log.delays_writers() && !any_awaits_sync()))
         .await
         .is_err()
     {
         for (id, reply) in partitions.iter().zip(&mut replies) {
-            if log.is_congested() || awaits_sync(*id, reply) {
+            if log.delays_writers() || awaits_sync(*id, reply) {
                 *reply = ReplicaReply::DiskBusy;
             }
         }

@@ -4,13 +4,15 @@
 //! start a segment --> write a snapshot of each replica into it, a page at a time --> sync --> delete the older segments
 //! ```
 //! Pages are ordered with the partition's changes, as in a full sync. So there is no fork, and no buffer of changes.
+//!
+//! A compaction needs free space itself. So writers get a quota that leaves enough, and wait when they have used it up.
 
 use super::{POLL_INTERVAL, RETRY_DELAY, Shared};
 use predis_engine::{LogSettings, LogSurvey, SnapshotStep};
 use predis_log::WriteError;
 use predis_types::planted::{self, Bug};
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How often the need for a compaction is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,6 +35,9 @@ const MAX_PAGES_IN_A_ROW: usize = 16;
 /// A snapshot that keeps that pace pauses while this much is queued, which bounds its memory and what it adds to a sync.
 const MAX_QUEUED_BYTES: u64 = 1 << 20;
 
+/// How long a compaction waits for the full sync of a superseded replica to begin.
+const RESYNC_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The sizes from which the need for a compaction is decided.
 #[derive(Clone, Copy)]
 struct Sizes {
@@ -45,6 +50,12 @@ struct Sizes {
 }
 
 impl Sizes {
+    /// Returns how much clients may write without taking the space for the snapshots. Each byte counts twice: it may also add to
+    /// the data, and it has to be copied if a crash interrupts the compaction.
+    fn quota_bytes(self) -> u64 {
+        self.spare_bytes.saturating_sub(self.data_bytes) / 2
+    }
+
     fn is_compaction_due(self, settings: LogSettings) -> bool {
         let garbage_bytes = self.log_bytes.saturating_sub(self.data_bytes);
         let has_grown = self.log_bytes >= settings.rewrite_min_bytes
@@ -85,9 +96,12 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
             }
         } else if survey.needs_snapshot {
             log.update_status(|status| status.is_compacting = true);
+            log.set_quota(None);
             compactor.write_snapshots().await;
             log.request_sync();
         }
+        // If no compaction can help, writers continue in small steps until the disk is nearly full.
+        log.set_quota(Some(compactor.sizes(survey).await.quota_bytes().max(SIGNIFICANT_BYTES)));
         log.update_status(|status| status.is_compacting = false);
         let _ = timeout(CHECK_INTERVAL, log.signals.compaction.notified()).await;
     }
@@ -103,14 +117,18 @@ impl Compactor {
         (survey.memory_bytes as f64 * self.disk_per_memory) as u64 + survey.replicas * REPLICA_BYTES
     }
 
-    async fn is_due(&self, survey: LogSurvey) -> bool {
+    async fn sizes(&self, survey: LogSurvey) -> Sizes {
         let writer = self.shared.writer().await;
-        let sizes = Sizes {
+        Sizes {
             log_bytes: writer.files.size_bytes(),
             data_bytes: self.data_bytes(survey),
-            spare_bytes: writer.usable_bytes().saturating_sub(writer.reserve_bytes() / 2),
+            spare_bytes: writer.spare_bytes().saturating_sub(self.shared.log.queued_bytes()),
             segments: writer.files.segment_count(),
-        };
+        }
+    }
+
+    async fn is_due(&self, survey: LogSurvey) -> bool {
+        let sizes = self.sizes(survey).await;
         // The data's size is an estimate, so an idle log could otherwise be compacted again and again.
         let has_changed = self.last_compacted != Some((self.change_bytes(), survey.replicas));
         has_changed && sizes.is_compaction_due(self.shared.log.settings())
@@ -144,14 +162,18 @@ impl Compactor {
         let shared = self.shared.clone();
         let change_bytes = self.change_bytes();
         self.start_segment(survey).await?;
+        shared.log.set_quota(Some(self.sizes(survey).await.quota_bytes()));
         let page_bytes = self.write_snapshots().await;
+        self.wait_for_superseded().await;
 
+        let _segments = shared.old_segments.lock().await;
         let mut writer = shared.writer().await;
         writer.flush(&*shared.serving().await, true).await?;
         let deletion = writer.files.drop_old_segments().await?;
         let size_bytes = writer.files.size_bytes();
         drop(writer);
         deletion.await?;
+        shared.writer().await.measure_space(&*shared.serving().await).await?;
 
         let memory_bytes =
             survey.memory_bytes.midpoint(shared.serving().await.engine.replicas.survey_log().memory_bytes);
@@ -166,10 +188,7 @@ impl Compactor {
         let shared = &self.shared;
         let mut writer = shared.writer().await;
         writer.flush(&*shared.serving().await, true).await?;
-        let data_bytes = self.data_bytes(survey);
-        let concurrent_bytes =
-            if shared.log.is_failing() { 0 } else { data_bytes / PAGE_BYTES_PER_CHANGE_BYTE };
-        if let missing_bytes @ 1.. = (data_bytes + concurrent_bytes).saturating_sub(writer.usable_bytes()) {
+        if let missing_bytes @ 1.. = self.data_bytes(survey).saturating_sub(writer.usable_bytes()) {
             let missing_mib = missing_bytes.div_ceil(1 << 20);
             return Err(io::Error::other(format!("the disk needs {missing_mib} MiB more free space")).into());
         }
@@ -179,6 +198,28 @@ impl Compactor {
             writer.files.drop_old_segments().await?.await?;
         }
         Ok(())
+    }
+
+    /// Waits until the old segments have no superseded replica that may still be needed.
+    async fn wait_for_superseded(&mut self) {
+        let log = self.shared.log.clone();
+        let started_at = Instant::now();
+        while !log.superseded().is_empty() {
+            // The pages of a full sync count against the quota.
+            log.set_quota(None);
+            sleep(POLL_INTERVAL).await;
+            self.write_snapshots().await;
+            let serving = self.shared.serving().await;
+            let state = serving.meta.published().state;
+            for id in log.superseded() {
+                // A full sync cannot finish on a full disk, and may never begin on a node that lacks the memory for it.
+                let is_stuck = log.is_failing()
+                    || started_at.elapsed() > RESYNC_TIMEOUT && !serving.engine.replicas.is_syncing(id);
+                if is_stuck && state.partition(id).is_some_and(|partition| partition.primary.is_some()) {
+                    log.drop_superseded(id);
+                }
+            }
+        }
     }
 
     /// Queues the snapshots that replicas need, and returns their size.
@@ -192,7 +233,14 @@ impl Compactor {
         while let Some(&id) = remaining.last() {
             let serving = self.shared.serving().await;
             match serving.engine.replicas.continue_log_snapshot(id) {
-                SnapshotStep::Page(size_bytes) => self.page_bytes += size_bytes,
+                SnapshotStep::Page(size_bytes) => {
+                    self.page_bytes += size_bytes;
+                    log.extend_quota(size_bytes);
+                }
+                SnapshotStep::Syncing => {
+                    log.set_quota(None);
+                    busy.extend(remaining.pop());
+                }
                 SnapshotStep::Busy => busy.extend(remaining.pop()),
                 // A new incarnation may have taken the replica just now, so the previous one's result does not count.
                 SnapshotStep::Done if !Arc::ptr_eq(&serving, &self.shared.serving().await) => {}

@@ -1,12 +1,12 @@
 //! Loads the log that a process finds. The node holds its lease meanwhile, and partitions that need it wait.
 
 use super::{
-    POLL_INTERVAL, Shared, failure, owner_name,
-    writer::{Writer, wall_ahead_ms},
+    POLL_INTERVAL, Shared, failure, owner_name, registration,
+    writer::{RESERVE_BYTES, Writer, wall_ahead_ms},
 };
 use crate::{saving, state::NodeState};
 use predis_engine::LogLoader;
-use predis_log::{Damage, Manifest, ReadError, RepairMode, TornTail, WriteError, recover, repair};
+use predis_log::{Damage, Manifest, ReadError, RepairMode, TornTail, WriteError, reclaim, recover, repair};
 use predis_meta::PartitionState;
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -55,7 +55,13 @@ pub(super) async fn load(shared: &Shared) -> Result<(), String> {
 
 async fn replay(shared: &Shared) -> Result<Writer, ReadError> {
     let serving = shared.serving().await;
-    let manifest = read_own_manifest(shared, &serving).await?;
+    let mut manifest = read_own_manifest(shared, &serving).await?;
+    if registration::is_outdated(&*shared.disk, &shared.directory.path_of(""), &manifest)? {
+        tracing::warn!(
+            "the append-only log lacks this node's latest writes: it is used only where nothing newer exists"
+        );
+        manifest.mark_outdated();
+    }
     let started_us = shared.clock.mono_us();
     let mut report_at_us = started_us;
     let progress = |loaded_bytes: u64, total_bytes: u64| {
@@ -75,7 +81,7 @@ async fn replay(shared: &Shared) -> Result<Writer, ReadError> {
     };
     let mut loader = LogLoader::new(&serving.engine.replicas);
     let config = serving.engine.replication.config;
-    let recovery =
+    let mut recovery =
         recover(&shared.directory, manifest, config, wall_ahead_ms(&serving), &mut loader, progress).await?;
     if let Some(TornTail { file, offset, size_bytes }) = &recovery.torn_tail {
         tracing::warn!(file, offset, size_bytes, "cutting a torn write off the end of the append-only log");
@@ -84,6 +90,13 @@ async fn replay(shared: &Shared) -> Result<Writer, ReadError> {
     loader.finish(recovery.replicas);
     let duration_ms = (shared.clock.mono_us() - started_us) / 1000;
     tracing::info!(partitions, duration_ms, "loaded the append-only log");
+    let needed_bytes = 2 * serving.engine.replicas.survey_log().memory_bytes + RESERVE_BYTES;
+    if shared.directory.space().await?.free_bytes < needed_bytes
+        && let Err(error) =
+            reclaim(&*shared.directory, &mut recovery.manifest, &recovery.redundant_records).await
+    {
+        tracing::warn!(%error, "cannot reclaim the space of an interrupted compaction");
+    }
     Ok(Writer::new(shared, &serving, recovery.manifest))
 }
 

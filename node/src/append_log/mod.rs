@@ -7,21 +7,27 @@
 //! | `syncing.rs` | decides when to write and when to sync |
 //! | `compaction.rs` | writes snapshots into the log, and deletes the segments that they replace |
 //! | `acknowledge.rs` | delays a replica's acknowledgements until its disk has caught up |
+//! | `superseded.rs` | loads a replica's old keys if its full sync is never completed |
+//! | `registration.rs` | recognizes a missing or an older log |
+//! | `removal.rs` | deletes the log when it is turned off |
 //!
 //! The log outlives incarnations, as retained replicas do. All of it runs on the data plane, so a slow disk costs no lease.
 
 mod acknowledge;
 mod compaction;
 mod load;
+pub(crate) mod registration;
+mod removal;
+mod superseded;
 mod syncing;
 mod writer;
 
 pub(crate) use acknowledge::receive_durably;
+pub(crate) use superseded::to_restore;
 
-use crate::{agent, node::Status, saving, state::NodeState};
+use crate::{agent, node::Status, state::NodeState};
 use predis_engine::{AppendLog, LogFault};
 use predis_log::{Directory, LOCATION_FILE, Manifest, ReadError};
-use predis_meta::PartitionState;
 use predis_raft::Disk;
 use predis_types::{Clock, lock};
 use std::{
@@ -59,6 +65,8 @@ struct Shared {
     log: Arc<AppendLog>,
     /// `None` while the node has no log, and after the log has been closed or has failed.
     writer: Mutex<Option<Writer>>,
+    /// Held while sealed segments are read or deleted. It is taken before `writer`.
+    old_segments: Mutex<()>,
 }
 
 impl LogService {
@@ -71,7 +79,7 @@ impl LogService {
     /// # Errors
     /// Fails if the directory cannot be read, or lacks a log that it should have.
     pub(crate) async fn exists(&self) -> Result<bool, String> {
-        let location = self.disk.get_file(LOCATION_FILE).map_err(failure)?.unwrap_or_default();
+        let location = registration::location(&*self.disk).map_err(failure)?.unwrap_or_default();
         match Manifest::read(&*self.directory).await {
             Ok(Some(_)) | Err(ReadError::Damaged(_)) => Ok(true),
             Ok(None) if !location.is_empty() => Err(format!(
@@ -79,7 +87,7 @@ impl LogService {
                  its files, or correct --append-log-dir. To start without its keys, delete the file \
                  {LOCATION_FILE} in the data directory",
                 self.directory.path_of(""),
-                String::from_utf8_lossy(&location)
+                location
             )),
             Ok(None) => Ok(false),
             Err(error) => Err(failure(error)),
@@ -96,6 +104,7 @@ impl LogService {
                 clock: serving.clock.clone(),
                 log: serving.engine.log.clone(),
                 writer: Mutex::default(),
+                old_segments: Mutex::default(),
             })
         });
         self.attached.notify_one();
@@ -105,10 +114,14 @@ impl LogService {
     pub(crate) async fn run(self: Arc<Self>) -> Result<(), String> {
         self.attached.notified().await;
         let shared = self.shared.get().expect("the log has been attached");
+        let mut kept_files = None;
         loop {
             shared.log.signals.activated.notified().await;
             if shared.log.is_loading() {
                 load::load(shared).await?;
+            } else if let Some(manifest) = kept_files.take() {
+                let writer = Writer::new(shared, &*shared.serving().await, manifest);
+                *shared.writer.lock().await = Some(writer);
             } else if !shared.create().await {
                 shared.deactivate().await;
                 continue;
@@ -117,7 +130,8 @@ impl LogService {
             tasks.spawn(syncing::write_records(shared.clone()));
             tasks.spawn(syncing::sync_periodically(shared.clone()));
             tasks.spawn(compaction::run(shared.clone()));
-            tokio::select! {
+            tasks.spawn(superseded::run(shared.clone()));
+            let saved = tokio::select! {
                 biased;
                 Some(ended) = tasks.join_next() => {
                     shared.writer.lock().await.take();
@@ -126,14 +140,12 @@ impl LogService {
                         Err(error) => failure(error),
                     });
                 }
-                () = shared.wait_until_unneeded() => {}
-            }
+                saved = removal::wait_until_off(shared) => saved,
+            };
             // Taking the writer first lets the operation in progress finish.
             let Some(writer) = shared.writer.lock().await.take() else { return Ok(()) };
             tasks.shutdown().await;
-            writer.delete(&shared.log).await.map_err(failure)?;
-            tracing::info!("deleted the append-only log, because appendonly is no");
-            shared.deactivate().await;
+            kept_files = removal::remove(shared, writer, saved).await.map_err(failure)?;
         }
     }
 
@@ -216,33 +228,7 @@ impl Shared {
         }
     }
 
-    /// Waits until the setting is off, and the keys that only the log had are served and, if possible, saved.
-    async fn wait_until_unneeded(&self) {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let serving = self.serving().await;
-            if self.log.settings().is_enabled || !serving.lease.is_valid() {
-                continue;
-            }
-            let state = serving.meta.published().state;
-            let is_vacant = |id| state.partition(id).is_some_and(PartitionState::is_vacant);
-            if serving.engine.replicas.retained().iter().any(|(id, _)| is_vacant(*id)) {
-                continue;
-            }
-            // Turning the log off is the way out of a full disk, so it does not depend on a snapshot then.
-            if saving::may_save_at_stop(&serving)
-                && !self.log.is_failing()
-                && let Err(error) = saving::snapshot(&serving).await
-            {
-                tracing::warn!(%error, "keeping the append-only log until a snapshot succeeds, or saving is turned off");
-                tokio::time::sleep(RETRY_DELAY).await;
-            } else if !self.log.settings().is_enabled {
-                return;
-            }
-        }
-    }
-
-    /// Detaches the replicas from a log that has no files.
+    /// Detaches the replicas from a log that is not written any more.
     async fn deactivate(&self) {
         self.log.reset();
         let replicas = &self.serving().await.engine.replicas;

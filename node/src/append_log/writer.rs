@@ -1,15 +1,15 @@
 //! Moves records from the engine's queues to the files, and reports back what is durable.
 
-use super::Shared;
+use super::{Shared, registration};
 use crate::state::NodeState;
 use predis_engine::{AppendLog, Engine, LogBatch, LogFault, SnapshotStep, WrittenPositions};
-use predis_log::{Directory, LOCATION_FILE, LogFiles, Manifest, Space, WriteError};
+use predis_log::{Directory, LogFiles, Manifest, Space, Stamp, WriteError};
 use predis_raft::Disk;
 use std::{io, sync::Arc};
 
-/// Writes are rejected when less than this is free, or less than a quarter of a smaller disk. A compaction may use half of this
+/// Writes are rejected when less than this is free, or less than a sixth of a smaller disk. A compaction may use half of this
 /// reserve. Records that are already queued may use all but an eighth, which is left to Raft.
-const RESERVE_BYTES: u64 = 64 << 20;
+pub(super) const RESERVE_BYTES: u64 = 64 << 20;
 
 /// How long a measurement of the free space is used, in microseconds. The log's own writes are subtracted meanwhile.
 const SPACE_VALID_US: u64 = 100_000;
@@ -24,8 +24,8 @@ pub(super) struct Writer {
     pub(super) unsynced: WrittenPositions,
     directory: Arc<dyn Directory>,
     disk: Arc<dyn Disk>,
-    /// Whether this writer has written [`LOCATION_FILE`].
-    is_location_recorded: bool,
+    /// The stamp that this writer has last tried to record in the data directory.
+    stamp: Option<Stamp>,
     /// The batch whose write has failed.
     unwritten: Option<LogBatch>,
     space: Space,
@@ -41,7 +41,7 @@ impl Writer {
             unsynced: WrittenPositions::default(),
             directory: shared.directory.clone(),
             disk: shared.disk.clone(),
-            is_location_recorded: false,
+            stamp: None,
             unwritten: None,
             space: Space::default(),
             space_valid_until_us: 0,
@@ -49,13 +49,24 @@ impl Writer {
     }
 
     /// Returns the free space below which writes are rejected.
-    pub(super) fn reserve_bytes(&self) -> u64 {
-        RESERVE_BYTES.min(self.space.total_bytes / 4)
+    fn reserve_bytes(&self) -> u64 {
+        RESERVE_BYTES.min(self.space.total_bytes / 6)
     }
 
     /// Returns how much a compaction may write.
     pub(super) fn usable_bytes(&self) -> u64 {
         self.space.free_bytes.saturating_sub(self.reserve_bytes() / 2)
+    }
+
+    /// Returns how much can be written before the node rejects writes.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        self.space.free_bytes.saturating_sub(self.reserve_bytes())
+    }
+
+    pub(super) async fn measure_space(&mut self, serving: &NodeState) -> io::Result<()> {
+        self.space = self.directory.space().await?;
+        self.space_valid_until_us = serving.clock.mono_us() + SPACE_VALID_US;
+        Ok(())
     }
 
     /// Writes all queued records. They are synced if `should_sync` or the policy says so. The node rejects writes after a
@@ -77,15 +88,20 @@ impl Writer {
 
     async fn try_flush(&mut self, serving: &NodeState, should_sync: bool) -> Result<(), WriteError> {
         let log = &serving.engine.log;
+        serving.meta.disk().flush().await?;
         self.files.prepare().await?;
-        if !self.is_location_recorded {
-            self.disk.put_file(LOCATION_FILE, self.directory.path_of("").into_bytes()).await?;
-            self.is_location_recorded = true;
+        let stamp = self.files.stamp();
+        if self.stamp != Some(stamp) {
+            let registered = registration::register(&*self.disk, self.directory.path_of(""), stamp).await;
+            // An earlier stamp of the same log is still valid, so only the first one is worth rejecting writes for.
+            if self.stamp.is_none() {
+                registered?;
+            }
+            self.stamp = Some(stamp);
         }
         self.files.set_wall_ahead_ms(wall_ahead_ms(serving)).await?;
         if serving.clock.mono_us() >= self.space_valid_until_us {
-            self.space = self.directory.space().await?;
-            self.space_valid_until_us = serving.clock.mono_us() + SPACE_VALID_US;
+            self.measure_space(serving).await?;
         }
         // The setting is read first, so that the batch includes every change that was committed without a sync.
         let is_always = log.settings().syncs_before_commit();
@@ -99,6 +115,9 @@ impl Writer {
             serving.engine.replicas.log_synced(std::mem::take(&mut self.unsynced));
         } else if self.files.unsynced_bytes() > MAX_UNSYNCED_BYTES {
             log.request_sync();
+        }
+        if log.is_over_quota() {
+            log.signals.compaction.notify_one();
         }
         if !is_always && log.syncs_before_commit() {
             serving.engine.replicas.stop_syncing_before_commit();
@@ -155,14 +174,17 @@ impl Writer {
             }
         }
         self.flush(serving, true).await?;
-        self.files.close().await
+        let stamp = self.files.sealed_manifest().stamp();
+        self.files.close().await?;
+        // The earlier stamp stays valid if this fails.
+        let _ = registration::register(&*self.disk, self.directory.path_of(""), stamp).await;
+        Ok(())
     }
 
-    /// Deletes the log.
-    pub(super) async fn delete(self, log: &AppendLog) -> io::Result<()> {
+    /// Stops writing, and discards the batch that could not be written.
+    pub(super) fn into_files(self, log: &AppendLog) -> LogFiles {
         log.record_written(self.unwritten.unwrap_or_default(), &mut WrittenPositions::default());
-        self.disk.put_file(LOCATION_FILE, Vec::new()).await?;
-        self.files.delete().await
+        self.files
     }
 }
 

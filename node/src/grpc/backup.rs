@@ -281,9 +281,10 @@ impl Backup {
             Some(Rejection::OutOfMemory) => Status::failed_precondition(say(&format!(
                 "a key is larger than the memory budget of tenant {tenant} on node {node}"
             ))),
-            Some(Rejection::LogFailing) => {
-                Status::failed_precondition(say(&format!("node {node} cannot write to its append-only log")))
-            }
+            Some(Rejection::ReadOnly(reason)) => Status::failed_precondition(say(&format!(
+                "node {node} rejects writes: {}",
+                reason.error_text()
+            ))),
             Some(Rejection::NoReplicas) => {
                 Status::unavailable(say("too few replicas are in sync to accept writes"))
             }

@@ -35,6 +35,7 @@ impl Lives {
             metadata_version: VERSION,
         };
         let mut is_labelled = false;
+        let mut may_boot = self.status.latest.load().is_some() || !self.log.exists().await?;
         loop {
             let published = self.meta.published();
             let (is_booted, state) = (current(&published, me) == Some(incarnation), &published.state);
@@ -62,6 +63,10 @@ impl Lives {
             }
             if is_booted {
                 return self.own(published, incarnation).map(Some);
+            }
+            if !may_boot {
+                may_boot = self.wait_for_primaries(incarnation).await;
+                continue;
             }
             match self.propose(&self.announcer, boot.clone()).await {
                 Ok(_) => {}

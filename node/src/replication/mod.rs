@@ -22,6 +22,7 @@ pub use pieces::Gathered;
 pub use receiver::{copies, receive, survey};
 pub use sender::send;
 pub use sets::keep_in_sync;
+pub use silence::alive;
 
 /// How many bytes of entries and pages go into one message, about.
 const ROOM_BYTES: usize = 256 << 10;

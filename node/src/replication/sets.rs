@@ -34,7 +34,7 @@ pub async fn keep_in_sync(serving: Arc<NodeState>, desk: Arc<Desk>) -> String {
         }
         let mut agreed = propose_all(&serving, &changes).await;
         if !forsaken.is_empty() {
-            let alive = silence::alive(&serving, &desk).await;
+            let alive = silence::alive(&serving.meta, &desk, serving.round_trip).await;
             let changes = step_aside(&serving, &forsaken, &alive).await;
             agreed &= propose_all(&serving, &changes).await;
         }

@@ -1,8 +1,8 @@
 //! Who is alive, though this node may not hear of them: the leader knows, of whom they get their leases.
 
-use crate::state::NodeState;
 use crate::supervisor::Desk;
 use predis_proto::node::{HeardReply, HeardRequest, node_client::NodeClient};
+use predis_raft::MetaRaft;
 use predis_types::{Incarnation, NodeId, Replica};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,8 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 const LIMIT: Duration = Duration::from_millis(200);
 
 /// Those of whom the leader has heard lately; nobody when it does not say.
-pub(super) async fn alive(serving: &NodeState, desk: &Desk) -> BTreeSet<Replica> {
-    let meta = &serving.meta;
+pub async fn alive(meta: &MetaRaft, desk: &Desk, round_trip: Duration) -> BTreeSet<Replica> {
     let leadership = meta.leadership();
     if leadership.is_me {
         return desk.alive();
@@ -19,7 +18,7 @@ pub(super) async fn alive(serving: &NodeState, desk: &Desk) -> BTreeSet<Replica>
     let Some(addr) = leadership.leader.and_then(|leader| meta.address(leader)) else {
         return BTreeSet::new();
     };
-    let limit = LIMIT + 4 * serving.round_trip;
+    let limit = LIMIT + 4 * round_trip;
     let asked = meta
         .channels()
         .call(&addr, limit, |channel| async move { NodeClient::new(channel).heard(HeardRequest {}).await });

@@ -17,6 +17,7 @@ mod device;
 mod info;
 mod keyspace;
 mod messages;
+mod panics;
 mod protocol;
 mod routing;
 mod scripts;
@@ -38,7 +39,7 @@ use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, InSyncChange, NewMember, NewTenant, PartitionState, PlacementChange,
     PlacementKind, TenantPlacement, TenantSettings, VERSION,
 };
-use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, Options, Pending, Timing};
+use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, MetadataDisk, Options, Pending, Timing};
 use predis_replica::HandOverConfig;
 use predis_resp::{Reply, ReplyDecoder, encode_command};
 use predis_router::Topology;
@@ -272,7 +273,7 @@ async fn founded() -> MetaRaft {
         node: ME.node,
         timing,
         snapshot_every: 1000,
-        disk: Arc::new(MemoryDisk::new()),
+        disk: MetadataDisk::new(Arc::new(MemoryDisk::new())),
         connector: Arc::new(Refuses),
         probe: Arc::new(NoProbe),
         seeds: BTreeMap::new(),

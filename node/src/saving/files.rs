@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   keys          the index, JSON: which copies there are, and the CRC-32 of each segment
-//!   keys-S-N      a segment of about 8 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
+//!   keys-S-N      a segment of about 4 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
+//!   damaged-T/    the files of a save that could not be read, set aside at the Unix time T
 //! ```
 //! There are two sets of segments, S, used in turn, and the index is written last: a save that is cut off leaves the one before.
 
@@ -12,12 +13,38 @@ use predis_engine::SavedReplica;
 use predis_raft::Disk;
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, io, ops::Range};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::Range,
+};
 
-const INDEX: &str = "keys";
+/// The name of the index.
+pub const INDEX: &str = "keys";
 const FORMAT: u32 = 1;
-const SEGMENT_BYTES: usize = 8 << 20;
+const SEGMENT_BYTES: usize = 4 << 20;
+/// The index's field with the CRC-32 of its other fields. Older releases neither write nor read it.
+const CHECKSUM: &str = "checksum";
 static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);
+
+/// How the name of a folder with files that were set aside begins.
+pub const SET_ASIDE_PREFIX: &str = "damaged-";
+
+/// Returns true if `name` is a file with saved keys, rather than the index or a temporary file.
+pub fn is_segment(name: &str) -> bool {
+    let numbers = name.strip_prefix(INDEX).and_then(|rest| rest.strip_prefix('-')?.split_once('-'));
+    numbers.is_some_and(|(set, number)| matches!(set, "0" | "1") && number.parse::<usize>().is_ok())
+}
+
+fn checksum_of(fields: &mut Value) -> Value {
+    fields.sort_all_objects();
+    CRC.checksum(fields.to_string().as_bytes()).into()
+}
+
+fn damaged(disk: &dyn Disk, name: &str, problem: &str) -> io::Error {
+    io::Error::other(format!("file {} {problem}", disk.path_of(name)))
+}
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Index {
@@ -35,15 +62,50 @@ pub(super) struct Index {
 impl Index {
     /// That of a directory, if it has one.
     pub(super) fn read(disk: &dyn Disk) -> io::Result<Index> {
-        let Some(text) = disk.get_file(INDEX)? else { return Ok(Index::default()) };
-        let index = serde_json::from_slice(&text).ok().filter(|index: &Index| index.format == FORMAT);
-        index.ok_or_else(|| {
-            io::Error::other(format!("file {INDEX} is corrupt, or does not have format {FORMAT}"))
-        })
+        let Some(text) = disk.get_file(INDEX)? else {
+            let has_segments =
+                disk.list_files()?.iter().any(|(name, size_bytes)| is_segment(name) && *size_bytes > 0);
+            return if has_segments { Err(damaged(disk, INDEX, "is missing")) } else { Ok(Index::default()) };
+        };
+        Index::decode(&text)
+            .ok_or_else(|| damaged(disk, INDEX, &format!("is corrupt, or does not have format {FORMAT}")))
+    }
+
+    fn decode(text: &[u8]) -> Option<Index> {
+        let mut fields: Value = serde_json::from_slice(text).ok()?;
+        if fields.as_object_mut()?.remove(CHECKSUM).is_some_and(|stored| stored != checksum_of(&mut fields)) {
+            return None;
+        }
+        serde_json::from_slice(text).ok().filter(|index: &Index| index.format == FORMAT)
+    }
+
+    fn encode(&self) -> io::Result<Vec<u8>> {
+        let mut fields = serde_json::to_value(Index { format: FORMAT, ..self.clone() })?;
+        fields[CHECKSUM] = checksum_of(&mut fields);
+        Ok(serde_json::to_vec(&fields)?)
     }
 
     pub(super) async fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        disk.put_file(INDEX, serde_json::to_vec(&Index { format: FORMAT, ..self.clone() })?).await
+        disk.put_file(INDEX, self.encode()?).await
+    }
+
+    /// Makes this the save on the disk, and removes all segments that it does not use.
+    pub(super) async fn install(&self, disk: &dyn Disk) -> io::Result<()> {
+        if disk.get_file(INDEX).ok().flatten() != Some(self.encode()?) {
+            self.write(disk).await?;
+        }
+        let used: BTreeSet<String> = self
+            .copies
+            .iter()
+            .flat_map(|(id, _)| self.segments_of(*id))
+            .map(|segment| self.name(segment))
+            .collect();
+        for name in disk.list_files()?.into_keys() {
+            if is_segment(name.trim_end_matches(".tmp")) && !used.contains(&name) {
+                disk.remove_file(&name).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn segments(&self) -> usize {
@@ -64,7 +126,7 @@ impl Index {
         damaged
     }
 
-    fn name(&self, segment: usize) -> String {
+    pub(super) fn name(&self, segment: usize) -> String {
         format!("{INDEX}-{}-{segment}", self.set)
     }
 
@@ -74,23 +136,26 @@ impl Index {
             .get_file(&self.name(segment))?
             .filter(|bytes| CRC.checksum(bytes) == self.checksums[segment]);
         let mut rest =
-            Bytes::from(bytes.ok_or_else(|| {
-                io::Error::other(format!("file {} is missing or corrupt", self.name(segment)))
-            })?);
+            Bytes::from(bytes.ok_or_else(|| damaged(disk, &self.name(segment), "is missing or corrupt"))?);
         let next = || {
             let (id, len) = (rest.try_get_u16().ok()?, rest.try_get_u32().ok()? as usize);
             Some((PartitionId(id), rest.split_to(len.min(rest.len()))))
         };
-        Ok(std::iter::from_fn(next).collect())
+        Ok(std::iter::from_fn(next).filter(|(id, _)| self.segments_of(*id).contains(&segment)).collect())
     }
+}
 
-    /// Empties its segments.
-    pub(super) async fn erase(&self, disk: &dyn Disk) -> io::Result<()> {
-        for segment in 0..self.segments() {
-            disk.put_file(&self.name(segment), Vec::new()).await?;
-        }
-        Ok(())
+/// Keeps the current files of the save in a new folder, and returns its path.
+pub(super) async fn set_aside(disk: &dyn Disk, now_s: u64) -> io::Result<String> {
+    let files = disk.list_files()?;
+    let mut folders = (now_s..).map(|time_s| format!("{SET_ASIDE_PREFIX}{time_s}"));
+    let folder = folders
+        .find(|folder| !files.keys().any(|name| name.starts_with(folder)))
+        .expect("the range is endless");
+    for name in files.keys().filter(|name| *name == INDEX || is_segment(name)) {
+        disk.preserve_file(name, &folder).await?;
     }
+    Ok(disk.path_of(&folder))
 }
 
 /// A save that is being written.
@@ -101,21 +166,20 @@ pub(super) struct Writer<'d> {
 }
 
 impl<'d> Writer<'d> {
-    pub(super) fn after(before: &Index, disk: &'d dyn Disk) -> Writer<'d> {
-        Writer {
-            disk,
-            index: Index {
-                format: FORMAT,
-                set: before.set ^ 1,
-                ranges: Some(BTreeMap::new()),
-                ..Index::default()
-            },
-            segment: Vec::new(),
-        }
+    /// Begins the save that is to replace `before`.
+    pub(super) async fn after(before: &Index, disk: &'d dyn Disk) -> io::Result<Writer<'d>> {
+        // Even the first save is preceded by an index, so that segments without one are a sign of damage.
+        before.install(disk).await?;
+        let index = Index { set: before.set ^ 1, ranges: Some(BTreeMap::new()), ..Index::default() };
+        Ok(Writer { disk, index, segment: Vec::new() })
     }
 
     pub(super) async fn add(&mut self, id: PartitionId, change: &[u8]) -> io::Result<()> {
         if !change.is_empty() {
+            if self.segment.is_empty() {
+                // The last change goes beyond the limit.
+                self.segment.reserve_exact(SEGMENT_BYTES + SEGMENT_BYTES / 8);
+            }
             let segment = self.index.segments();
             self.index.ranges.get_or_insert_default().entry(id.0).or_insert(segment..segment).end =
                 segment + 1;
@@ -125,22 +189,92 @@ impl<'d> Writer<'d> {
         if self.segment.len() < SEGMENT_BYTES { Ok(()) } else { self.flush().await }
     }
 
+    /// Ignores the changes of a partition that could not be read to its end. They may then be added again.
+    pub(super) async fn abandon(&mut self, id: PartitionId) -> io::Result<()> {
+        let has_changes = self.index.ranges.get_or_insert_default().remove(&id.0).is_some();
+        // The partition's next range must not include the current segment.
+        if has_changes && !self.segment.is_empty() { self.flush().await } else { Ok(()) }
+    }
+
     async fn flush(&mut self) -> io::Result<()> {
         let name = self.index.name(self.index.segments());
         self.index.checksums.push(CRC.checksum(&self.segment));
         self.disk.put_file(&name, std::mem::take(&mut self.segment)).await
     }
 
-    /// Takes the place of the save before, if all was written; else leaves nothing behind, as the log needs the room.
-    pub(super) async fn finish(mut self, mut written: io::Result<()>, before: &mut Index) -> io::Result<()> {
-        if written.is_ok() && !self.segment.is_empty() {
-            written = self.flush().await;
-        }
-        if written.is_ok() {
+    /// Replaces the save `current` if everything was `written`. Otherwise it leaves nothing behind, to free the space.
+    pub(super) async fn finish<E: From<io::Error>>(
+        mut self,
+        written: Result<(), E>,
+        current: &mut Index,
+    ) -> Result<(), E> {
+        let committed = async {
+            written?;
+            if !self.segment.is_empty() {
+                self.flush().await?;
+            }
             self.index.copies.sort_by_key(|(id, _)| *id);
-            self.index.write(self.disk).await?;
-            std::mem::swap(before, &mut self.index);
+            Ok(self.index.write(self.disk).await?)
+        };
+        let committed: Result<(), E> = committed.await;
+        if committed.is_ok() {
+            *current = self.index;
         }
-        written.and(self.index.erase(self.disk).await)
+        committed.and(current.install(self.disk).await.map_err(E::from))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_raft::MemoryDisk;
+
+    const ID: PartitionId = PartitionId(3);
+
+    async fn save(disk: &MemoryDisk, index: &mut Index, change: &[u8]) -> io::Result<()> {
+        let mut writer = Writer::after(index, disk).await?;
+        writer.index.copies.push((ID, SavedReplica::default()));
+        let written = writer.add(ID, change).await;
+        writer.finish(written, index).await
+    }
+
+    #[tokio::test]
+    async fn no_damage_to_the_index_changes_its_meaning() {
+        let disk = MemoryDisk::new();
+        save(&disk, &mut Index::default(), b"a").await.unwrap();
+        let whole = disk.files()[INDEX].clone();
+        for at in 0..whole.len() {
+            let mut text = whole.clone();
+            text[at] ^= 1;
+            assert!(Index::decode(&text).is_none_or(|index| index.encode().unwrap() == whole), "byte {at}");
+        }
+        disk.set_file(INDEX, None);
+        assert!(Index::read(&disk).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_save_that_fills_the_disk_leaves_exactly_the_previous_one() {
+        let disk = MemoryDisk::new();
+        let mut index = Index::default();
+        save(&disk, &mut index, b"a").await.unwrap();
+        let before = disk.files();
+        // The first limit stops the segment, and the second the index.
+        for free_bytes in [0, 100] {
+            disk.limit_file_space(Some(free_bytes));
+            save(&disk, &mut index, b"b").await.unwrap_err();
+            assert_eq!(disk.files(), before);
+        }
+    }
+
+    #[tokio::test]
+    async fn abandoned_changes_are_not_read() {
+        let disk = MemoryDisk::new();
+        let mut writer = Writer::after(&Index::default(), &disk).await.unwrap();
+        writer.add(ID, b"partial").await.unwrap();
+        writer.abandon(ID).await.unwrap();
+        writer.add(ID, b"whole").await.unwrap();
+        writer.flush().await.unwrap();
+        let changes = [0, 1].map(|segment| writer.index.changes(&disk, segment).unwrap()).concat();
+        assert_eq!(changes, [(ID, Bytes::from("whole"))]);
     }
 }

@@ -45,18 +45,19 @@ pub(super) async fn load(serving: &NodeState) {
                 for (id, change) in
                     index.changes(&*saves.disk, segment)?.into_iter().filter(|(id, _)| wanted.contains(id))
                 {
-                    copies.load(id, change).map_err(io::Error::other)?;
+                    copies.load(id, change).map_err(|error| {
+                        io::Error::other(format!(
+                            "file {}: {error}",
+                            saves.disk.path_of(&index.name(segment))
+                        ))
+                    })?;
                     tokio::task::yield_now().await;
                 }
                 io::Result::Ok(())
             };
             if let Err(error) = read.await {
                 let damaged = index.forget_segment(segment);
-                tracing::error!(
-                    %error,
-                    partitions = damaged.len(),
-                    "ignoring saved keys that cannot be read"
-                );
+                saves.record_damage(&error, serving.standalone.is_none());
                 damaged.into_iter().for_each(|id| copies.end_loading(id, false));
                 saves.note_index(index);
             }

@@ -7,30 +7,37 @@
 //! A saved partition stays on the disk until a newer save of it replaces it. `supervisor/vacancy.rs` decides which replica a
 //! partition resumes from.
 
+mod damage;
 mod files;
+mod flush;
 mod load;
 mod report;
 mod rules;
+mod stop;
 mod write;
 
+pub use files::{INDEX, SET_ASIDE_PREFIX, is_segment};
+pub use flush::persist_flushes;
 pub use load::begin_loading;
 pub use predis_server::snapshots::{SAVE, ensure_allowed, period_s};
 pub use report::report;
-pub use rules::{may_save_at_stop, saves_at_stop};
-pub use write::{at_stop, snapshot};
+pub use rules::saves_at_stop;
+pub use stop::{at_stop, prepare_stop};
+pub use write::{SnapshotError, snapshot};
 
 use crate::state::NodeState;
 use files::Index;
 use predis_engine::SavedReplica;
 use predis_raft::{Disk, Pending};
 use predis_server::snapshots::{SnapshotStatus, Snapshots};
+use predis_server::standalone::ShutdownMode;
 use predis_types::{
     Incarnation, PartitionId, lock,
     planted::{self, Bug},
 };
 use std::io;
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{
         AtomicBool, AtomicU64,
         Ordering::{Acquire, Relaxed},
@@ -61,6 +68,15 @@ pub struct Saves {
     /// How many effects there had been when the last good one began.
     effects: AtomicU64,
     has_failed: AtomicBool,
+    /// How many full syncs the node had received when the last good snapshot began.
+    full_syncs: AtomicU64,
+    /// Whether the last snapshot had to leave a replica out.
+    is_incomplete: AtomicBool,
+    /// The disk's error, from when a snapshot fails until one succeeds.
+    disk_error: std::sync::Mutex<Option<String>>,
+    damage: std::sync::Mutex<Option<damage::Damage>>,
+    /// Why the node must stop.
+    fatal_error: OnceLock<String>,
     last_s: AtomicU64,
     is_wanted: AtomicBool,
     /// Wakes the task that loads and saves.
@@ -92,6 +108,11 @@ impl Saves {
             answered: 0.into(),
             effects: 0.into(),
             has_failed: false.into(),
+            full_syncs: 0.into(),
+            is_incomplete: false.into(),
+            disk_error: std::sync::Mutex::default(),
+            damage: std::sync::Mutex::default(),
+            fatal_error: OnceLock::new(),
             last_s: (now_ms / 1000).into(),
             is_wanted: false.into(),
             wanted: Notify::new(),
@@ -99,10 +120,15 @@ impl Saves {
     }
 
     /// Reads the index, before `incarnation` serves anything. From then on a crash may leave these replicas out of date, so the
-    /// index is rewritten to say that.
-    pub async fn open(disk: Arc<dyn Disk>, incarnation: Incarnation, now_ms: u64) -> io::Result<Saves> {
-        let mut index = Index::read(&*disk)
-            .inspect_err(|error| tracing::error!(%error, "ignoring saved keys that cannot be read"))
+    /// index is rewritten to say that. The write goes to `metadata_disk`, because a full disk must not fail it.
+    pub async fn open(
+        self,
+        metadata_disk: &dyn Disk,
+        incarnation: Incarnation,
+        is_standalone: bool,
+    ) -> io::Result<Saves> {
+        let mut index = Index::read(&*self.disk)
+            .inspect_err(|error| self.record_damage(error, !is_standalone))
             .unwrap_or_default();
         let has_stopped = std::mem::take(&mut index.has_stopped);
         let (mut current, mut is_changed) = (Vec::new(), has_stopped);
@@ -121,17 +147,27 @@ impl Saves {
         if planted::active(Bug::SaveErasedAtStart) {
             let mut erased = index.clone();
             erased.copies.clear();
-            erased.write(&*disk).await?;
+            erased.write(metadata_disk).await?;
         } else if is_changed {
-            index.write(&*disk).await?;
+            index.write(metadata_disk).await?;
         }
         let has_snapshots = index.copies.iter().any(|(_, saved)| saved.is_snapshot());
         Ok(Saves {
             on_disk: index.copies.clone().into(),
             files: Mutex::new(index),
             start: Start { incarnation, has_stopped, current, has_snapshots },
-            ..Saves::new(disk, now_ms)
+            ..self
         })
+    }
+
+    /// Returns the reason why the node must stop, if saved keys have given it one.
+    pub fn fatal_error(&self) -> Option<&String> {
+        self.fatal_error.get()
+    }
+
+    /// Returns the disk's error while snapshots fail.
+    pub fn disk_error(&self) -> Option<String> {
+        lock(&self.disk_error).clone()
     }
 
     fn note_index(&self, index: &Index) {
@@ -141,7 +177,15 @@ impl Saves {
 
 impl Snapshots for NodeState {
     fn take(&self) -> Pending<'_, io::Result<()>> {
-        Box::pin(snapshot(self))
+        Box::pin(async { snapshot(self).await.map_err(io::Error::other) })
+    }
+
+    fn apply_settings(&self) {
+        rules::update_write_gate(self);
+    }
+
+    fn prepare_stop(&self, mode: ShutdownMode) -> Pending<'_, io::Result<()>> {
+        Box::pin(prepare_stop(self, mode))
     }
 
     fn schedule(&self) {
@@ -153,7 +197,9 @@ impl Snapshots for NodeState {
     fn status(&self) -> SnapshotStatus {
         let saves = &self.saves;
         SnapshotStatus {
-            is_loading: self.engine.log.is_loading() || saves.is_loading.load(Relaxed),
+            is_loading: self.engine.log.is_loading()
+                || saves.is_loading.load(Relaxed)
+                || saves.has_unresolved_damage(),
             is_in_progress: saves.answered.load(Acquire) < saves.asked.load(Relaxed),
             has_failed: saves.has_failed.load(Relaxed),
             last_save_s: saves.last_s.load(Relaxed),
@@ -162,18 +208,23 @@ impl Snapshots for NodeState {
     }
 }
 
-/// Loads saved replicas, frees retained ones that are no longer needed, and takes snapshots. Never ends.
+/// Loads saved replicas, frees retained ones that are no longer needed, and takes snapshots. Ends only with a
+/// [fatal error](Saves::fatal_error).
 pub async fn keep(serving: Arc<NodeState>) -> String {
     let mut tried_us = serving.clock.mono_us();
     loop {
         load::load(&serving).await;
+        if let Err(reason) = damage::resolve(&serving).await {
+            return serving.saves.fatal_error.get_or_init(|| reason).clone();
+        }
         prune(&serving);
+        rules::update_write_gate(&serving);
         let period_s = period_s(&serving.meta.published().state);
         let since_attempt_s = (serving.clock.mono_us() - tried_us) / 1_000_000;
         let is_due = period_s.is_some_and(|period_s| since_attempt_s >= period_s)
             || rules::is_due(&serving, since_attempt_s);
-        // A snapshot must not use up the space that the append-only log leaves to Raft.
-        let has_space = !serving.engine.log.is_failing();
+        // A snapshot must not use up the space that the append-only log leaves to Raft or needs for its compaction.
+        let has_space = !serving.engine.log.is_failing() && !serving.engine.log.status().is_compacting;
         if serving.saves.is_wanted.swap(false, Relaxed) || is_due && has_space {
             snapshot(&serving).await.unwrap_or_else(|error| tracing::error!(%error, "keys cannot be saved"));
             tried_us = serving.clock.mono_us();
@@ -182,7 +233,7 @@ pub async fn keep(serving: Arc<NodeState>) -> String {
     }
 }
 
-/// Frees the retained replicas of partitions that have restarted elsewhere, or that other nodes replicate without this one.
+/// Frees the retained replicas of partitions that other nodes serve and replicate without this one.
 fn prune(serving: &NodeState) {
     let state = serving.meta.published().state;
     let may_be_reassigned = serving.clock.mono_us() < serving.booted_us + REASSIGNED_US;
@@ -190,10 +241,9 @@ fn prune(serving: &NodeState) {
     serving.engine.replicas.prune_retained(|id, saved| {
         state.partition(id).is_some_and(|partition| {
             let is_served_elsewhere = partition.primary.is_some_and(|primary| primary != serving.identity);
-            let is_wanted = may_be_reassigned
-                || partition.replicas.contains(&serving.node())
-                || partition.in_sync.len() < enough;
-            !is_served_elsewhere || saved.lost == partition.lost && is_wanted
+            let may_be_needed =
+                saved.lost == partition.lost && (may_be_reassigned || partition.in_sync.len() < enough);
+            !is_served_elsewhere || partition.replicas.contains(&serving.node()) || may_be_needed
         })
     });
 }

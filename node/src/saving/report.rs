@@ -1,7 +1,7 @@
 //! Tells the supervisor which replicas this node could resume partitions from.
 
 use super::load;
-use crate::state::NodeState;
+use crate::{append_log, state::NodeState};
 use predis_engine::SavedReplica;
 use predis_log::Continuity;
 use predis_meta::{Ack, ClusterState};
@@ -28,7 +28,11 @@ pub async fn report(serving: &NodeState, request: &SavedRequest) -> SavedReply {
     let (copies, start, state) =
         (&serving.engine.replicas, &serving.saves.start, serving.meta.published().state);
     // Read before the lists, so that a replica that has just been loaded is in one of the two.
-    let is_loading = is_behind || is_log_loading || !copies.loading().is_empty();
+    let is_loading = is_behind
+        || is_log_loading
+        || !copies.loading().is_empty()
+        || serving.saves.has_unresolved_damage()
+        || !append_log::to_restore(serving).is_empty();
     let mut in_memory: BTreeMap<PartitionId, SavedReplica> = copies.retained().into_iter().collect();
     let vacant =
         (0..).map(PartitionId).zip(state.partitions()).filter(|(_, partition)| partition.is_vacant());

@@ -1,9 +1,13 @@
-//! When a node saves in standalone mode: Redis's `save` rules, and at a stop if there is any rule.
+//! When a node saves in standalone mode: Redis's `save` rules, and at a stop if there is any rule. With any rule, a failed
+//! snapshot also stops writes.
 
 use super::ensure_allowed;
 use crate::state::NodeState;
+use predis_engine::ReadOnlyReason;
 use predis_server::snapshots::Snapshots;
 use predis_server::standalone::SaveRule;
+use predis_types::lock;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How long the rules wait after a failed snapshot, in seconds, as in Redis.
 const RETRY_DELAY_S: u64 = 5;
@@ -12,14 +16,42 @@ const RETRY_DELAY_S: u64 = 5;
 pub(super) fn is_due(serving: &NodeState, since_attempt_s: u64) -> bool {
     let Some(standalone) = &serving.standalone else { return false };
     let status = serving.status();
+    let is_retry = status.has_failed || serving.saves.is_incomplete.load(Relaxed);
     let may_save = !standalone.is_importing()
         && serving.lease.is_valid()
         && ensure_allowed(&serving.meta.published().state).is_ok()
-        && (!status.has_failed || since_attempt_s >= RETRY_DELAY_S);
-    let effects = serving.engine.replication.effect_counts().total();
+        && (!is_retry || since_attempt_s >= RETRY_DELAY_S);
+    let effects = serving.engine.replication.total_effects();
     let changes = effects.saturating_sub(status.effects_at_last_save);
     let since_save_s = (serving.clock.wall_ms() / 1000).saturating_sub(status.last_save_s);
-    may_save && is_any_met(&standalone.settings().save, since_save_s, changes)
+    // As in Redis, a replica stores what a full sync has brought without waiting for a rule.
+    let has_resynced = received_full_syncs(serving) != serving.saves.full_syncs.load(Relaxed);
+    let rules = &standalone.settings().save;
+    may_save && !rules.is_empty() && (is_retry || has_resynced || is_any_met(rules, since_save_s, changes))
+}
+
+pub(super) fn has_rules(serving: &NodeState) -> bool {
+    serving.standalone.as_ref().is_some_and(|standalone| !standalone.settings().save.is_empty())
+}
+
+pub(super) fn received_full_syncs(serving: &NodeState) -> u64 {
+    serving.engine.replication.counts().received_full_syncs.load(Relaxed)
+}
+
+/// Rejects or accepts writes, as `stop-writes-on-bgsave-error` and the last snapshot require.
+pub(super) fn update_write_gate(serving: &NodeState) {
+    let Some(standalone) = &serving.standalone else { return };
+    // The lock orders concurrent calls.
+    let error = lock(&serving.saves.disk_error);
+    let must_reject = error.is_some()
+        && has_rules(serving)
+        && ensure_allowed(&serving.meta.published().state).is_ok()
+        && standalone.settings().stop_writes_on_bgsave_error;
+    match (serving.engine.partitions.write_gate().set(ReadOnlyReason::Snapshot, must_reject), must_reject) {
+        (false, _) => {}
+        (true, true) => tracing::error!(error = *error, "rejecting writes until a snapshot succeeds"),
+        (true, false) => tracing::info!("a failed snapshot no longer stops writes"),
+    }
 }
 
 fn is_any_met(rules: &[SaveRule], since_save_s: u64, changes: u64) -> bool {
@@ -32,7 +64,7 @@ pub fn saves_at_stop(serving: &NodeState) -> bool {
 }
 
 /// Returns true if the settings let the node write saved keys when it stops.
-pub fn may_save_at_stop(serving: &NodeState) -> bool {
+fn may_save_at_stop(serving: &NodeState) -> bool {
     ensure_allowed(&serving.meta.published().state).is_ok()
         && serving.standalone.as_ref().is_none_or(|standalone| standalone.saves_at_stop())
 }

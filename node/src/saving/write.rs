@@ -1,21 +1,16 @@
-//! Writes a save: a snapshot while the node serves, or its retained replicas when it stops.
+//! Writes a snapshot while the node serves.
 //!
-//! Either one takes over the partitions that only the previous save has, because they may be on no other disk.
+//! Like every save, it takes over the partitions that only the previous save has, because they may be on no other disk.
 
 use super::{
-    Saves, ensure_allowed,
+    damage::unblock_writes,
     files::{Index, Writer},
-    load::load,
+    rules,
 };
 use crate::state::NodeState;
 use crate::supervisor::{Replies, rank_of};
-use predis_engine::{BackupChunk, SavedReplica};
-use predis_meta::{ClusterState, PartitionState};
-use predis_replica::Cursor;
-use predis_types::{
-    PartitionId,
-    planted::{self, Bug},
-};
+use predis_engine::{AppendLog, BackupChunk, PartitionReader, ReadError, SavedReplica};
+use predis_types::{PartitionId, Sequence, TenantId, lock};
 use std::{
     collections::BTreeSet,
     io,
@@ -29,60 +24,159 @@ const ASK: Duration = Duration::from_millis(250);
 /// How long a snapshot waits for the append-only log to be synced.
 const LOG_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Writes the partitions that this node serves, each as of a moment of its own.
-pub async fn snapshot(serving: &NodeState) -> io::Result<()> {
-    let (saves, state) = (&serving.saves, serving.meta.published().state);
-    let index = &mut *saves.files.lock().await;
-    let (asked, effects) =
-        (saves.asked.fetch_add(1, Relaxed) + 1, serving.engine.replication.effect_counts().total());
-    let mut writer = Writer::after(index, &*saves.disk);
+/// Why a snapshot has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    /// The files cannot be written.
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+    /// The keys cannot be read at the moment, for example during a failover.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+/// What a snapshot is taken for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose<'a> {
+    Regular,
+    /// These tenants were flushed, so their keys are not taken over from the previous save.
+    Flush(&'a [TenantId]),
+    /// The node is about to stop. Other nodes may be gone already, so the snapshot does not depend on them.
+    Stop,
+}
+
+/// Writes this node's primaries and complete replicas, each as of a moment of its own.
+pub async fn snapshot(serving: &NodeState) -> Result<(), SnapshotError> {
+    take_snapshot(serving, &mut *serving.saves.files.lock().await, Purpose::Regular).await
+}
+
+/// Replaces the save `index` by a snapshot, and records the outcome.
+pub(super) async fn take_snapshot(
+    serving: &NodeState,
+    index: &mut Index,
+    purpose: Purpose<'_>,
+) -> Result<(), SnapshotError> {
+    let saves = &serving.saves;
+    let asked = saves.asked.fetch_add(1, Relaxed) + 1;
+    let effects = serving.engine.replication.total_effects();
+    let full_syncs = rules::received_full_syncs(serving);
+    saves.is_incomplete.store(false, Relaxed);
+    let result = write_snapshot(serving, index, purpose).await;
+    match &result {
+        Ok(()) => {
+            saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
+            saves.effects.store(effects, Relaxed);
+            saves.full_syncs.store(full_syncs, Relaxed);
+            *lock(&saves.disk_error) = None;
+        }
+        Err(SnapshotError::Disk(error)) => *lock(&saves.disk_error) = Some(error.to_string()),
+        Err(SnapshotError::Unreadable(_)) => {}
+    }
+    rules::update_write_gate(serving);
+    saves.note_index(index);
+    saves.has_failed.store(result.is_err(), Relaxed);
+    saves.answered.store(asked, Release);
+    result
+}
+
+async fn write_snapshot(
+    serving: &NodeState,
+    index: &mut Index,
+    purpose: Purpose<'_>,
+) -> Result<(), SnapshotError> {
+    if purpose != Purpose::Stop && !serving.lease.is_valid() {
+        return Err(SnapshotError::Unreadable("the node has no lease, so it serves no partition".to_owned()));
+    }
+    unblock_writes(serving).await?;
+    let mut writer = Writer::after(index, &*serving.saves.disk).await?;
     let written = async {
-        if !serving.lease.is_valid() {
-            return Err(io::Error::other("the node has no lease, so it serves no partition"));
-        }
-        for (id, partition) in (0..).map(PartitionId).zip(serving.meta.published().state.partitions()) {
-            if partition.primary == Some(serving.identity) {
-                write_served(serving, &mut writer, id, partition.lost).await?;
-            }
-        }
+        write_partitions(serving, &mut writer, purpose).await?;
         let mut older = not_replaced(index, &writer);
-        if !older.is_empty() {
-            let replies =
-                Replies::ask(&serving.meta, &serving.meta.published(), &[], ASK + 4 * serving.round_trip)
-                    .await;
-            older.retain(|(id, saved)| replies.on_disk(*id).all(|other| rank_of(other) <= saved.rank()));
+        if !older.is_empty() && purpose != Purpose::Stop {
+            let published = serving.meta.published();
+            let replies = Replies::ask(&serving.meta, &published, &[], ASK + 4 * serving.round_trip).await;
+            // A replica keeps its old keys until its full sync is complete.
+            let is_assigned = |id| {
+                published.state.partition(id).is_some_and(|partition| partition.is_seated(serving.node()))
+            };
+            older.retain(|(id, saved)| {
+                is_assigned(*id) || replies.on_disk(*id).all(|other| rank_of(other) <= saved.rank())
+            });
         }
-        carry_over(saves, &state, index, older, &mut writer).await
+        let flushed = if let Purpose::Flush(tenants) = purpose { tenants } else { &[] };
+        Ok(carry_over(serving, index, older, flushed, &mut writer).await?)
     };
     let written = written.await;
     // The log is the better source after a crash, so it should not be behind the snapshot.
-    let log = &serving.engine.log;
-    let is_log_behind = || writer.index.copies.iter().any(|(id, saved)| log.awaits_sync(*id, saved.last));
-    if is_log_behind() && !log.is_failing() {
-        log.request_sync();
-        let _ = tokio::time::timeout(LOG_SYNC_TIMEOUT, log.wait_until(|| !is_log_behind())).await;
-    }
-    let done = writer.finish(written, index).await.inspect(|()| {
-        saves.last_s.store(serving.clock.wall_ms() / 1000, Relaxed);
-        saves.effects.store(effects, Relaxed);
-    });
-    saves.note_index(index);
-    saves.has_failed.store(done.is_err(), Relaxed);
-    saves.answered.store(asked, Release);
-    done
+    sync_log(&serving.engine.log, writer.index.copies.iter().map(|(id, saved)| (*id, saved.last)).collect())
+        .await;
+    writer.finish(written, index).await
 }
 
-async fn write_served(
+/// Removes all saved keys.
+pub(super) async fn erase(serving: &NodeState, index: &mut Index) -> io::Result<()> {
+    unblock_writes(serving).await?;
+    let result = Writer::after(index, &*serving.saves.disk).await?.finish(Ok(()), index).await;
+    serving.saves.note_index(index);
+    result
+}
+
+/// Waits until the append-only log is durable up to these positions, if it is on and works.
+pub(super) async fn sync_log(log: &AppendLog, positions: Vec<(PartitionId, Sequence)>) {
+    let is_over = || log.is_failing() || !positions.iter().any(|(id, last)| log.awaits_sync(*id, *last));
+    if !is_over() {
+        log.request_sync();
+        let _ = tokio::time::timeout(LOG_SYNC_TIMEOUT, log.wait_until(is_over)).await;
+    }
+}
+
+async fn write_partitions(
     serving: &NodeState,
     writer: &mut Writer<'_>,
+    purpose: Purpose<'_>,
+) -> Result<(), SnapshotError> {
+    let backup = &serving.engine.backup;
+    for (id, partition) in (0..).map(PartitionId).zip(serving.meta.published().state.partitions()) {
+        let is_primary = partition.primary == Some(serving.identity);
+        let started = if is_primary && purpose != Purpose::Stop {
+            backup.snapshot_partition(id).map(|reader| (reader, partition.lost))
+        } else {
+            backup.snapshot_local(id)
+        };
+        let written = match started {
+            Ok((reader, lost)) => write_replica(writer, id, reader, lost).await,
+            Err(error) if is_primary => Err(unreadable(id, error)),
+            Err(_) => continue,
+        };
+        match written {
+            // A replica cannot slow its primary down. If it falls behind or changes its role, the rest is still worth saving.
+            Err(SnapshotError::Unreadable(error)) if !is_primary => {
+                tracing::warn!(
+                    error,
+                    "a replica is left out of this snapshot, and is saved with the next one"
+                );
+                writer.abandon(id).await?;
+                serving.saves.is_incomplete.store(true, Relaxed);
+            }
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
+fn unreadable(id: PartitionId, error: ReadError) -> SnapshotError {
+    SnapshotError::Unreadable(format!("partition {id}: {error}"))
+}
+
+async fn write_replica(
+    writer: &mut Writer<'_>,
     id: PartitionId,
+    mut reading: PartitionReader,
     lost: u64,
-) -> io::Result<()> {
-    let failed = |error| io::Error::other(format!("partition {id}: {error}"));
-    let mut reading = serving.engine.backup.snapshot_partition(id).map_err(failed)?;
+) -> Result<(), SnapshotError> {
     let mut tenants = BTreeSet::new();
     while let Some(piece) = reading.next().await {
-        let changes = match piece.map_err(failed)? {
+        let changes = match piece.map_err(|error| unreadable(id, error))? {
             BackupChunk::Page(change) => vec![change],
             BackupChunk::Changes(changes) => changes,
             BackupChunk::Cut(cut) => {
@@ -108,92 +202,42 @@ async fn write_served(
     Ok(())
 }
 
-/// Writes the replicas that may be the last of their partitions. The node must have retained them, and serve nothing any more.
-/// If `is_log_closed`, those that the append-only log has are left out.
-pub async fn at_stop(serving: &NodeState, is_log_closed: bool) -> io::Result<()> {
-    let (saves, state) = (&serving.saves, serving.meta.published().state);
-    if ensure_allowed(&state).is_err() {
-        let index = &mut *saves.files.lock().await;
-        return Writer::after(index, &*saves.disk).finish(Ok(()), index).await;
-    }
-    load(serving).await;
-    let index = &mut *saves.files.lock().await;
-    let may_be_last = |partition: &PartitionState| {
-        partition.primary.is_none() || partition.in_sync.contains(&serving.identity)
-    };
-    let mut last = serving.engine.replicas.retained();
-    last.retain(|(id, _)| {
-        state.partition(*id).is_some_and(may_be_last) && !planted::active(Bug::StopWithoutSave)
-    });
-    // For a leader of an older release: an earlier crash may have taken the last replica of a partition that is still vacant.
-    let is_open = |id| {
-        state.partition(id).is_some_and(PartitionState::is_vacant)
-            && last.iter().all(|(known, saved)| *known != id || saved.may_be_outdated)
-    };
-    let has_stopped = saves.start.has_stopped || !state.seats_of(serving.node()).any(is_open);
-    last.retain(|(id, _)| !(is_log_closed && serving.engine.replicas.is_retained_in_log(*id)));
-    let is_intact = |saved: &SavedReplica| {
-        saved.tenants.as_ref().is_some_and(|all| all.iter().all(|id| state.tenants().contains_key(id)))
-    };
-    if last.is_empty() && index.copies.iter().all(|(_, saved)| is_intact(saved)) {
-        index.has_stopped = has_stopped;
-        return index.write(&*saves.disk).await;
-    }
-
-    tracing::info!(partitions = last.len(), "saving keys");
-    let mut writer = Writer::after(index, &*saves.disk);
-    writer.index.has_stopped = has_stopped;
-    let written = async {
-        for (id, _) in last {
-            write_retained(serving, &mut writer, id).await?;
-        }
-        carry_over(saves, &state, index, not_replaced(index, &writer), &mut writer).await
-    };
-    let written = written.await;
-    writer.finish(written, index).await
-}
-
-async fn write_retained(serving: &NodeState, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
-    let copies = &serving.engine.replicas;
-    let Some(saved) = copies.begin_saving(id) else { return Ok(()) };
-    let (mut from, mut unread) = (Some(Cursor::default()), Vec::new());
-    while let Some(cursor) = from {
-        let (change, next) = copies
-            .saved_page(id, cursor, &mut unread)
-            .map_err(|_| io::Error::other("the device has failed"))?;
-        writer.add(id, &change).await?;
-        from = next;
-    }
-    writer.index.copies.push((id, saved));
-    Ok(())
-}
-
 /// The replicas of the previous save that the new one does not have.
-fn not_replaced(previous: &Index, writer: &Writer<'_>) -> Vec<(PartitionId, SavedReplica)> {
+pub(super) fn not_replaced(previous: &Index, writer: &Writer<'_>) -> Vec<(PartitionId, SavedReplica)> {
     let replaced: BTreeSet<PartitionId> = writer.index.copies.iter().map(|(id, _)| *id).collect();
     previous.copies.iter().filter(|(id, _)| !replaced.contains(id)).cloned().collect()
 }
 
-/// Copies replicas from the previous save, without the keys of tenants that were removed.
-async fn carry_over(
-    saves: &Saves,
-    state: &ClusterState,
+/// Copies replicas from the previous save, without the keys of tenants that were removed or `flushed`.
+pub(super) async fn carry_over(
+    serving: &NodeState,
     previous: &Index,
     mut replicas: Vec<(PartitionId, SavedReplica)>,
+    flushed: &[TenantId],
     writer: &mut Writer<'_>,
 ) -> io::Result<()> {
+    let saves = &serving.saves;
+    let state = serving.meta.published().state;
     let segments: BTreeSet<usize> = replicas.iter().flat_map(|(id, _)| previous.segments_of(*id)).collect();
     replicas.iter_mut().for_each(|(_, saved)| saved.tenants = Some(Vec::new()));
     for segment in segments {
         let changes = previous.changes(&*saves.disk, segment).unwrap_or_else(|error| {
-            tracing::error!(%error, "dropping keys of an earlier save that cannot be read");
+            let is_served = |(id, _): &(PartitionId, _)| {
+                state.partition(*id).is_some_and(|partition| !partition.is_vacant())
+            };
+            saves.record_damage(&error, serving.standalone.is_none() || replicas.iter().all(is_served));
             replicas.retain(|(id, _)| !previous.segments_of(*id).contains(&segment));
             Vec::new()
         });
         for (id, change) in changes {
             let Ok(at) = replicas.binary_search_by_key(&id, |(id, _)| *id) else { continue };
             let tenant = predis_changes::read(&change, 0).map_err(io::Error::other)?.tenant;
-            if state.tenants().contains_key(&tenant) {
+            if flushed.contains(&tenant)
+                && state.partition(id).is_some_and(|partition| partition.primary.is_some())
+            {
+                // The rest is not the replica that any incarnation had.
+                replicas[at].1.incarnations.clear();
+            } else if state.tenants().contains_key(&tenant) {
                 let tenants = replicas[at].1.tenants.get_or_insert_default();
                 tenants.extend((!tenants.contains(&tenant)).then_some(tenant));
                 writer.add(id, &change).await?;
@@ -202,5 +246,5 @@ async fn carry_over(
         tokio::task::yield_now().await;
     }
     writer.index.copies.extend(replicas);
-    Ok(())
+    unblock_writes(serving).await
 }

@@ -90,6 +90,8 @@ struct Inner {
     silences: Silences,
     clocks: Clocks,
     said: BTreeMap<NodeId, Said>,
+    // When each member last asked for a lease for an incarnation that it has not announced yet.
+    starting_us: BTreeMap<NodeId, u64>,
     moves: BTreeMap<NodeId, Vec<Move>>,
     waits: Vec<Wait>,
 }
@@ -135,6 +137,10 @@ impl Desk {
             let Some(grantor) = &mut inner.grantor else { return self.not_leader() };
             let (state, now) = (self.meta.published().state, self.clock.mono_us());
             self.observe(grantor, &state, now);
+            if state.node(renewal.node).is_some_and(|member| member.incarnation < renewal.incarnation) {
+                inner.starting_us.insert(renewal.node, now);
+                return RenewAnswer::Refused(Refusal::Unknown);
+            }
             if state.node(renewal.node).is_some() {
                 inner.said.insert(renewal.node, said);
             }
@@ -223,6 +229,7 @@ impl Desk {
         inner.clocks = Clocks::new(self.config.wait_us());
         inner.grantor = term.map(|term| Grantor::new(term, now, self.config));
         inner.said.clear();
+        inner.starting_us.clear();
         inner.moves.clear();
         inner.waits.clear();
     }
@@ -266,8 +273,12 @@ impl Desk {
         let state = self.meta.published().state;
         let mut inner = self.lock();
         let now = self.clock.mono_us();
-        // Who is refused for its clock is heard.
-        let silent = candidates.iter().filter(|(node, _)| !inner.clocks.refused_lately(*node, now));
+        // A member that is denied its lease, for its clock or because it is still starting, does reach this leader.
+        let is_starting =
+            |node| inner.starting_us.get(node).is_some_and(|at_us| now < at_us + self.config.lease_us);
+        let silent = candidates
+            .iter()
+            .filter(|(node, _)| !inner.clocks.refused_lately(*node, now) && !is_starting(node));
         let silent: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
         let unheard = is_unheard(self.meta.node(), &self.meta.members().0, &members_up(&state), &silent);
         if unheard && inner.silences.once_more() {

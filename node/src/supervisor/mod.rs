@@ -26,6 +26,7 @@ mod vacancy;
 pub use clocks::Sent;
 pub use damping::{Damping, has_ended, left_out};
 pub use desk::{Desk, Move, RenewAnswer, Said};
+pub use members::stopped;
 pub use plan::{Intentions, Plan, Settling, is_settled, plan, settling};
 pub use resume::{Candidate, Replies, rank_of};
 pub use steer::steer;
@@ -35,7 +36,7 @@ pub use vacancy::{LOST_AFTER, Resumption, resumption};
 use crate::config::Profile;
 use crate::io::{Io, Worker};
 use crate::regions;
-use predis_meta::{Action, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND};
+use predis_meta::{Action, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND};
 use predis_raft::{Leadership, MetaRaft, Published};
 use predis_types::{Clock, Incarnation, NodeId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -138,6 +139,9 @@ impl Supervisor {
     async fn tend(&mut self) {
         let published = self.meta.published();
         let overdue = self.desk.judge().await;
+        if !self.depose(&overdue).await {
+            return;
+        }
         for (node, incarnation) in overdue {
             if !self.give_up_on(node, incarnation).await {
                 return;
@@ -152,7 +156,7 @@ impl Supervisor {
         // Before the waiting time is over it is not known who is alive.
         let (published, now_us) = (self.meta.published(), self.clock.mono_us());
         let is_settled = |(index, until_us)| index == published.index && now_us < until_us;
-        if self.desk.may_judge() && !self.settled.is_some_and(is_settled) {
+        if (self.desk.may_judge() || self.has_restarted_alone()) && !self.settled.is_some_and(is_settled) {
             self.place(&published).await;
         }
     }
@@ -164,6 +168,32 @@ impl Supervisor {
         if !self.meta.let_others_lead(silence(self.profile.round_trip)).await {
             self.desk.lead(Some(self.term));
         }
+    }
+
+    /// Takes the primary roles from nodes that have died together, before any of them leaves an in-sync set as a replica. All
+    /// of them then become last holders, so any one's log can resume a partition. Returns false if a proposal fails.
+    async fn depose(&self, overdue: &[(NodeId, Incarnation)]) -> bool {
+        let state = self.meta.published().state;
+        if overdue.len() < 2
+            || state.level() < DEPOSE_VERSION
+            || !predis_server::append_log::is_enabled(&state)
+        {
+            return true;
+        }
+        for &(node, incarnation) in overdue {
+            if let Err(error) = self.propose(Action::Depose { node, incarnation }).await {
+                tracing::warn!(%node, %error, "cannot commit that a node is down");
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns true if the cluster's only member has restarted and holds its lease. No other node can have a lease that would
+    /// have to run out first. A new cluster still waits, because further nodes are likely to join it.
+    fn has_restarted_alone(&self) -> bool {
+        self.meta.published().state.nodes().len() == 1
+            && self.desk.alive().iter().any(|replica| replica.incarnation > Incarnation(1))
     }
 
     /// Commits that a node is dead; false when that did not work, and nothing else will.
@@ -245,8 +275,8 @@ impl Supervisor {
         self.desk.hand_out(if seated { moves } else { BTreeMap::new() });
         if seated {
             let (now_us, now_ms) = (self.clock.mono_us(), self.clock.wall_ms());
-            let ask_again_us =
-                self.intentions.found.unanswered.then(|| now_us + ASK_AGAIN.as_micros() as u64);
+            let pause = if self.has_restarted_alone() { Duration::ZERO } else { ASK_AGAIN };
+            let ask_again_us = self.intentions.found.unanswered.then(|| now_us + pause.as_micros() as u64);
             // Whose time to be left out is over is to be given something.
             let left_out = self.intentions.left_out.values().min();
             let over_us = left_out.map(|until_ms| now_us + 1000 * until_ms.saturating_sub(now_ms));

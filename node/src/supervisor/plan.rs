@@ -56,6 +56,7 @@ impl Intentions {
         member.is_up()
             && member.mode == Mode::Active
             && !is_emptied
+            && !member.disk_failing
             && !self.left_out.contains_key(&member.id)
     }
 
@@ -101,9 +102,8 @@ pub fn plan(state: &ClusterState, intentions: &mut Intentions) -> Plan {
         if let Some((kind, replicas)) = change(state, partition, &wanted, id, intentions) {
             plan.changes.push(PlacementChange { partition: id, epoch, version, replicas, kind });
         }
-        if let (Some(primary), Some(&to)) = (partition.primary, wanted.home.first())
-            && primary.node != to
-            && is_in_sync(partition, to)
+        if let Some(primary) = partition.primary
+            && let Some(to) = next_primary(state, partition, primary.node, &wanted)
         {
             plan.moves.entry(primary.node).or_default().push(Move { partition: id, to });
         }
@@ -115,6 +115,31 @@ pub fn plan(state: &ClusterState, intentions: &mut Intentions) -> Plan {
         }
     }
     plan
+}
+
+fn has_failing_disk(state: &ClusterState, node: NodeId) -> bool {
+    state.node(node).is_some_and(|member| member.is_up() && member.disk_failing)
+}
+
+/// Returns the replica to which the primary should switch over now, if there is one.
+fn next_primary(
+    state: &ClusterState,
+    partition: &PartitionState,
+    primary: NodeId,
+    wanted: &Wanted,
+) -> Option<NodeId> {
+    let can_take_over = |node: &NodeId| *node != primary && is_in_sync(partition, *node);
+    if !has_failing_disk(state, primary) {
+        return wanted.home.first().copied().filter(can_take_over);
+    }
+    // The primary rejects writes, so it does not wait for the full sync of the preferred node.
+    wanted
+        .home
+        .iter()
+        .chain(&partition.replicas)
+        .copied()
+        .filter(can_take_over)
+        .find(|node| !has_failing_disk(state, *node))
 }
 
 /// Where one partition is to be.
@@ -182,6 +207,15 @@ fn wanted(state: &ClusterState, copies: u8, intentions: &Intentions) -> Vec<Want
     for region in others.into_iter().filter(|_| each > 0) {
         let seats = placed(&|member| member.region == region && serving.contains(&member.id), each, all);
         wanted.iter_mut().zip(seats).for_each(|(wanted, seats)| wanted.apart.extend(seats));
+    }
+    // Disks tend to fill at the same time, so a node with a failing disk keeps its replica until healthy nodes have replaced it.
+    for (wanted, partition) in wanted.iter_mut().zip(state.partitions()) {
+        if wanted.home.iter().filter(|node| is_in_sync(partition, **node)).count() < usize::from(copies) {
+            let is_active = |node| state.node(node).is_some_and(|member| member.mode == Mode::Active);
+            wanted.apart.extend(
+                partition.replicas.iter().filter(|node| has_failing_disk(state, **node) && is_active(**node)),
+            );
+        }
     }
     wanted
 }

@@ -77,7 +77,9 @@ impl Replies {
                 };
                 // Metadata 6 records no holders, but the last primary is always one.
                 let is_primarys = last_primary == Some(node) && !copy.is_snapshot;
-                let is_holders_log = copy.is_from_log && partition.is_last_holder(*node);
+                // A log that is behind its own node's saved keys lacks more than its tail.
+                let is_latest = find(&reply.on_disk, id).is_none_or(|saved| rank_of(saved) <= rank_of(copy));
+                let is_holders_log = copy.is_from_log && is_latest && partition.is_last_holder(*node);
                 Candidate {
                     holder: Replica { node: *node, incarnation: Incarnation(reply.incarnation) },
                     is_complete: copy.lost == partition.lost

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a last holder has its replica ........................ resume from it: nothing committed is lost
-//! a last holder has a log that may lack its tail ....... restart from the best such log, for all tenants
+//! a last holder has a log that may lack its tail ....... restart from the best such log; quorum tenants wait for the primary
 //! a last holder or a former replica may still return ... wait: `lost-after`, or without limit under quorum or with a log
 //! only out-of-date replicas with quorum keys ........... wait for an operator
 //! otherwise ............................................ restart from the most advanced replica, or empty
@@ -112,10 +112,15 @@ impl Vacancy<'_> {
     fn wait_for_primary(&self) -> Option<Wait> {
         let primary =
             self.state.node(*self.partition.replicas.first()?).filter(|_| self.has_tenant(Ack::Async))?;
+        // Under `always`, every holder has every acknowledged write.
+        let may_have_more = !append_log::settings(self.state).syncs_before_commit();
         match self.replies.0.get(&primary.id) {
             Some(reply) if reply.is_loading => wait(Reason::Loading, vec![primary.id], None),
             Some(_) => None,
-            None if self.has_stopped_cleanly(primary) && !regions::is_given_up(self.state, primary) => {
+            None if may_have_more
+                && self.has_stopped_cleanly(primary)
+                && !regions::is_given_up(self.state, primary) =>
+            {
                 self.wait_up_to(vec![primary.id], self.lost_after().max(AFTER_CLEAN_STOP))
             }
             None if primary.is_up() => self.wait_up_to(vec![primary.id], STARTING),
@@ -131,8 +136,16 @@ impl Vacancy<'_> {
         let silent = holders().filter(|member| {
             !self.replies.0.contains_key(&member.id) && !regions::is_given_up(self.state, member)
         });
+        let silent: Vec<NodeId> = silent.map(|member| member.id).collect();
+        // Only an operator may give up the quorum writes that the last primary may still have.
+        let primary = self
+            .partition
+            .replicas
+            .first()
+            .filter(|primary| silent.contains(primary) && self.has_tenant(Ack::Quorum));
         wait(Reason::Loading, loading.map(|member| member.id).collect(), None)
-            .or_else(|| self.wait_up_to(silent.map(|member| member.id).collect(), self.lost_after()))
+            .or_else(|| wait(Reason::Holder, vec![*primary?], None))
+            .or_else(|| self.wait_up_to(silent, self.lost_after()))
     }
 
     /// Waits for members that are up, and have not said yet what they have.

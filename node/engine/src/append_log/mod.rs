@@ -8,8 +8,10 @@
 
 mod status;
 mod stream;
+mod write_gate;
 
 pub use status::{LoadProgress, LogFault, LogSettings, LogStatus, SyncPolicy};
+pub use write_gate::{ReadOnlyReason, WriteGate, WritePause};
 
 pub(crate) use stream::{LogStream, SnapshotProgress};
 
@@ -38,6 +40,8 @@ pub struct AppendLog {
     written_total_bytes: AtomicU64,
     /// Writers wait while more than this is queued.
     max_queued_bytes: AtomicU64,
+    /// Writers also wait while `queued_total_bytes` exceeds this, which keeps disk space free for a compaction.
+    quota_end_bytes: AtomicU64,
     /// Counts the compactions that have begun. Each replica needs a snapshot that began in the current generation.
     generation: AtomicU64,
     settings: Mutex<LogSettings>,
@@ -46,7 +50,7 @@ pub struct AppendLog {
     syncs_before_commit: AtomicBool,
     is_loading: AtomicBool,
     is_damaged: AtomicBool,
-    is_failing: AtomicBool,
+    pub(crate) write_gate: WriteGate,
     is_unwritable: AtomicBool,
     replica_sync_requests: AtomicU64,
     is_sync_overdue: AtomicBool,
@@ -85,7 +89,11 @@ pub struct WrittenPositions(BTreeMap<PartitionId, Position>);
 
 impl AppendLog {
     pub(crate) fn new(partitions: PartitionCount) -> AppendLog {
-        AppendLog { queues: partitions.iter().map(|_| Mutex::default()).collect(), ..AppendLog::default() }
+        AppendLog {
+            queues: partitions.iter().map(|_| Mutex::default()).collect(),
+            quota_end_bytes: u64::MAX.into(),
+            ..AppendLog::default()
+        }
     }
 
     fn queue(&self, id: PartitionId) -> &Mutex<Queue> {
@@ -125,7 +133,8 @@ impl AppendLog {
     pub fn reset(&self) {
         let settings = self.settings.lock();
         self.is_active.store(false, SeqCst);
-        self.queues.iter().for_each(|queue| queue.lock().disown());
+        self.queues.iter().for_each(|queue| queue.lock().reset());
+        self.set_quota(None);
         self.record_written(self.collect(), &mut WrittenPositions::default());
         self.set_fault(None);
         self.set_sync_overdue(false);
@@ -189,13 +198,15 @@ impl AppendLog {
         self.is_unwritable.store(matches!(fault, Some(LogFault::Unwritable(_))), SeqCst);
         self.status.lock().write_error =
             fault.map(|(LogFault::NearlyFull(error) | LogFault::Unwritable(error))| error);
-        self.is_failing.swap(is_failing, SeqCst) != is_failing
+        if is_failing {
+            self.progress.notify_waiters();
+        }
+        self.write_gate.set(ReadOnlyReason::Log, is_failing)
     }
 
-    /// Returns true while writes are rejected.
-    #[inline]
+    /// Returns true while writes are rejected because of the log.
     pub fn is_failing(&self) -> bool {
-        self.is_failing.load(Relaxed)
+        self.write_gate.has(ReadOnlyReason::Log)
     }
 
     /// Returns true while not even the queued records can be written.
@@ -213,7 +224,29 @@ impl AppendLog {
         self.max_queued_bytes.store(bytes, Relaxed);
     }
 
-    /// Returns true if writers have to wait for the disk to catch up.
+    /// Makes writers wait once another `bytes` have been queued, until the next call. `None` removes the quota.
+    pub fn set_quota(&self, bytes: Option<u64>) {
+        self.quota_end_bytes
+            .store(bytes.map_or(u64::MAX, |bytes| self.queued_total_bytes() + bytes), Relaxed);
+        self.progress.notify_waiters();
+    }
+
+    /// Raises the quota, for pages that are not to count against it.
+    pub fn extend_quota(&self, bytes: u64) {
+        self.quota_end_bytes.store(self.quota_end_bytes.load(Relaxed).saturating_add(bytes), Relaxed);
+    }
+
+    /// Returns true if the quota has been used up.
+    pub fn is_over_quota(&self) -> bool {
+        self.queued_total_bytes() > self.quota_end_bytes.load(Relaxed)
+    }
+
+    /// Returns true if writers have to wait, for the disk or for a compaction.
+    pub fn delays_writers(&self) -> bool {
+        self.is_congested() || self.is_over_quota()
+    }
+
+    /// Returns true if the disk has to catch up with the queue.
     pub fn is_congested(&self) -> bool {
         self.queued_bytes() > self.max_queued_bytes.load(Relaxed) || self.is_sync_overdue.load(Relaxed)
     }
@@ -289,6 +322,12 @@ impl AppendLog {
     /// Returns true if the records so far include a complete snapshot of a partition, whether or not they are durable.
     pub fn has_snapshot(&self, id: PartitionId) -> bool {
         self.queues.get(usize::from(id.0)).is_some_and(|queue| queue.lock().has_snapshot)
+    }
+
+    /// Returns the partitions whose last complete replica in the log has been superseded by nothing complete yet.
+    pub fn superseded(&self) -> Vec<PartitionId> {
+        let queues = (0..).map(PartitionId).zip(&self.queues);
+        queues.filter(|(_, queue)| queue.lock().has_superseded).map(|(id, _)| id).collect()
     }
 
     /// Has the log synced soon, whatever the policy.

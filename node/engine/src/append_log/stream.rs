@@ -1,7 +1,10 @@
 //! The records of one partition.
 //!
 //! A node may hold two replicas of a partition at once, a retained one and a new one, but the log describes only one. That replica
-//! owns the [`LogStream`]. The stream moves with it through all roles, and logs its end when it is dropped.
+//! owns the [`LogStream`]. The stream moves with it through all roles.
+//!
+//! When a complete replica is replaced or dropped, it is only *superseded*: its records stay usable until another snapshot is
+//! complete, or until the node decides that its partition cannot need them.
 
 use super::AppendLog;
 use parking_lot::MutexGuard;
@@ -35,6 +38,9 @@ pub(super) struct Queue {
     position: Position,
     /// Whether the records so far include a complete snapshot. Without one, the replica cannot be recovered.
     pub(super) has_snapshot: bool,
+    /// Whether they include a superseded replica instead.
+    pub(super) has_superseded: bool,
+    has_stream: bool,
     pub(super) synced: Option<Sequence>,
 }
 
@@ -51,16 +57,52 @@ impl Queue {
     }
 
     /// Ends the current stream.
-    pub(super) fn disown(&mut self) {
+    fn disown(&mut self) {
         self.owner += 1;
-        self.has_snapshot = false;
+        self.has_stream = false;
+        self.has_superseded |= std::mem::take(&mut self.has_snapshot);
         self.invalidate_after(None);
+    }
+
+    /// Ends the current stream, and forgets what the files have.
+    pub(super) fn reset(&mut self) {
+        self.disown();
+        self.has_superseded = false;
     }
 
     /// Records that the entries on disk after `kept`, or all of them, are not the replica's any more.
     fn invalidate_after(&mut self, kept: Option<Sequence>) {
         self.position.version += 1;
         self.synced = self.synced.min(kept);
+    }
+}
+
+impl AppendLog {
+    fn push(&self, id: PartitionId, queue: &mut Queue, record: Record) {
+        self.queued_total_bytes.fetch_add(record.change_bytes() as u64, Relaxed);
+        queue.records.push(record);
+        if queue.records.len() == 1 {
+            let mut dirty = self.dirty.lock();
+            dirty.push(id);
+            if dirty.len() == 1 {
+                self.signals.records.notify_one();
+            }
+        }
+    }
+
+    /// Records that a superseded replica has been loaded. Returns false if a complete one has replaced it meanwhile.
+    pub(crate) fn keep_superseded(&self, id: PartitionId) -> bool {
+        let mut queue = self.queue(id).lock();
+        queue.has_superseded = !queue.has_snapshot;
+        queue.has_superseded
+    }
+
+    /// Gives up a partition's superseded replica, so that a compaction may delete it.
+    pub fn drop_superseded(&self, id: PartitionId) {
+        let mut queue = self.queue(id).lock();
+        if std::mem::take(&mut queue.has_superseded) && !queue.has_stream {
+            self.push(id, &mut queue, Record::Drop);
+        }
     }
 }
 
@@ -93,16 +135,14 @@ impl LogStream {
         log: &Arc<AppendLog>,
         partition: PartitionId,
         start: SnapshotStart,
+        continuity: Continuity,
     ) -> Option<Box<LogStream>> {
         let mut queue = log.queue(partition).lock();
         if !log.is_active() {
             return None;
         }
-        let stream = LogStream::take_over(log, partition, &mut queue, start, Continuity::Complete);
-        stream.push(
-            &mut queue,
-            Record::Snapshot { start, continuity: Continuity::Complete, is_compaction: false },
-        );
+        let stream = LogStream::take_over(log, partition, &mut queue, start, continuity);
+        stream.push(&mut queue, Record::Snapshot { start, continuity, is_compaction: false });
         Some(stream)
     }
 
@@ -112,7 +152,7 @@ impl LogStream {
         partition: PartitionId,
         start: SnapshotStart,
     ) -> Option<Box<LogStream>> {
-        let stream = LogStream::begin(log, partition, start)?;
+        let stream = LogStream::begin(log, partition, start, Continuity::Complete)?;
         stream.add_page(start.applied, None, Changes::default());
         Some(stream)
     }
@@ -148,6 +188,7 @@ impl LogStream {
         continuity: Continuity,
     ) -> Box<LogStream> {
         queue.disown();
+        queue.has_stream = true;
         queue.position.last = start.applied;
         Box::new(LogStream {
             log: log.clone(),
@@ -166,15 +207,7 @@ impl LogStream {
     }
 
     fn push(&self, queue: &mut Queue, record: Record) {
-        self.log.queued_total_bytes.fetch_add(record.change_bytes() as u64, Relaxed);
-        queue.records.push(record);
-        if queue.records.len() == 1 {
-            let mut dirty = self.log.dirty.lock();
-            dirty.push(self.partition);
-            if dirty.len() == 1 {
-                self.log.signals.records.notify_one();
-            }
-        }
+        self.log.push(self.partition, queue, record);
     }
 
     /// Returns true if the log still describes this stream's replica.
@@ -203,6 +236,7 @@ impl LogStream {
     pub(crate) fn add_page(&self, applied: Sequence, next: Option<Cursor>, keys: Changes) {
         let Some(mut queue) = self.lock() else { return };
         queue.has_snapshot |= next.is_none();
+        queue.has_superseded &= next.is_some();
         self.push(&mut queue, Record::Page { applied, next, keys });
     }
 
@@ -283,7 +317,12 @@ impl Drop for LogStream {
     fn drop(&mut self) {
         if let Some(mut queue) = self.lock() {
             queue.disown();
-            self.push(&mut queue, Record::Drop);
+            // A snapshot that never completes supersedes the replica.
+            let start = SnapshotStart::default();
+            self.push(
+                &mut queue,
+                Record::Snapshot { start, continuity: Continuity::Cut, is_compaction: false },
+            );
         }
     }
 }

@@ -10,7 +10,11 @@ use crate::{
     replication::WriteDelay,
 };
 use predis_replica::{Decision, HandOver, Lead, may_reply};
-use predis_types::{Epoch, PartitionId, Sequence, TenantId, probe::Event};
+use predis_types::{
+    Epoch, PartitionId, Sequence, TenantId,
+    planted::{self, Bug},
+    probe::Event,
+};
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 /// How often a request that waits for a slot lock is retried although no lock was released, because locks also expire.
@@ -23,6 +27,8 @@ pub struct ReplyBarrier {
     pub(super) eviction: Option<PendingEviction>,
     /// The delay that the batch's writes incurred because a backup, a snapshot or a replica cannot keep up with them.
     pub(super) write_delay: Option<WriteDelay>,
+    /// The tenant whose FLUSHALL has to reach the disk first.
+    pub(super) flushed: Option<TenantId>,
     /// Whether the batch executed a long command.
     pub ran_long: bool,
     /// Whether a reply without an observation needs the lease. Reads from a replica do not.
@@ -108,6 +114,13 @@ impl Executor {
         if let Some(delay) = barrier.write_delay {
             // The wait is rare, so its timer is boxed and does not enlarge the future of every batch.
             Box::pin(self.replication.wait_for_consumers(delay)).await;
+            // The writes may be only in the log's queue.
+            if self.partitions.log.is_unwritable() && !planted::active(Bug::QueuedWriteAcknowledged) {
+                return Release { suppressed: Suppressed::All, at_us: self.partitions.clock.mono_us() };
+            }
+        }
+        if let Some(tenant) = barrier.flushed {
+            Box::pin(self.partitions.flushes.persist(tenant, None)).await;
         }
         let now_us = self.partitions.clock.mono_us();
         let may_reply = !barrier.needs_lease || self.partitions.lease.is_valid_at(now_us);
@@ -173,7 +186,10 @@ impl Executor {
             let observed = partition.lock().primary().map_or(Sequence(0), |primary| primary.stream.last());
             Observation { partition: partition.id, epoch, observed, wrote: wrote && is_quorum }
         });
-        let release = self.wait_for(ReplyBarrier::on(observation.into_iter().collect())).await;
+        let write_delay = self.replication.delay_for_disk(partition.id).filter(|_| wrote);
+        let release = self
+            .wait_for(ReplyBarrier { write_delay, ..ReplyBarrier::on(observation.into_iter().collect()) })
+            .await;
         (release.suppressed == Suppressed::Nothing).then_some(()).ok_or(Rejection::Suppressed)
     }
 
@@ -207,6 +223,7 @@ impl Executor {
     /// [`Rejection::Busy`] if a script holds the partition for too long, and [`Rejection::TryAgain`] if a switchover does.
     pub async fn wait_for_partition(&self, id: PartitionId, since_us: u64) -> Result<(), Rejection> {
         let Some(partition) = self.partitions.get(id) else { return Ok(()) };
+        self.partitions.write_gate().wait_while_paused().await;
         let mut has_waited = false;
         loop {
             // Subscribe before checking the partition, so that a release in between is not missed.

@@ -243,6 +243,9 @@ impl<'e> Batch<'e> {
 
     /// Finishes the batch. Its replies may be sent only after [`Executor::wait_for`] has passed the returned barrier.
     pub fn finish(&mut self) -> ReplyBarrier {
+        if self.effects.has_flushed_all {
+            self.barrier.flushed = Some(self.caller.tenant);
+        }
         std::mem::take(&mut self.barrier)
     }
 
@@ -379,8 +382,8 @@ impl<'e> Batch<'e> {
         if writes && self.is_quorum && !replication.has_min_in_sync(&primary.stream) {
             return Err(Rejection::NoReplicas);
         }
-        if writes && partitions.log.is_failing() {
-            return Err(Rejection::LogFailing);
+        if writes && !partitions.write_gate().is_open() {
+            return Err(partitions.write_gate().reason().map_or(Rejection::Wait, Rejection::ReadOnly));
         }
         // Effects are only recorded in the forms that are needed: encoded for replicas, or as values for subscribers and
         // blocked clients.

@@ -30,6 +30,7 @@ impl Operation<'_> {
                     id.name()
                 )));
             }
+            self.effects.has_flushed_all |= id == CommandId::Flushall;
             let (reply, _) =
                 command?.execute(self, caller.database).map_err(|_| Reply::error(OUT_OF_MEMORY))?;
             return Ok(

@@ -12,6 +12,7 @@ mod barrier;
 mod batch;
 mod blocking;
 mod bulk;
+mod injected_panic;
 mod keyless;
 mod keyspace;
 mod locking;
@@ -25,12 +26,13 @@ mod transaction;
 pub use barrier::{Release, ReplyBarrier, Suppressed};
 pub use batch::{Batch, KeptLock, PREFETCH_GROUP, SuspendedScript};
 pub use bulk::{Atomicity, DevicePut, IdLookup, IdResult, LookupRequest, LookupResult};
+pub use injected_panic::PanicSite;
 pub use keyless::time_reply;
 pub use keyspace::{KeyspaceCommand, KeyspaceReply};
 pub use locking::TransactionLocks;
 pub use replica_reads::ReplicaReadiness;
 pub use reply_buffer::ReplyBuffer;
-pub use request::{KeyCommand, LOG_FAILING, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
+pub use request::{KeyCommand, OUT_OF_MEMORY, OwnedCommand, Rejection, WatchVersion};
 pub use script::{
     FIRST_SCRIPT_KEY, KillCounts, SCRIPT_LIMIT_US, ScriptCall, TransactionEvent, TransactionHost,
 };

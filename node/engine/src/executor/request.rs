@@ -1,5 +1,6 @@
 //! The commands that the executor takes, and the reasons for which it rejects one.
 
+use crate::append_log::ReadOnlyReason;
 use crate::partitions::SlotScope;
 use bytes::Bytes;
 use predis_replica::Decision;
@@ -80,10 +81,6 @@ impl FromStr for WatchVersion {
 /// Redis's error text for [`Rejection::OutOfMemory`].
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// The error text for [`Rejection::LogFailing`]. It begins as Redis's does.
-pub const LOG_FAILING: &str = "MISCONF Errors writing to the AOF file: the disk of the append-only log is nearly full or \
-                               cannot be written. See the node's log for details.";
-
 /// Why a command has no reply. It was not executed, unless [`Rejection::was_executed`] returns true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
@@ -102,8 +99,8 @@ pub enum Rejection {
     NoReplicas,
     /// The tenant's memory budget has no space for what the command would add.
     OutOfMemory,
-    /// The command may write, and the append-only log cannot take any more changes.
-    LogFailing,
+    /// The command may write, and this node could not keep the write.
+    ReadOnly(ReadOnlyReason),
     /// The partition is moving to another primary, and a retry may succeed in a moment.
     TryAgain,
     /// The command was executed, but this node lost the partition before it could reply. A write may or may not survive.
@@ -124,7 +121,7 @@ impl Rejection {
     pub fn is_final(self) -> bool {
         matches!(
             self,
-            Rejection::NoReplicas | Rejection::OutOfMemory | Rejection::LogFailing | Rejection::Busy
+            Rejection::NoReplicas | Rejection::OutOfMemory | Rejection::ReadOnly(_) | Rejection::Busy
         )
     }
 }

@@ -9,6 +9,7 @@ use super::{
     operation::Operation,
     request::{OUT_OF_MEMORY, OwnedCommand},
 };
+use crate::append_log::ReadOnlyReason;
 use crate::partitions::{Caller, LongScript};
 use bytes::Bytes;
 use predis_resp::{Aggregate, CommandId, CommandSpec, Flag, Reply, lookup};
@@ -103,6 +104,12 @@ fn unknown_command_error(args: &[&[u8]]) -> Reply {
     Reply::error(if is_cluster { NOT_ALLOWED } else { "ERR Unknown Redis command called from script" })
 }
 
+/// Returns true if a script of EVAL or FCALL has to be admitted as a write. While the node is `read_only`, a script that does
+/// not declare writes still runs, as in Redis, and only its calls that write are rejected.
+pub(super) fn counts_as_write(program: &Program, read_only: Option<ReadOnlyReason>) -> bool {
+    read_only.is_none() || program.flags.is_some_and(Flags::writes)
+}
+
 fn to_owned(args: &[&[u8]]) -> Vec<Bytes> {
     args.iter().copied().map(Bytes::copy_from_slice).collect()
 }
@@ -155,6 +162,8 @@ struct Calls {
     slot: Option<Slot>,
     /// False for the read-only variants of EVAL and FCALL, and for a program with the `no-writes` flag.
     may_write: bool,
+    /// Why the node rejected writes when the operation began, if it did.
+    read_only: Option<ReadOnlyReason>,
     /// Whether the script's first write is rejected if memory is full.
     first_write_needs_memory: bool,
     has_written: bool,
@@ -306,6 +315,7 @@ impl Operation<'_> {
         caller: Caller,
         request: &Request<'_>,
         program: Program,
+        read_only: Option<ReadOnlyReason>,
         locked_us: Option<u64>,
         host: &dyn TransactionHost,
     ) -> Progress {
@@ -323,6 +333,7 @@ impl Operation<'_> {
             caller,
             slot: keys.first().filter(|_| !caller.is_colocated).map(|key| key_slot(key)),
             may_write: spec.may_write() && program.flags.is_none_or(Flags::writes),
+            read_only,
             // A program with flags was checked before the operation began, and a transaction that has written must finish.
             first_write_needs_memory: program.flags.is_none() && !self.effects.has_written(),
             has_written: false,
@@ -577,6 +588,9 @@ impl Calls {
             self.may_write || !affects_others,
             "ERR Write commands are not allowed from read-only scripts.",
         )?;
+        if let Some(reason) = self.read_only.filter(|_| writes) {
+            return Err(Reply::error(reason.error_text()));
+        }
 
         // Each call gets its own seed, so that two SPOPs in one script draw independently.
         operation.cx.rng = mix64(operation.cx.rng);

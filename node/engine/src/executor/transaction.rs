@@ -7,11 +7,14 @@ use super::{
     Executor, OwnedCommand, Rejection, ReplyBuffer, Suppressed, WatchVersion,
     batch::{Outcome, SuspendGuard},
     operation::{Operation, borrowed},
-    script::{PausedScript, Progress, SIZE_LIMIT_EXCEEDED, TransactionEvent, TransactionHost},
+    script::{
+        PausedScript, Progress, SIZE_LIMIT_EXCEEDED, TransactionEvent, TransactionHost, counts_as_write,
+    },
 };
+use crate::append_log::ReadOnlyReason;
 use crate::partitions::{Caller, LongScript, SlotScope};
 use bytes::Bytes;
-use predis_resp::{CommandSpec, Reply};
+use predis_resp::{CommandSpec, Flag, Reply};
 use predis_script::Program;
 use predis_shard::{LONG_WORK, Request, Shard};
 use predis_types::{
@@ -82,10 +85,12 @@ struct Execution<'a> {
     script: Option<Box<PausedScript>>,
     /// Whether the commands together are expected to run long.
     runs_long: bool,
+    /// Why the node rejected writes when the transaction began, if it did.
+    read_only: Option<ReadOnlyReason>,
 }
 
 impl Executor {
-    /// Returns the OOM or BUSY rejection that a command would get if it were executed now. As in Redis, these are reported
+    /// Returns the MISCONF, OOM or BUSY rejection that a command would get if it were executed now. As in Redis, these are reported
     /// already when the command is queued after MULTI.
     pub fn precheck(
         &self,
@@ -94,6 +99,11 @@ impl Executor {
         spec: &'static CommandSpec,
         args: &[&[u8]],
     ) -> Option<Rejection> {
+        if let Some(reason) =
+            self.partitions.write_gate().reason().filter(|_| spec.flags.contains(Flag::Write))
+        {
+            return Some(Rejection::ReadOnly(reason));
+        }
         let mut batch = self.batch(caller, self.partitions.clock.mono_us());
         let admits =
             |operation: &mut Operation<'_>| Ok(operation.admits(&operation.shard.request(spec, args)));
@@ -123,7 +133,11 @@ impl Executor {
         steps: Steps,
     ) -> Result<Option<TransactionReplies>, Rejection> {
         let &Transaction { partition, commands, .. } = transaction;
-        let writes = commands.iter().any(|command| command.call.spec.may_write());
+        let read_only = self.partitions.write_gate().reason();
+        let writes = commands.iter().any(|TransactionCommand { call, program }| {
+            call.spec.may_write()
+                && program.iter().flatten().all(|program| counts_as_write(program, read_only))
+        });
         let size_bytes = || commands.iter().flat_map(|command| &command.call.args).map(Bytes::len).sum();
         let scope = || SlotScope::of_keys(transaction.keys());
         let locked_in = match steps {
@@ -137,6 +151,7 @@ impl Executor {
             replies: TransactionReplies::default(),
             script: None,
             runs_long: false,
+            read_only,
         };
         let started_us = self.partitions.clock.mono_us();
         let mut guard = SuspendGuard { batch: self.batch(caller, started_us), partition };
@@ -272,6 +287,7 @@ impl Execution<'_> {
                         self.caller,
                         &request,
                         program.clone(),
+                        self.read_only,
                         Some(locked_us),
                         host,
                     ));

@@ -1,6 +1,6 @@
 //! A bounded buffer for the changes that are made to a partition while a backup or a snapshot reads it.
 //!
-//! The buffer is part of the primary's replication state and is dropped with that state. It does not interpret the changes.
+//! The buffer is part of the replica's replication state and is dropped with that state. It does not interpret the changes.
 
 use predis_changes::{Changes, Written};
 use predis_replica::Row;
@@ -58,10 +58,21 @@ impl ChangeCapture {
     /// Appends a change. If the change exceeds the limit, the buffer discards all changes and ignores further ones, because
     /// an incomplete list is useless to the reader.
     pub(crate) fn add(&mut self, change: &Written<'_>) {
-        if self.overflowed {
-            return;
+        if !self.overflowed {
+            self.changes.push(change);
+            self.enforce_limit();
         }
-        self.changes.push(change);
+    }
+
+    /// Like [`ChangeCapture::add`], for the changes that a replica has applied.
+    pub(crate) fn extend(&mut self, changes: &Changes) {
+        if !self.overflowed {
+            self.changes.append(changes, 0);
+            self.enforce_limit();
+        }
+    }
+
+    fn enforce_limit(&mut self) {
         let largest_bytes = self.changes.largest_bytes().max(self.largest_held_bytes);
         if self.pending_bytes() > self.limit_bytes.saturating_add(largest_bytes) {
             self.overflowed = true;

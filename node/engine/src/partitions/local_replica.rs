@@ -126,6 +126,8 @@ pub(crate) struct ReplicaState {
     pub(crate) lost: u64,
     /// Whether the replica's data is known to fit into this node's memory.
     pub(crate) admission: Admission,
+    /// Collects the applied changes for a snapshot that is reading the replica.
+    pub(crate) captures: Vec<ChangeCapture>,
 }
 
 /// Whether a replica's data is known to fit into this node's memory.
@@ -142,7 +144,14 @@ pub(crate) enum Admission {
 impl ReplicaState {
     /// Creates the state of a replica that already has its data and is not in a full sync.
     pub(crate) fn complete(stream: Follow<Changes>, freshness: Freshness, lost: u64) -> ReplicaState {
-        ReplicaState { stream, freshness, cursor: None, lost, admission: Admission::Done }
+        ReplicaState {
+            stream,
+            freshness,
+            cursor: None,
+            lost,
+            admission: Admission::Done,
+            captures: Vec::new(),
+        }
     }
 
     /// Returns true if the replica has not accepted a message from any primary yet.
@@ -207,6 +216,14 @@ impl LocalReplica {
     /// Creates a replica from an empty shard. No tenant has a pool in it yet.
     pub(crate) fn new(shard: Shard, role: ReplicaRole) -> LocalReplica {
         LocalReplica { shard, pools: Pools::default(), role, log: None }
+    }
+
+    /// Returns the buffers of the readers of this replica.
+    pub(crate) fn captures_mut(&mut self) -> &mut Vec<ChangeCapture> {
+        match &mut self.role {
+            ReplicaRole::Primary(primary) => &mut primary.captures,
+            ReplicaRole::Replica(state) => &mut state.captures,
+        }
     }
 
     /// Returns the last entry that the append-only log has made durable, or `None` if the replica is not durable.

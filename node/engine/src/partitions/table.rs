@@ -5,11 +5,16 @@
 
 use super::{
     buffer_limits::BufferLimits,
+    flushes::Flushes,
     partition::{LockedPartition, Partition},
     prefetch::DirectoryLock,
     timestamp::Timestamp,
 };
-use crate::{append_log::AppendLog, lease::Lease, steady::SteadyTime};
+use crate::{
+    append_log::{AppendLog, WriteGate},
+    lease::Lease,
+    steady::SteadyTime,
+};
 use predis_device::DeviceQueue;
 use predis_replica::{Decision, Local, decide};
 use predis_resp::CommandSpec;
@@ -39,6 +44,8 @@ pub struct Partitions {
     pub tuning: Arc<Tuning>,
     /// The append-only log, which all incarnations share.
     pub(crate) log: Arc<AppendLog>,
+    /// The flushes that have to reach the disk.
+    pub flushes: Flushes,
     /// The sizes of the buffers for changes.
     pub(crate) buffer_limits: BufferLimits,
     /// This node's ID and incarnation.
@@ -80,6 +87,7 @@ impl Partitions {
             prefetch_directory,
             tuning,
             log: previous.map_or_else(|| Arc::new(AppendLog::new(count)), |previous| previous.log.clone()),
+            flushes: Flushes::default(),
             buffer_limits: BufferLimits::default(),
             identity,
             clock,
@@ -94,6 +102,12 @@ impl Partitions {
     pub(crate) fn size_buffers(&self, memory_bytes: Option<u64>) {
         self.buffer_limits.set_budget(memory_bytes);
         self.log.set_max_queued_bytes(self.buffer_limits.queue_bytes() as u64);
+    }
+
+    /// Returns what decides whether writes may begin.
+    #[inline]
+    pub fn write_gate(&self) -> &WriteGate {
+        &self.log.write_gate
     }
 
     /// Returns the number of partitions in the cluster.

@@ -31,7 +31,14 @@ impl<'a> LogLoader<'a> {
     pub fn finish(mut self, recovered: BTreeMap<PartitionId, RecoveredReplica>) {
         let Replicas { partitions, memory, retained, .. } = self.replicas;
         for (id, recovered) in recovered.into_iter().filter(|(id, _)| partitions.get(*id).is_some()) {
-            let Some(log) = LogStream::recovered(&partitions.log, id, &recovered) else { continue };
+            let log = if !recovered.is_superseded {
+                let Some(log) = LogStream::recovered(&partitions.log, id, &recovered) else { continue };
+                Some(log)
+            } else if partitions.log.keep_superseded(id) {
+                None
+            } else {
+                continue;
+            };
             let Some(mut replica) = self.loading.remove(&id) else { continue };
             let RecoveredReplica { stream, committed, lost, continuity, .. } = recovered;
             let shard = &replica.shard;
@@ -53,7 +60,7 @@ impl<'a> LogLoader<'a> {
                 Freshness::committed_up_to(committed),
                 lost,
             ));
-            replica.log = Some(log);
+            replica.log = log;
             if let Some(mut replaced) =
                 lock(retained).insert(id, Retained { saved, replica, is_loaded: true })
             {
@@ -80,7 +87,7 @@ impl Sink for LogLoader<'_> {
         let now = partitions.now();
         changes.iter().try_for_each(|change| {
             self.rng = mix64(self.rng.wrapping_add(1));
-            self.replicas.apply(replica, &change, cursor, now, self.rng)
+            self.replicas.apply(replica, &change, cursor, now, self.rng).map(drop)
         })
     }
 

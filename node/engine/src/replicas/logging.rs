@@ -8,7 +8,7 @@ use crate::{
     partitions::{Admission, LocalReplica, Partition, ReplicaRole},
 };
 use predis_changes::{Changes, page};
-use predis_log::SnapshotStart;
+use predis_log::{Continuity, SnapshotStart};
 use predis_replica::{Entries, Part, Received, Row};
 use predis_types::{PartitionId, Sequence, lock};
 
@@ -17,8 +17,10 @@ use predis_types::{PartitionId, Sequence, lock};
 pub enum SnapshotStep {
     /// A page of this many bytes has been queued.
     Page(u64),
-    /// The replica cannot be read now, because a long command or a full sync is changing it.
+    /// The replica cannot be read now, because a script or a long command is changing it.
     Busy,
+    /// The replica cannot be read until its full sync is complete.
+    Syncing,
     /// The partition needs no further page.
     Done,
 }
@@ -148,7 +150,7 @@ impl Replicas {
         if state.stream.is_spoiled() {
             replica.log = None;
         } else if received.begin_empty {
-            replica.log = LogStream::begin(log, id, replica.snapshot_start());
+            replica.log = LogStream::begin(log, id, replica.snapshot_start(), Continuity::Complete);
             return;
         } else if replica.log.is_none() && before.was_blank && (last > before.last || last == part.last) {
             // The replica follows the partition from its first entry. Until now, a retained replica may have been the better one.
@@ -210,18 +212,30 @@ impl Replicas {
         if let Some(replica) =
             locked.replica.as_mut().filter(|replica| replica.log.is_some() || replica.belongs_in_log())
         {
-            return self.snapshot_page(id, replica, is_occupied);
+            return self.snapshot_page(id, replica, Continuity::Complete, is_occupied);
         }
         match lock(&self.retained).get_mut(&id) {
-            // A replica that is new to the log counts as complete there, so one that may be out of date must stay out.
+            // An out-of-date replica from saved keys stays out of the log, because those files keep it.
             Some(Retained { saved, replica, is_loaded: true })
-                if !saved.may_be_outdated
-                    || replica.log.as_ref().is_some_and(|stream| stream.is_current()) =>
+                if !saved.may_be_outdated || saved.log.is_some() =>
             {
-                self.snapshot_page(id, replica, false)
+                self.snapshot_page(id, replica, saved.log.unwrap_or_default(), false)
             }
             _ => SnapshotStep::Done,
         }
+    }
+
+    /// Returns true while this node receives a full sync of a partition.
+    pub fn is_syncing(&self, id: PartitionId) -> bool {
+        self.partitions
+            .get(id)
+            .and_then(|partition| partition.lock().replica_summary())
+            .is_some_and(|replica| !replica.whole)
+    }
+
+    /// Returns true if this node has a complete or a retained replica of a partition in memory, or is loading one.
+    pub fn is_in_memory(&self, id: PartitionId) -> bool {
+        self.describe_lagging(id).is_some() || lock(&self.retained).contains_key(&id)
     }
 
     /// Resolves when a script or a long command next releases a partition.
@@ -231,7 +245,14 @@ impl Replicas {
         }
     }
 
-    fn snapshot_page(&self, id: PartitionId, replica: &mut LocalReplica, is_occupied: bool) -> SnapshotStep {
+    /// Queues one page. `continuity` describes a replica that is new to the log.
+    fn snapshot_page(
+        &self,
+        id: PartitionId,
+        replica: &mut LocalReplica,
+        continuity: Continuity,
+        is_occupied: bool,
+    ) -> SnapshotStep {
         replica.log.take_if(|stream| !stream.is_current());
         let must_begin = replica.log.as_ref().is_none_or(|stream| stream.is_snapshot_outdated());
         if !must_begin && replica.log.as_ref().is_some_and(|stream| stream.snapshot.is_none()) {
@@ -243,11 +264,14 @@ impl Replicas {
             replica.log = None;
             return SnapshotStep::Done;
         }
-        if is_occupied || is_syncing {
+        if is_syncing {
+            return SnapshotStep::Syncing;
+        }
+        if is_occupied {
             return SnapshotStep::Busy;
         }
         if must_begin {
-            self.begin_snapshot(id, replica);
+            self.begin_snapshot(id, replica, continuity);
         }
         let applied = replica.applied();
         let Some(stream) = &mut replica.log else { return SnapshotStep::Done };
@@ -270,12 +294,12 @@ impl Replicas {
         SnapshotStep::Page(size_bytes)
     }
 
-    fn begin_snapshot(&self, id: PartitionId, replica: &mut LocalReplica) {
+    fn begin_snapshot(&self, id: PartitionId, replica: &mut LocalReplica, continuity: Continuity) {
         let start = replica.snapshot_start();
         let unapplied = replica.as_replica().map(|state| state.stream.unapplied()).unwrap_or_default();
         match &mut replica.log {
             Some(stream) => stream.begin_compaction(start),
-            None => replica.log = LogStream::begin(&self.partitions.log, id, start),
+            None => replica.log = LogStream::begin(&self.partitions.log, id, start, continuity),
         }
         if let Some(stream) = &mut replica.log {
             // The pages do not show these entries, although the replica has acknowledged them.

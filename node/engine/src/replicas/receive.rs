@@ -6,7 +6,7 @@
 use super::{Replicas, logging::BeforePart};
 use crate::{
     memory::Memory,
-    partitions::{Admission, LocalReplica, ReplicaRole, ReplicaState, Timestamp},
+    partitions::{Admission, Flush, LocalReplica, ReplicaRole, ReplicaState, Timestamp},
     replication::{PartitionUpdate, ReplicaReply},
     steady::SteadyTimestamp,
 };
@@ -18,6 +18,14 @@ use predis_types::{
     planted::{self, Bug},
 };
 use std::sync::atomic::Ordering::Relaxed;
+
+/// What a change has done to a replica.
+#[derive(Default)]
+pub(super) struct Applied {
+    effects: u64,
+    /// The tenant, if the change has removed all of its keys.
+    flushed: Option<TenantId>,
+}
 
 impl Replicas {
     /// Applies a replication message from the primary `from`, and returns one reply for each of its per-partition `updates`.
@@ -72,9 +80,20 @@ impl Replicas {
         let cursor = replica.as_replica_mut().and_then(|state| state.cursor);
         self.replication.counts.applied.fetch_add(received.apply.len() as u64, Relaxed);
         let mut last_error = None;
+        let mut effects = 0;
         for change in received.apply.iter() {
-            last_error = self.apply(replica, &change, cursor, now, rng).err().or(last_error);
+            match self.apply(replica, &change, cursor, now, rng) {
+                Ok(applied) => {
+                    effects += applied.effects;
+                    if let Some(tenant) = applied.flushed {
+                        self.partitions.flushes.report(Flush { tenant, partition: Some(id), reply: None });
+                    }
+                }
+                Err(error) => last_error = Some(error),
+            }
         }
+        self.replication.counts.applied_effects.fetch_add(effects, Relaxed);
+        replica.captures_mut().iter_mut().for_each(|capture| capture.extend(&received.apply));
         if received.page
             && let Some(header) = part.page
             && let Some(page) = &page
@@ -88,6 +107,7 @@ impl Replicas {
                 state.stream.took(header, page.next.is_none());
                 state.cursor = page.next;
             }
+            self.replication.counts.received_full_syncs.fetch_add(page.next.is_none().into(), Relaxed);
         }
 
         let Some(ReplicaState { stream: follow, freshness, .. }) = replica.as_replica_mut() else {
@@ -165,6 +185,8 @@ impl Replicas {
     fn begin_full_sync(&self, replica: &mut LocalReplica) -> Vec<Discarded> {
         if let Some(state) = replica.as_replica_mut() {
             state.cursor = Some(Cursor::default());
+            // This ends a snapshot of the old keys.
+            state.captures.clear();
         }
         self.memory.clear_replica(replica)
     }
@@ -178,11 +200,13 @@ impl Replicas {
         sync_cursor: Option<Cursor>,
         now: Timestamp,
         rng: u64,
-    ) -> Result<(), ChangeError> {
+    ) -> Result<Applied, ChangeError> {
         let change = read(encoded, now.steady.steady_ms)?;
         let table = self.memory.tenants.load();
         // This node's metadata is at least as new as the primary's, so an unknown tenant must have been removed.
-        let Some(pool) = Memory::pool_of(replica, &table, change.tenant) else { return Ok(()) };
+        let Some(pool) = Memory::pool_of(replica, &table, change.tenant) else {
+            return Ok(Applied::default());
+        };
         // The change is applied as of its own timestamp, so that keys count as expired exactly as they did on the primary.
         let now = Timestamp { steady: SteadyTimestamp { steady_ms: change.at_ms, ..now.steady }, ..now };
         let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, rng);
@@ -203,6 +227,7 @@ impl Replicas {
                 shard.apply(&cx, effect, shared_value.as_ref());
             }
         }
-        Ok(())
+        let has_flushed = change.effects.iter().any(|effect| matches!(effect, Effect::Flush));
+        Ok(Applied { effects: change.effects.len() as u64, flushed: has_flushed.then_some(change.tenant) })
     }
 }

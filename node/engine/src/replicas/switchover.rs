@@ -6,6 +6,7 @@
 //! outcome.
 
 use super::Replicas;
+use crate::append_log::AppendLog;
 use crate::partitions::{LockedPartition, Partition, PrimaryState};
 use predis_replica::{Ask, AskOutcome, Decision, HandOver, Phase, Todo};
 use predis_types::{
@@ -48,7 +49,7 @@ impl Replicas {
                     if let Some(primary) = locked.primary() {
                         primary.flush_queues(partition);
                     }
-                    advance_if_drained(locked, now_us)
+                    advance_if_drained(locked, &self.partitions.log, now_us)
                 }
                 _ => Vec::new(),
             }
@@ -166,7 +167,7 @@ impl Replicas {
             self.partitions.all().iter().filter(|partition| partition.in_switchover.load(Relaxed));
         let poll = |partition: &Partition| {
             self.drive_switchover(partition.id, |locked, now_us| {
-                let mut tasks = advance_if_drained(locked, now_us);
+                let mut tasks = advance_if_drained(locked, &self.partitions.log, now_us);
                 if let Some(switchover) = &mut locked.switchover {
                     tasks.extend(switchover.poll(now_us));
                 }
@@ -204,12 +205,15 @@ impl Replicas {
 }
 
 /// Advances a partition's switchover if every in-sync replica has all of the primary's changes.
-fn advance_if_drained(locked: &mut LockedPartition, now_us: u64) -> Vec<Todo> {
+fn advance_if_drained(locked: &mut LockedPartition, log: &AppendLog, now_us: u64) -> Vec<Todo> {
     // A transaction that has locked slots must execute here, because its parts on other nodes may have run already.
     if locked.slot_locks.is_any_held(now_us) && !planted::active(Bug::SwitchoverBreaksLocks) {
         return Vec::new();
     }
-    let is_drained = locked.is_drained() || planted::active(Bug::MoveDropsLateWrites);
+    // Under `appendfsync always`, a primary with an unwritable log cannot commit its last changes, but its successor can.
+    let awaits_only_disk =
+        log.is_unwritable() && locked.primary().is_some_and(|primary| primary.stream.is_replicated());
+    let is_drained = locked.is_drained() || awaits_only_disk || planted::active(Bug::MoveDropsLateWrites);
     match &mut locked.switchover {
         Some(switchover) if is_drained => switchover.drained(now_us, true),
         _ => Vec::new(),

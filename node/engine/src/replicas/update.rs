@@ -143,12 +143,10 @@ impl Replicas {
                 self.start_primary(partition.id, &mut locked, owner.epoch, members)
             }
             ReplicaTransition::Replica { empty: true } => {
+                let stream = Follow::new(owner.epoch, self.replication.config);
                 let state = ReplicaState {
-                    stream: Follow::new(owner.epoch, self.replication.config),
-                    freshness: Freshness::default(),
-                    cursor: None,
-                    lost: members.lost,
                     admission: Admission::Pending,
+                    ..ReplicaState::complete(stream, Freshness::default(), members.lost)
                 };
                 let shard = self.partitions.empty_shard(partition.id);
                 locked.replica = Some(LocalReplica::new(shard, ReplicaRole::Replica(state)));
@@ -270,7 +268,7 @@ impl Replicas {
             ReplicaRole::Replica(state) => (state.stream.again(epoch), state.freshness, Admission::Done),
         };
         let freshness = freshness.again(follow.applied());
-        let state = ReplicaState { stream: follow, freshness, cursor: None, lost: members.lost, admission };
+        let state = ReplicaState { admission, ..ReplicaState::complete(follow, freshness, members.lost) };
         let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state), log };
         self.memory.migrate_pools(&mut replica, locked.random());
         locked.replica = Some(replica);

@@ -3,6 +3,7 @@
 use super::primary::{AckCount, Replication};
 use crate::partitions::Partition;
 use predis_types::{Epoch, PartitionId, Replica, Sequence};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Whose append-only logs have synced a given change and all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,11 @@ impl Replication {
             drop(locked);
             partition.committed.notify_waiters();
         }
+    }
+
+    /// Returns the number of effects on this node's primaries and replicas together, which `save` rules count.
+    pub fn total_effects(&self) -> u64 {
+        self.effect_counts().total() + self.counts.applied_effects.load(Relaxed)
     }
 
     /// Wakes the tasks that wait for a sync of the local log.

@@ -117,6 +117,8 @@ pub(crate) struct EffectBuffer {
     /// The number of collection elements that all operations with this buffer have visited. It is not reset between
     /// operations.
     pub(crate) elements_visited: usize,
+    /// Whether a transaction or a script has executed FLUSHALL. It is not reset between operations.
+    pub(crate) has_flushed_all: bool,
     /// The effects encoded as one change, if a replica, the backlog or a backup needs them.
     pub(crate) draft: Option<Draft>,
     /// The effects as a list, if the sink is listening or blocked commands are waiting.
@@ -134,6 +136,7 @@ impl EffectBuffer {
             counts: [0; KIND_NAMES.len()],
             is_empty: true,
             elements_visited: 0,
+            has_flushed_all: false,
             notified: 0,
             writer: None,
             draft: forms.encoded.then(Draft::default),

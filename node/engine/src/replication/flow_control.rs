@@ -139,16 +139,18 @@ impl Replication {
     }
 
     /// Returns a delay that lasts for as long as the append-only log is too far behind, if it is.
-    pub(super) fn delay_for_disk(&self, partition: PartitionId) -> Option<WriteDelay> {
-        self.partitions.log.is_congested().then_some(WriteDelay { partition, until_us: 0 })
+    pub(crate) fn delay_for_disk(&self, partition: PartitionId) -> Option<WriteDelay> {
+        let log = &self.partitions.log;
+        (log.delays_writers() || log.is_unwritable()).then_some(WriteDelay { partition, until_us: 0 })
     }
 
     /// Waits until a writer's delay has passed, or until the partition's consumers have caught up or gone away.
     pub(crate) async fn wait_for_consumers(&self, delay: WriteDelay) {
         let Partitions { log, lease, .. } = &*self.partitions;
-        // Without a lease the reply is suppressed anyway, and an unwritable log rejects further writes.
-        while log.is_congested() && lease.is_valid() && !log.is_unwritable() {
-            let _ = tokio::time::timeout(lease.remaining(), log.wait_until(|| !log.is_congested())).await;
+        // Without a lease, or with an unwritable log, the reply is suppressed anyway.
+        let is_over = || !log.delays_writers() || log.is_unwritable();
+        while !is_over() && lease.is_valid() {
+            let _ = tokio::time::timeout(lease.remaining(), log.wait_until(is_over)).await;
         }
         let Some(partition) = self.partitions.get(delay.partition) else { return };
         self.await_replicas(partition).await;

@@ -30,6 +30,10 @@ use tokio::sync::{Notify, watch};
 pub struct ReplicationCounts {
     /// The number of log entries from other primaries that this node has applied.
     pub applied: AtomicU64,
+    /// The number of effects in those entries.
+    pub applied_effects: AtomicU64,
+    /// The number of full syncs that this node has received completely.
+    pub received_full_syncs: AtomicU64,
     /// The number of full sync pages that this node has sent.
     pub pages: AtomicU64,
     /// The total time for which partitions were locked to read pages, in microseconds.

@@ -151,7 +151,7 @@ async fn a_slow_disk_delays_and_a_full_one_rejects_only_writes() {
     rig.engine.log.set_sync_overdue(false);
     assert_eq!(reply.await, [ok()]);
     rig.engine.log.set_fault(Some(LogFault::NearlyFull("full".to_owned())));
-    assert_eq!(rig.call("SET a 2"), Came::Refused(Rejection::LogFailing));
+    assert_eq!(rig.call("SET a 2"), Came::Refused(Rejection::ReadOnly(crate::ReadOnlyReason::Log)));
     assert_eq!(rig.call("GET a"), text("1"));
 }
 

@@ -277,6 +277,7 @@ impl Server {
             };
             Error::InvalidParameter { name: first.name, reason: reason.to_owned() }
         })?;
+        self.snapshots.apply_settings();
         if assignments.iter().any(|assignment| assignment.name == REQUIREPASS) {
             // Whether this node has a password decides which credentials it forwards with.
             self.clients.all().iter().for_each(|client| client.set_upstream(None));

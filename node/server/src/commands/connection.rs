@@ -14,6 +14,14 @@ use predis_resp::{CommandId, Protocol, Reply, parse_integer};
 use predis_types::{Secret, TokenDigest};
 use std::sync::Arc;
 
+/// Fails on the user's port of a standalone node that rejects writes. Health checks rely on Redis's PING failing then.
+fn ensure_persisting(request: &Request<'_>) -> Result<(), Error> {
+    let context = &request.server.context;
+    let is_users_port = context.is_standalone() && request.session.listener == crate::ListenerKind::Proxy;
+    let reason = context.engine.partitions.write_gate().reason().filter(|_| is_users_port);
+    reason.map_or(Ok(()), |reason| Err(Error::WritesDisabled(reason)))
+}
+
 /// Executes one of the connection commands of this module.
 pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let session = request.session;
@@ -23,7 +31,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<Reply, Error> {
             Reply::Array(vec![Reply::text("pong"), Reply::Bulk(args.get(1).cloned().unwrap_or_default())])
         }),
         CommandId::Ping if request.server.is_busy_for(request.session) => Err(Error::Busy),
-        CommandId::Ping => ping(args),
+        CommandId::Ping => ensure_persisting(request).and_then(|()| ping(args)),
         CommandId::Echo => Ok(Reply::Bulk(args[1].clone())),
         CommandId::Hello => hello(request),
         CommandId::Auth => auth(request, &args[1..]).map(|()| Reply::ok()),

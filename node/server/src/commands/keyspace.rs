@@ -58,6 +58,9 @@ async fn flush(request: &Request<'_>) -> Result<Reply, Error> {
         flushed?;
         tokio::task::yield_now().await;
     }
+    if request.spec.id == CommandId::Flushall {
+        request.server.context.engine.partitions.flushes.persist(request.session.tenant(), None).await;
+    }
     Ok(Reply::ok())
 }
 

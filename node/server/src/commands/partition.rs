@@ -29,7 +29,12 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         _ => return Err(Error::Unsupported(request.spec.name)),
     };
     let executor = &request.server.context.engine.executor;
-    let result = executor.execute_on_keyspace(request.session.caller(), partition, command).await;
+    let caller = request.session.caller();
+    let result = executor.execute_on_keyspace(caller, partition, command).await;
+    if result.is_ok() && request.spec.id == CommandId::PartitionFlush {
+        let flushes = &request.server.context.engine.partitions.flushes;
+        flushes.persist(caller.tenant, (!caller.is_colocated).then_some(partition)).await;
+    }
     Ok(result
         .map_err(|rejection| request.partition_error(rejection, partition))?
         .into_reply(|position| position))

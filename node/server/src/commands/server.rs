@@ -65,22 +65,30 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 /// Executes `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]` in standalone mode. It stops this node only. As in Redis, the client
-/// gets no reply, and sees its connection close.
+/// gets no reply, and sees its connection close, unless the keys cannot be saved.
 async fn shut_down(request: &Request<'_>, standalone: &Standalone) -> Result<Reply, Error> {
     request.require_cluster_scope()?;
     let options = &request.args[1..];
     let mut mode = ShutdownMode::Default;
+    let mut is_forced = false;
     for option in options {
         match &option.to_ascii_uppercase()[..] {
             b"SAVE" if mode != ShutdownMode::NoSave => mode = ShutdownMode::Save,
             b"NOSAVE" if mode != ShutdownMode::Save => mode = ShutdownMode::NoSave,
-            // A node never waits long for its replicas, and stops even if it cannot save.
-            b"NOW" | b"FORCE" => {}
+            // A node never waits long for its replicas.
+            b"NOW" => {}
+            b"FORCE" => is_forced = true,
             b"ABORT" if options.len() == 1 => return Err(Error::Message("No shutdown in progress.")),
             _ => return Err(Error::Syntax),
         }
     }
     tracing::info!(client = %request.session.addr, "a client has requested a shutdown");
+    if request.server.snapshots.prepare_stop(mode).await.is_err() {
+        if !is_forced {
+            return Err(Error::Message("Errors trying to SHUTDOWN. Check logs."));
+        }
+        mode = ShutdownMode::NoSave;
+    }
     standalone.request_shutdown(mode);
     request.session.wait_for_stop().await;
     request.session.kill();

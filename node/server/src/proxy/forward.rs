@@ -301,7 +301,7 @@ impl Router<'_> {
                 Err(Rejection::NoReplicas) => Outcome::Rejected(Error::NoReplicas),
                 Err(Rejection::Busy) => Outcome::Rejected(Error::Busy),
                 Err(Rejection::OutOfMemory) => Outcome::Rejected(Error::OutOfMemory),
-                Err(Rejection::LogFailing) => Outcome::Rejected(Error::LogFailing),
+                Err(Rejection::ReadOnly(reason)) => Outcome::Rejected(Error::WritesDisabled(reason)),
                 // The command was executed and its write may survive, so it is only forwarded if repeating it is harmless.
                 Err(Rejection::Suppressed) if is_overtaken || !self.upstream.may_repeat(command) => {
                     Outcome::Rejected(suppressed_error(command))

@@ -78,11 +78,7 @@ pub(crate) static DIRECTIVES: &[Directive] = &[
         name: "protected-mode",
         scope: Scope::AllNodes,
         get: |settings| if settings.protected_mode { "yes" } else { "no" }.into(),
-        set: |settings, value| {
-            parse_choice(value, &[("yes", true), ("no", false)])
-                .map(|is_on| settings.protected_mode = is_on)
-                .map_err(|_| "argument must be 'yes' or 'no'".to_owned())
-        },
+        set: |settings, value| parse_switch(value).map(|is_on| settings.protected_mode = is_on),
     },
     Directive {
         name: REQUIREPASS,
@@ -98,6 +94,12 @@ pub(crate) static DIRECTIVES: &[Directive] = &[
         scope: Scope::AllNodes,
         get: |settings| join(settings.save.iter().map(|rule| format!("{} {}", rule.seconds, rule.changes))),
         set: |settings, value| parse_save(value).map(|rules| settings.save = rules),
+    },
+    Directive {
+        name: "stop-writes-on-bgsave-error",
+        scope: Scope::AllNodes,
+        get: |settings| if settings.stop_writes_on_bgsave_error { "yes" } else { "no" }.into(),
+        set: |settings, value| parse_switch(value).map(|is_on| settings.stop_writes_on_bgsave_error = is_on),
     },
     Directive {
         name: "tcp-keepalive",
@@ -204,6 +206,11 @@ fn parse_save(value: &[u8]) -> Result<Vec<SaveRule>, String> {
     words.chunks(2).map(parse_rule).collect::<Option<_>>().ok_or_else(|| "Invalid save parameters".to_owned())
 }
 
+fn parse_switch(value: &[u8]) -> Result<bool, String> {
+    parse_choice(value, &[("yes", true), ("no", false)])
+        .map_err(|_| "argument must be 'yes' or 'no'".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -223,8 +230,8 @@ mod tests {
         assert_eq!(
             shown.collect::<Vec<_>>().join(","),
             "bind=* -::*,databases=16,loglevel=notice,port=6379,protected-mode=yes,requirepass=,\
-             save=3600 1 300 100 60 10000,tcp-keepalive=300,tls-auth-clients=yes,tls-ca-cert-file=,\
-             tls-cert-file=,tls-key-file=,tls-port=0"
+             save=3600 1 300 100 60 10000,stop-writes-on-bgsave-error=yes,tcp-keepalive=300,\
+             tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-key-file=,tls-port=0"
         );
     }
 

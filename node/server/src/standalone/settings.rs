@@ -17,6 +17,8 @@ pub struct Settings {
     pub databases: u8,
     /// `save`: when the node takes snapshots. With any rule, it also saves when it stops.
     pub save: Vec<SaveRule>,
+    /// `stop-writes-on-bgsave-error`: whether a node with `save` rules rejects writes after a snapshot has failed.
+    pub stop_writes_on_bgsave_error: bool,
     /// `loglevel`. The program that runs the node applies it.
     pub log_level: LogLevel,
 }
@@ -30,6 +32,7 @@ impl Default for Settings {
             protected_mode: true,
             databases: Database::COUNT as u8,
             save: vec![rule(3600, 1), rule(300, 100), rule(60, 10_000)],
+            stop_writes_on_bgsave_error: true,
             log_level: LogLevel::Notice,
         }
     }

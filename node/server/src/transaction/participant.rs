@@ -66,7 +66,7 @@ impl Prepared {
         let locks = locks.map_err(|rejection| match rejection {
             Rejection::Busy => Error::Busy,
             Rejection::OutOfMemory => Error::OutOfMemory,
-            Rejection::LogFailing => Error::LogFailing,
+            Rejection::ReadOnly(reason) => Error::WritesDisabled(reason),
             Rejection::TryAgain => Error::TryAgain,
             _ => Error::ClusterDown,
         })?;

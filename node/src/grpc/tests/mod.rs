@@ -26,7 +26,7 @@ use predis_proto::admin::{
     config_server::ConfigServer, tenants_client::TenantsClient, tenants_server::TenantsServer,
     users_client::UsersClient, users_server::UsersServer,
 };
-use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, Options, Pending, Timing};
+use predis_raft::{BoxedStream, Connector, MemoryDisk, MetaRaft, MetadataDisk, Options, Pending, Timing};
 use predis_server::tunables::Tunables;
 use predis_types::{
     ClusterId, Incarnation, ManualClock, NodeId, PartitionCount, Secret, TenantId, probe::NoProbe,
@@ -99,7 +99,7 @@ async fn leader() -> MetaRaft {
         node: NodeId(1),
         timing,
         snapshot_every: 1000,
-        disk: Arc::new(MemoryDisk::new()),
+        disk: MetadataDisk::new(Arc::new(MemoryDisk::new())),
         connector: Arc::new(Refuses),
         probe: Arc::new(NoProbe),
         seeds: BTreeMap::new(),

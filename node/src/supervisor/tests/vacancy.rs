@@ -19,6 +19,19 @@ struct Vacant {
 
 impl Vacant {
     fn new(ack: Ack) -> Vacant {
+        Vacant::after_failure(ack, |_, _| {})
+    }
+
+    /// Both nodes have crashed together with their logs, so the primary was deposed first.
+    fn crashed_together(ack: Ack, appendfsync: &str) -> Vacant {
+        Vacant::after_failure(ack, |rig, Replica { node, incarnation }| {
+            rig.set("appendonly", "yes");
+            rig.set("appendfsync", appendfsync);
+            rig.apply(Action::Depose { node, incarnation });
+        })
+    }
+
+    fn after_failure(ack: Ack, before: impl FnOnce(&mut Rig, Replica)) -> Vacant {
         let mut rig = Rig::new(2, &["", "", ""]);
         let settings = TenantSettings::unlimited(ack, "lru");
         let tenant =
@@ -28,6 +41,7 @@ impl Vacant {
         let partition = rig.state.partition(ID).unwrap();
         let primary = partition.primary.unwrap();
         let replica = *partition.in_sync.iter().find(|replica| **replica != primary).unwrap();
+        before(&mut rig, primary);
         rig.down(replica.node.0);
         rig.down(primary.node.0);
         let up = rig.state.nodes().values().filter(|member| member.is_up());
@@ -148,4 +162,36 @@ fn a_last_holders_log_needs_no_operator_but_only_a_complete_one_continues_the_hi
         let kind = if is_complete { PlacementKind::Resume { to } } else { PlacementKind::Restart { to } };
         assert_eq!(vacant.after(0), Some(Resumption::At(to.node, kind)));
     }
+}
+
+#[test]
+fn under_always_a_replicas_log_resumes_at_once() {
+    for ack in [Ack::Async, Ack::Quorum] {
+        let mut vacant = Vacant::crashed_together(ack, "always");
+        let to = vacant.returns(vacant.replica.node, vec![logged(true)]);
+        vacant.replies.0.values_mut().for_each(|reply| reply.expects_others = true);
+        assert_eq!(vacant.after(0), Some(Resumption::At(to.node, PlacementKind::Resume { to })));
+    }
+}
+
+#[test]
+fn under_everysec_only_async_tenants_continue_without_the_primary() {
+    let mut vacant = Vacant::crashed_together(Ack::Async, "everysec");
+    let to = vacant.returns(vacant.replica.node, vec![logged(false)]);
+    assert_eq!(vacant.wait_after(3), Some((Reason::Holder, Some(7))));
+    assert_eq!(vacant.after(10), Some(Resumption::At(to.node, PlacementKind::Restart { to })));
+
+    let mut vacant = Vacant::crashed_together(Ack::Quorum, "everysec");
+    vacant.returns(vacant.replica.node, vec![logged(false)]);
+    assert_eq!(vacant.wait_after(86_400), Some((Reason::Holder, None)));
+}
+
+#[test]
+fn a_log_does_not_replace_a_newer_snapshot() {
+    let mut vacant = Vacant::new(Ack::Async);
+    let node =
+        vacant.returns(vacant.primary.node, vec![SavedCopy { has_quorum_keys: false, ..logged(true) }]).node;
+    let snapshot = SavedCopy { epoch: 1, last: 10, is_snapshot: true, ..SavedCopy::default() };
+    vacant.replies.0.get_mut(&node).unwrap().on_disk = vec![snapshot];
+    assert_eq!(vacant.after(10), Some(Resumption::Load(node)));
 }

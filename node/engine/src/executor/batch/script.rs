@@ -6,7 +6,7 @@ use crate::{
     executor::{
         Executor, KeyCommand, Rejection, ReplyBarrier, ReplyBuffer,
         operation::Operation,
-        script::{PausedScript, Progress, TIME_SLICE_US, TransactionHost},
+        script::{PausedScript, Progress, TIME_SLICE_US, TransactionHost, counts_as_write},
     },
     partitions::{Caller, SlotScope, Timestamp},
     replication::{EffectBuffer, EffectForms},
@@ -61,13 +61,17 @@ impl Batch<'_> {
     ) -> Result<Option<SuspendedScript>, Rejection> {
         let caller = Caller { tracked_reader: command.tracked_reader, ..self.caller };
         let partition = command.partition;
-        let writes = command.request.command.may_write();
+        let read_only = self.executor.partitions.write_gate().reason();
+        let writes = command.request.command.may_write() && counts_as_write(&program, read_only);
         let mut paused = None;
         let start = |operation: &mut Operation<'_>| {
             if !operation.admits_program(&program) {
                 return Outcome::Done(Err(Rejection::OutOfMemory));
             }
-            outcome_of(operation.start_script(caller, &command.request, program, None, host), &mut paused)
+            outcome_of(
+                operation.start_script(caller, &command.request, program, read_only, None, host),
+                &mut paused,
+            )
         };
         let result =
             self.run_resumable(partition, writes, || command.scope(), start, || command.size_bytes());

@@ -42,6 +42,11 @@ impl<R: Row> Lead<R> {
         peer.awaits_disk = was_streaming;
     }
 
+    /// Returns true if every in-sync replica has every entry, whether or not this node's disk has.
+    pub fn is_replicated(&self) -> bool {
+        self.peers.iter().all(|(replica, peer)| !self.counts(*replica) || peer.matched == self.last())
+    }
+
     /// Returns true if commits wait for this node's disk.
     #[inline]
     pub fn waits_for_disk(&self) -> bool {

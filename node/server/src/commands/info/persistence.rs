@@ -8,7 +8,7 @@ use predis_engine::{LoadProgress, LogStatus};
 pub(super) fn write(request: &Request<'_>, fields: &mut Fields) {
     let context = &request.server.context;
     // The number of changes covers all tenants, so it is hidden from users without cluster scope.
-    let effects = request.has_cluster_scope().then(|| context.engine.replication.effect_counts().total());
+    let effects = request.has_cluster_scope().then(|| context.engine.replication.total_effects());
     let status = request.server.snapshots.status();
     let is_loading = if context.is_standalone() { request.server.is_loading() } else { status.is_loading };
     fields.put("loading", u8::from(is_loading));
