@@ -15,12 +15,15 @@ def pytest_addoption(parser):
     parser.addoption("--old-predis", type=Path, help="the binary of the previous release, for the upgrade tests")
 
 
+def pytest_sessionstart(session):
+    path = session.config.getoption("--predis")
+    if not path.is_file():
+        raise pytest.UsageError(f"{path} does not exist: run `cargo build --release`, or pass --predis=PATH")
+
+
 @pytest.fixture(scope="session")
 def predis(request):
-    path = request.config.getoption("--predis").resolve()
-    if not path.is_file():
-        pytest.exit(f"{path} does not exist: run `cargo build --release`, or pass --predis=PATH", 2)
-    return path
+    return request.config.getoption("--predis").resolve()
 
 
 @pytest.fixture(scope="session")

@@ -119,6 +119,15 @@ class Node:
     def ctl_json(self, *words):
         return json.loads(self.ctl(*words, "--json"))
 
+    def persistence(self, field):
+        return self.client.info("persistence")[field]
+
+    def wait_logged(self, text):
+        return self.wait_while_running(lambda: text in self.log(), f"has logged {text!r}")
+
+    def wait_writable(self):
+        return self.wait_while_running(lambda: self.client.set("probe", 1), "accepts writes")
+
     def log(self):
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
@@ -184,7 +193,9 @@ class Lab:
 
     def cluster(self, *flags, mode="server", size=3, bootstrap_flags=(), binary=None, first_directory=None):
         """Starts a settled cluster: a sharded one, or with mode="standalone" a primary and its replicas."""
-        first = self.node(mode, *flags, *bootstrap_flags, binary=binary, directory=first_directory).start()
+        first = self.node(mode, *flags, *bootstrap_flags, binary=binary, directory=first_directory).spawn()
+        # Under quorum, the first node is not ready until it has a replica.
+        first.wait_serving()
         others = [self.node(mode, *flags, join=first, binary=binary).start() for _ in range(size - 1)]
         if size >= 3:
             wait_until(lambda: first.ctl("cluster", "status").count(" voter ") >= 2, "three nodes vote")
