@@ -27,6 +27,8 @@ pub(crate) struct SegmentReader<'a> {
     location: Location,
     size_bytes: u64,
     buffer: Bytes,
+    /// The least that is read at a time.
+    read_bytes: u64,
 }
 
 impl<'a> SegmentReader<'a> {
@@ -36,7 +38,7 @@ impl<'a> SegmentReader<'a> {
         location: Location,
         size_bytes: u64,
     ) -> SegmentReader<'a> {
-        SegmentReader { directory, location, size_bytes, buffer: Bytes::new() }
+        SegmentReader { directory, location, size_bytes, buffer: Bytes::new(), read_bytes: READ_BYTES }
     }
 
     pub(crate) fn offset(&self) -> u64 {
@@ -53,8 +55,15 @@ impl<'a> SegmentReader<'a> {
         let remaining = self.size_bytes.saturating_sub(self.offset());
         if (self.buffer.len() as u64) < len && len <= remaining {
             let name = segment_name(self.location.segment);
-            self.buffer =
-                self.directory.read(&name, self.offset(), len.max(READ_BYTES).min(remaining)).await?;
+            let read = self.directory.read(&name, self.offset(), len.max(self.read_bytes).min(remaining));
+            self.buffer = match read.await {
+                // The frames before a bad sector are still readable one by one.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData && len < self.read_bytes => {
+                    self.read_bytes = 0;
+                    self.directory.read(&name, self.offset(), len).await?
+                }
+                read => read?,
+            };
         }
         Ok(self.buffer.len() as u64 >= len)
     }

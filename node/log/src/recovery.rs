@@ -27,7 +27,7 @@ const QUEUED_BATCHES: usize = 8;
 /// and converting would make a replica's expiry times differ from its primary's.
 const CLOCK_TOLERANCE_MS: u64 = 100;
 
-/// How much of the end of a segment is searched for a frame that says how far the segment was synced.
+/// How much of the end of a segment is searched first for a frame that says how far the segment was synced.
 const TAIL_BYTES: u64 = 1 << 20;
 
 /// The end of a segment that a crash left incomplete.
@@ -149,11 +149,12 @@ async fn read_all(
         let size_bytes =
             size_bytes.ok_or_else(|| damage(&**directory, segment, 0, &"the file is missing"))?;
         let shift_ms = segment.wall_ahead_ms.saturating_sub(wall_ahead_ms);
-        let scan = Scan {
+        let mut scan = Scan {
             directory: directory.clone(),
             segment: segment.clone(),
             salt: manifest.salt,
             size_bytes,
+            synced_bytes: None,
             shift_ms: if shift_ms.unsigned_abs() > CLOCK_TOLERANCE_MS { shift_ms } else { 0 },
         };
         if segment.size_bytes.is_none() && size_bytes > 0 {
@@ -191,21 +192,36 @@ struct Scan {
     segment: Segment,
     salt: u32,
     size_bytes: u64,
+    /// How much of the segment was synced before a crash, according to its last frame, if that was readable.
+    synced_bytes: Option<u64>,
     shift_ms: i64,
 }
 
 impl Scan {
     /// Makes sure that whatever is not known to be synced is read from the disk. After a failed sync, Linux keeps the pages in
     /// its cache and never writes them, so they would be loaded now and be missing after a reboot.
-    async fn uncache_tail(&self) -> io::Result<()> {
-        let offset = self.size_bytes.saturating_sub(TAIL_BYTES);
-        let tail = Location { salt: self.salt, segment: self.segment.number, offset };
+    async fn uncache_tail(&mut self) -> io::Result<()> {
         // An error is reported with its offset when the replay reaches it.
-        let header =
-            SegmentReader::new(&*self.directory, tail, self.size_bytes).find_header().await.ok().flatten();
-        self.directory
-            .uncache(&segment_name(tail.segment), header.map_or(0, |header| header.synced_bytes))
-            .await
+        self.synced_bytes = self.last_synced_bytes().await.ok();
+        self.directory.uncache(&segment_name(self.segment.number), self.synced_bytes.unwrap_or(0)).await
+    }
+
+    /// Returns how much of the segment was synced when its last frame was written.
+    async fn last_synced_bytes(&self) -> io::Result<u64> {
+        let mut tail_bytes = TAIL_BYTES;
+        loop {
+            let offset = self.size_bytes.saturating_sub(tail_bytes);
+            let tail = Location { salt: self.salt, segment: self.segment.number, offset };
+            let mut reader = SegmentReader::new(&*self.directory, tail, self.size_bytes);
+            let mut synced_bytes = None;
+            while let Some(header) = reader.find_header().await? {
+                synced_bytes = synced_bytes.max(Some(header.synced_bytes));
+            }
+            if synced_bytes.is_some() || offset == 0 {
+                return Ok(synced_bytes.unwrap_or(0));
+            }
+            tail_bytes = tail_bytes.saturating_mul(4);
+        }
     }
 
     /// Replays the segment, and returns the offset at which its valid frames end.
@@ -251,12 +267,20 @@ impl Scan {
                 batch.push(Item::Gap);
                 continue;
             }
-            let payload = match reader.next_frame().await.map_err(|error| self.unreadable(offset, error))? {
+            let is_unsynced = self.synced_bytes.is_some_and(|synced_bytes| offset >= synced_bytes);
+            let frame = match reader.next_frame().await {
+                // The blocks of a failed sync may be unreadable once they have left the cache.
+                Err(error) if is_unsynced && error.kind() == io::ErrorKind::InvalidData => break offset,
+                frame => frame.map_err(|error| self.unreadable(offset, error))?,
+            };
+            let payload = match frame {
                 Frame::Valid(payload) => payload,
                 Frame::End => break offset,
-                Frame::Invalid(_) if planted::active(Bug::LogDamageIgnored) => break offset,
+                Frame::Invalid(_) if is_unsynced || planted::active(Bug::LogDamageIgnored) => break offset,
                 Frame::Invalid(reason) => {
-                    if self.segment.size_bytes.is_some() || reader.was_synced().await? {
+                    if self.segment.size_bytes.is_some()
+                        || reader.was_synced().await.map_err(|error| self.unreadable(offset, error))?
+                    {
                         return Err(self.damage(offset, &reason));
                     }
                     break offset;

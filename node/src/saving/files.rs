@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   keys          the index, JSON: which copies there are, and the CRC-32 of each segment
-//!   keys-S-N      a segment of about 4 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
+//!   keys-S-N      a segment of about 8 MiB: | partition, 2 bytes | length, 4 bytes | a change | ...
 //!   damaged-T/    the files of a save that could not be read, set aside at the Unix time T
 //! ```
 //! There are two sets of segments, S, used in turn, and the index is written last: a save that is cut off leaves the one before.
@@ -23,7 +23,7 @@ use std::{
 /// The name of the index.
 pub const INDEX: &str = "keys";
 const FORMAT: u32 = 1;
-const SEGMENT_BYTES: usize = 4 << 20;
+const SEGMENT_BYTES: usize = 8 << 20;
 /// The index's field with the CRC-32 of its other fields. Older releases neither write nor read it.
 const CHECKSUM: &str = "checksum";
 static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISO_HDLC);

@@ -38,6 +38,12 @@ impl BudgetSplit {
         available.max(guaranteed)
     }
 
+    /// Returns how far the usage exceeds the budget, or 0 if that is more than an overdraft explains.
+    pub(super) fn overdraft_in_use(self) -> u64 {
+        let excess = self.primaries.saturating_add(self.replicas).saturating_sub(self.total);
+        if excess <= self.total / OVERDRAFT_DIVISOR { excess } else { 0 }
+    }
+
     /// Returns the memory that the replicas may use.
     pub(super) fn replica_limit(self) -> u64 {
         self.total.saturating_sub(self.primaries.min(self.fair))

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -37,7 +37,10 @@ pub(super) struct Tenant {
     pub(super) quorum: bool,
     /// The most that the primaries may use, in thousandths of `total_bytes`. It is lowered while their replicas on other
     /// nodes are short of memory.
-    pub(super) primary_cap: u32,
+    pub(super) primary_cap: Arc<AtomicU32>,
+    /// The overdraft that was in use when partitions last changed roles. It counts as budget until a write causes an eviction,
+    /// so that a failover or a drain evicts nothing.
+    pub(super) kept_overdraft: Arc<AtomicU64>,
     /// The tenant's budget on this node, for primaries and replicas together.
     pub(super) total_bytes: u64,
     /// The primaries' fair share of `total_bytes`, in proportion to the number of partitions.
@@ -59,11 +62,38 @@ impl Tenant {
         })
     }
 
+    /// Like [`Tenant::budget_split`], but the budget includes as much of the kept overdraft as is still in use.
+    fn enforced_split(&self) -> Option<BudgetSplit> {
+        let split = self.budget_split()?;
+        let kept = self.kept_overdraft.load(Relaxed).min(split.overdraft_in_use());
+        Some(BudgetSplit { total: split.total + kept, ..split })
+    }
+
+    /// Keeps the overdraft that is in use. Call it before partitions change roles.
+    pub(super) fn keep_overdraft(&self) {
+        let split = self.budget_split().filter(|_| self.policy != PolicyKind::Noeviction);
+        self.kept_overdraft.store(split.map_or(0, BudgetSplit::overdraft_in_use), Relaxed);
+    }
+
+    /// Raises the primaries' limit and cap by the size of a replica that becomes a primary.
+    pub(super) fn allow_promoted(&self, bytes: u64) {
+        self.primary_pool.set_budget(self.primary_pool.budget().saturating_add(bytes));
+        let cap = self.primary_cap.load(Relaxed) + self.permille_of_budget(bytes);
+        self.primary_cap.store(cap.min(FULL_PERMILLE), Relaxed);
+    }
+
+    /// Returns `bytes` in thousandths of the tenant's budget, rounded up.
+    pub(super) fn permille_of_budget(&self, bytes: u64) -> u32 {
+        (u128::from(bytes) * 1_000).div_ceil(u128::from(self.total_bytes.max(1))).min(MAX_PERMILLE.into())
+            as u32
+    }
+
     /// Recomputes the limit of the primary pool from the current usage and the cap.
     pub(super) fn rebalance(&self) {
-        let Some(split) = self.budget_split() else { return self.primary_pool.set_budget(UNLIMITED) };
+        let Some(split) = self.enforced_split() else { return self.primary_pool.set_budget(UNLIMITED) };
         let limit = split.primary_limit(self.primary_pool.budget(), self.policy != PolicyKind::Noeviction);
-        self.primary_pool.set_budget(limit.min(fraction_of(split.total, self.primary_cap, FULL_PERMILLE)));
+        let cap_bytes = fraction_of(split.total, self.primary_cap.load(Relaxed), FULL_PERMILLE);
+        self.primary_pool.set_budget(limit.min(cap_bytes));
     }
 }
 
@@ -114,7 +144,7 @@ impl TenantTable {
     /// Returns the memory that the tenant's replicas use, in thousandths of their limit and capped at 100 times the limit.
     /// Returns 0 if the budget is unlimited.
     pub(super) fn replica_utilization(&self, tenant: TenantId) -> u32 {
-        let Some(split) = self.budget_split(tenant) else { return 0 };
+        let Some(split) = self.tenants.get(&tenant).and_then(Tenant::enforced_split) else { return 0 };
         let utilization = u128::from(split.replicas) * 1_000 / u128::from(split.replica_limit().max(1));
         u32::try_from(utilization).unwrap_or(u32::MAX).min(MAX_PERMILLE)
     }
@@ -133,11 +163,12 @@ impl TenantTable {
     pub(super) fn record_eviction(&self, tenant: TenantId, now_us: u64) {
         // Most writes to a full cache reach this point. Rounding the time up to the next second means that the shared atomic
         // is written only once a second.
-        if let Some(Tenant { last_eviction_us, primary_pool, .. }) = self.tenants.get(&tenant)
+        if let Some(Tenant { last_eviction_us, primary_pool, kept_overdraft, .. }) = self.tenants.get(&tenant)
             && last_eviction_us.load(Relaxed) / 1_000_000 <= now_us / 1_000_000
             && primary_pool.has_victims()
         {
             last_eviction_us.store((now_us / 1_000_000 + 1) * 1_000_000, Relaxed);
+            kept_overdraft.store(0, Relaxed);
         }
     }
 
@@ -180,6 +211,9 @@ impl TenantTable {
                     u64::try_from(scaled).unwrap_or(bytes)
                 }
             };
+            if budget != tenant.total_bytes {
+                tenant.kept_overdraft.store(0, Relaxed);
+            }
             tenant.total_bytes = budget;
             tenant.fair_bytes =
                 if primaries == total { budget } else { fraction_of(budget, primaries, total) };

@@ -6,7 +6,7 @@
 use super::{
     budget_split::BudgetSplit,
     models::Models,
-    table::{FULL_PERMILLE, MAX_PERMILLE, PartitionCounts, Tenant, TenantTable},
+    table::{FULL_PERMILLE, PartitionCounts, Tenant, TenantTable},
 };
 use arc_swap::{ArcSwap, Guard};
 use predis_policy::{PolicyKind, Pool};
@@ -15,7 +15,7 @@ use std::sync::{
     Arc, Mutex, MutexGuard,
     atomic::{
         AtomicU64,
-        Ordering::{Acquire, Release},
+        Ordering::{Acquire, Relaxed, Release},
     },
 };
 
@@ -114,9 +114,10 @@ impl TenantRegistry {
     ) -> T {
         let _rebalance_guard = lock(&self.rebalance_lock);
         let table = self.load();
-        for &(tenant, bytes) in promoted_bytes {
-            if let Some(pool) = table.pool(tenant) {
-                pool.set_budget(pool.budget().saturating_add(bytes));
+        for (id, bytes) in promoted_bytes {
+            if let Some(tenant) = table.tenants.get(id) {
+                tenant.keep_overdraft();
+                tenant.allow_promoted(*bytes);
             }
         }
         move_keys(&table)
@@ -160,7 +161,9 @@ impl TenantRegistry {
             primary_pool: primary,
             replica_pool: replica,
             quorum,
-            primary_cap: previous.map_or(FULL_PERMILLE, |tenant| tenant.primary_cap),
+            primary_cap: previous
+                .map_or_else(|| Arc::new(FULL_PERMILLE.into()), |tenant| tenant.primary_cap.clone()),
+            kept_overdraft: Arc::default(),
             // `assign_budgets` computes these two below.
             total_bytes: 0,
             fair_bytes: 0,
@@ -234,6 +237,7 @@ impl TenantRegistry {
         let mut table = TenantTable::clone(&self.load());
         let changed = table.partition_counts != counts;
         if changed {
+            table.tenants.values().for_each(Tenant::keep_overdraft);
             table.partition_counts = counts;
             table.assign_budgets();
             self.publish(table);
@@ -244,18 +248,15 @@ impl TenantRegistry {
     /// Sets the cap on each tenant's primaries to the result of `next_cap`, in thousandths of the tenant's budget. Tenants
     /// with an unlimited budget are skipped.
     pub(super) fn update_primary_caps(&self, next_cap: impl Fn(TenantId, PrimaryUsage) -> u32) {
-        let mut table = TenantTable::clone(&self.load());
-        let mut changed = false;
-        for (id, tenant) in &mut table.tenants {
-            let Some(BudgetSplit { total, primaries, .. }) = tenant.budget_split() else { continue };
-            let used =
-                (u128::from(primaries) * 1_000).div_ceil(u128::from(total.max(1))).min(MAX_PERMILLE.into());
-            let cap = next_cap(*id, PrimaryUsage { cap: tenant.primary_cap, used: used as u32 });
-            changed |= cap != tenant.primary_cap;
-            tenant.primary_cap = cap;
-        }
-        if changed {
-            self.publish(table);
+        let _rebalance_guard = lock(&self.rebalance_lock);
+        for (id, tenant) in &self.load().tenants {
+            let Some(BudgetSplit { primaries, .. }) = tenant.budget_split() else { continue };
+            let cap = tenant.primary_cap.load(Relaxed);
+            let next = next_cap(*id, PrimaryUsage { cap, used: tenant.permille_of_budget(primaries) });
+            if next != cap {
+                tenant.primary_cap.store(next, Relaxed);
+                tenant.rebalance();
+            }
         }
     }
 
@@ -281,6 +282,23 @@ mod tests {
     /// Returns the limits of the primary pools, ordered by tenant.
     fn budgets(registry: &TenantRegistry) -> Vec<u64> {
         registry.load().tenants.values().map(|tenant| tenant.primary_pool.budget()).collect()
+    }
+
+    #[test]
+    fn a_promotion_keeps_the_overdraft_and_raises_the_cap() {
+        let id = TenantId(0);
+        let registry = TenantRegistry::new(4, Some(1_000));
+        registry.upsert(id, PolicyKind::Lru, None, false);
+        registry.set_partition_counts(PartitionCounts { primaries: 2, total: 4 });
+        registry.update_primary_caps(|_, _| 500);
+        registry.transfer(&[(id, 300)], |table| {
+            table.pool(id).unwrap().hold(790);
+            table.replica_pool(id).unwrap().hold(220);
+        });
+        registry.set_partition_counts(PartitionCounts { primaries: 3, total: 4 });
+        assert_eq!(budgets(&registry), [790]);
+        registry.set_node_bytes(Some(999));
+        assert_eq!(budgets(&registry), [779], "a new budget ends the overdraft");
     }
 
     #[test]

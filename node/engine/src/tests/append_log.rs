@@ -117,7 +117,7 @@ async fn full_syncs_and_compactions_under_writes_are_recovered_exactly() {
             replicate(&nodes[0].rig, &nodes[1].rig, 1);
             steps.extend(nodes.iter().map(|node| node.rig.engine.replicas.continue_log_snapshot(PARTITION)));
         }
-        assert!(steps.contains(&SnapshotStep::Busy) && steps.len() > 20, "{steps:?}");
+        assert!(steps.contains(&SnapshotStep::Syncing) && steps.len() > 20, "{steps:?}");
         let expected = contents(&nodes[0].rig);
         for node in &mut nodes {
             node.sync().await;
@@ -197,10 +197,13 @@ async fn only_a_last_holders_log_restores_quorum_keys_after_a_loss() {
 }
 
 #[tokio::test]
-async fn a_replica_that_has_moved_away_is_not_loaded() {
+async fn a_replica_that_has_moved_away_is_loaded_only_until_it_is_dropped() {
     let mut node = Logged::primary(SyncPolicy::EverySecond).await;
     node.rig.call("SET a 1");
     node.rig.hold(0, Some(OTHER), 2, members(2, &[OTHER]));
+    node.sync().await;
+    assert_eq!(node.load(ME).await.engine.replicas.retained().len(), 1);
+    node.rig.engine.log.drop_superseded(PARTITION);
     node.sync().await;
     let rig = node.load(ME).await;
     assert!(rig.engine.replicas.retained().is_empty());

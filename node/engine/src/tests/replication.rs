@@ -409,6 +409,8 @@ async fn the_lag_of_all_partitions_together_delays_writers() {
     for _ in 0..10 {
         assert!((1..=3).contains(&mib_until_delayed(&pair)));
         replicate_all(&pair);
+        // A reply frees only the entries that were committed before it.
+        replication.trim_backlogs(Some(16 << 20));
         assert!(replication.progress().log_bytes <= 2 << 20, "only the histories are left");
     }
     assert_eq!(replication.counts().pages.load(Relaxed), 0, "a responsive replica is never given up");

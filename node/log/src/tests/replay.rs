@@ -41,8 +41,9 @@ async fn every_stage_of_a_compaction_has_each_key_once() {
 }
 
 #[tokio::test]
-async fn an_interrupted_full_sync_leaves_no_replica() {
-    let (directory, mut files) = empty_log().await;
+async fn an_interrupted_first_full_sync_leaves_no_replica() {
+    let directory = MemoryDirectory::default();
+    let mut files = create(Arc::new(directory.clone())).await;
     append(&mut files, [snapshot(9, false), page(9, &["a"], false)], true).await;
     let (keys, recovery) = load(&directory).await.unwrap();
     assert!(keys.of(ID).is_empty() && recovery.replicas.is_empty());
