@@ -167,7 +167,7 @@ fn entry_of_version_9() -> Entry {
 async fn what_is_too_new_stops_a_member_which_names_both_versions() {
     let disk = Arc::new(MemoryDisk::new());
     let mut machine = StateMachine::open(NodeId(1), disk.clone(), Arc::new(NoProbe)).unwrap();
-    let words = "the data has metadata version 9, but this release reads versions up to 7: upgrade this node";
+    let words = "the data has metadata version 9, but this release reads versions up to 8: upgrade this node";
     let error = machine.apply([entry_of_version_9()]).await.unwrap_err().to_string();
     assert!(error.contains(&format!("entry 1: {words}")), "{error}");
 
