@@ -18,8 +18,8 @@ OBSERVATION_S = 14
 
 
 def metric(node, name):
-    (line,) = (line for line in node.http("/metrics")[1].splitlines() if line.startswith((f"{name} ", f"{name}{{")))
-    return float(line.split()[-1])
+    (value,) = node.samples(name)
+    return value
 
 
 def is_full_cache(node):

@@ -56,8 +56,7 @@ def writing(node):
 
 
 def metric(node, name):
-    lines = node.http("/metrics")[1].splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")))
+    return sum(node.samples(name))
 
 
 def compact(node):

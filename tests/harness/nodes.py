@@ -99,6 +99,11 @@ class Node:
     def is_ready(self):
         return self.http("/readyz")[0] == 200
 
+    def samples(self, metric):
+        """Returns the values of all series of a metric."""
+        lines = self.http("/metrics")[1].splitlines()
+        return [float(line.split()[-1]) for line in lines if line.startswith((f"{metric} ", f"{metric}{{"))]
+
     def http(self, path):
         """Returns the status and the body of a page on the metrics port."""
         with closing(http.client.HTTPConnection("127.0.0.1", self.metrics_port, timeout=30)) as connection:
