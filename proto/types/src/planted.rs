@@ -110,7 +110,7 @@ pub enum Bug {
     BadDiskKeepsPartitions,
     /// A replica discards its old data on disk when a full sync begins.
     ResyncDiscardsLog,
-    /// A panic only ends its task, and the node goes on serving the half-changed partition.
+    /// A panic only ends its task, and the node keeps serving the partially modified partition.
     PanicIgnored,
 }
 
