@@ -1,10 +1,12 @@
 """The suite's options and fixtures."""
 
+import os
 from pathlib import Path
 
 import pytest
 
 from harness import Lab
+from harness.peers import Peer
 
 LOG_LINES = 60
 
@@ -34,18 +36,50 @@ def old_predis(request):
     return path.resolve()
 
 
+def pytest_runtest_setup(item):
+    if item.get_closest_marker("root") and os.geteuid() != 0:
+        pytest.skip("needs root")
+
+
 @pytest.fixture
-def lab(request, predis, tmp_path):
-    request.node.lab = Lab(predis, tmp_path)
-    with request.node.lab.cleanup:
-        yield request.node.lab
+def lab(predis, tmp_path):
+    lab = Lab(predis, tmp_path)
+    with lab.cleanup:
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def module_lab(request, predis, tmp_path_factory):
+    """A lab for a setup that is too slow to repeat for each test of a module."""
+    lab = Lab(predis, tmp_path_factory.mktemp(request.path.stem))
+    with lab.cleanup:
+        yield lab
+
+
+@pytest.fixture
+def standalone(lab):
+    """`predis standalone` with default settings."""
+    return lab.standalone()
+
+
+@pytest.fixture
+def cluster(lab):
+    """A sharded cluster of three nodes with default settings."""
+    return lab.cluster()
+
+
+@pytest.fixture
+def peer(lab):
+    """Redis, or else Valkey."""
+    return Peer(lab)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item):
-    """Adds the end of each node's log to the report of a failure."""
+def pytest_runtest_makereport():
+    """Adds the end of each process's log to the report of a failure, even if a fixture has failed."""
     report = yield
-    if report.failed and hasattr(item, "lab"):
-        for node in item.lab.nodes:
-            report.sections.append((str(node.log_path), "\n".join(node.log().splitlines()[-LOG_LINES:])))
+    if report.failed:
+        for lab in Lab.open:
+            for path in sorted(lab.directory.glob("*.log")):
+                report.sections.append((str(path), "\n".join(path.read_text(errors="replace").splitlines()[-LOG_LINES:])))
     return report

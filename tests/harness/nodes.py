@@ -2,9 +2,11 @@
 
 import http.client
 import json
+import os
 import resource
+import signal
 import subprocess
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 import redis
 from redis.backoff import NoBackoff
@@ -17,6 +19,12 @@ from .waiting import wait_until
 
 def address(port):
     return f"127.0.0.1:{port}"
+
+
+def kill_group(process):
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
 
 
 class Node:
@@ -168,14 +176,27 @@ class Cluster(list):
 class Lab:
     """Owns the nodes, ports and disks of one test."""
 
+    # The labs that have not been cleaned up, whose logs a failure shows.
+    open = []
+
     def __init__(self, binary, directory):
         self.binary = binary
         self.directory = directory
         self.nodes = []
         self.cleanup = ExitStack()
+        Lab.open.append(self)
+        self.cleanup.callback(Lab.open.remove, self)
 
     def port(self):
         return reserve_port(self.cleanup)
+
+    def spawn(self, name, *command, **options):
+        """Starts any program, with its output in NAME.log. It is killed with its children when the test ends."""
+        with (self.directory / f"{name}.log").open("a") as log:
+            defaults = {"cwd": self.directory, "stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            process = subprocess.Popen([str(word) for word in command], process_group=0, **defaults | options)
+        self.cleanup.callback(kill_group, process)
+        return process
 
     def small_disk(self, size_mib, name="disk"):
         disk = SmallDisk(self.directory / name, size_mib)

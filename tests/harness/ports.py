@@ -3,8 +3,8 @@
 import random
 import socket
 
-# Linux takes the ports of outgoing connections from 32768 upwards.
-CANDIDATES = range(20000, 30000)
+# Linux takes the ports of outgoing connections from 32768 to 60999, and the scripts with fixed ports use lower ones.
+CANDIDATES = range(61000, 65536)
 
 
 def reserve_port(cleanup):

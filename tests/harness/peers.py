@@ -1,0 +1,17 @@
+"""Runs Redis or Valkey, for tests that compare Predis with it."""
+
+import redis
+
+from .tools import require_program
+from .waiting import wait_until
+
+
+class Peer:
+    """A running server that saves nothing. The test is skipped if neither program is installed."""
+
+    def __init__(self, lab, *flags):
+        program = require_program("redis-server", "valkey-server")
+        self.port = lab.port()
+        self.process = lab.spawn(f"peer-{self.port}", program, "--bind", "127.0.0.1", "--port", self.port, "--save", "", *flags)
+        self.client = redis.Redis("127.0.0.1", self.port, decode_responses=True)
+        wait_until(self.client.ping, "the peer has started")
