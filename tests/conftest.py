@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 from harness import Lab
+from harness.browser import open_page
 from harness.peers import Peer
+from harness.tools import require_program
 
 LOG_LINES = 60
 
@@ -34,6 +36,11 @@ def old_predis(request):
     if path is None:
         pytest.skip("needs the previous release: pass --old-predis=PATH")
     return path.resolve()
+
+
+def pytest_itemcollected(item):
+    if "browser" in item.fixturenames:
+        item.add_marker("browser")
 
 
 def pytest_runtest_setup(item):
@@ -72,6 +79,13 @@ def cluster(lab):
 def peer(lab):
     """Redis, or else Valkey."""
     return Peer(lab)
+
+
+@pytest.fixture
+def browser():
+    """A tab of Chromium, as a Playwright page. A script error in it fails the test."""
+    with open_page(require_program("chromium")) as page:
+        yield page
 
 
 @pytest.hookimpl(wrapper=True)

@@ -2,19 +2,22 @@
 
 import random
 import socket
+from contextlib import ExitStack, suppress
 
 # Linux takes the ports of outgoing connections from 32768 to 60999, and the scripts with fixed ports use lower ones.
 CANDIDATES = range(61000, 65536)
 
 
-def reserve_port(cleanup):
-    """Returns a free TCP port. A UDP socket with the same number keeps other tests away from it until `cleanup` closes."""
-    for port in random.SystemRandom().sample(CANDIDATES, 1000):
-        claim = cleanup.enter_context(socket.socket(type=socket.SOCK_DGRAM))
-        try:
-            claim.bind(("127.0.0.1", port))
-            socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            continue
-        return port
+def reserve_port(cleanup, offsets=(0,)):
+    """Returns a base at whose offsets the TCP ports are free.
+
+    UDP sockets with the same numbers keep other tests away from them until `cleanup` closes.
+    """
+    for base in random.SystemRandom().sample(CANDIDATES[: len(CANDIDATES) - max(offsets)], 1000):
+        with suppress(OSError), ExitStack() as claims:
+            for offset in offsets:
+                claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", base + offset))
+                socket.create_server(("127.0.0.1", base + offset)).close()
+            cleanup.enter_context(claims.pop_all())
+            return base
     raise RuntimeError("no port is free")
