@@ -3,6 +3,6 @@
 from .disks import SmallDisk
 from .keys import fill, missing_keys
 from .nodes import Cluster, Lab, Node
-from .waiting import wait_until
+from .waiting import assert_stays, wait_until
 
-__all__ = ["Cluster", "Lab", "Node", "SmallDisk", "fill", "missing_keys", "wait_until"]
+__all__ = ["Cluster", "Lab", "Node", "SmallDisk", "assert_stays", "fill", "missing_keys", "wait_until"]

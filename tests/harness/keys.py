@@ -1,6 +1,9 @@
 """Writes keys whose values follow from their names, and checks them."""
 
 import hashlib
+import itertools
+
+from redis.crc import REDIS_CLUSTER_HASH_SLOTS, key_slot
 
 BATCH = 200
 
@@ -26,3 +29,16 @@ def missing_keys(client, count, prefix="key", size=100):
         for keys in batches(count, prefix)
         for key, value in zip(keys, client.mget(keys), strict=True)
     )
+
+
+def partition_of(key, partition_count):
+    return key_slot(key.encode()) * partition_count // REDIS_CLUSTER_HASH_SLOTS
+
+
+def partition_keys(partition_count):
+    """Returns one key for each partition, in order."""
+    found = {}
+    for key in (f"probe:{i}" for i in itertools.count()):
+        found.setdefault(partition_of(key, partition_count), key)
+        if len(found) == partition_count:
+            return [found[partition] for partition in range(partition_count)]

@@ -3,16 +3,19 @@
 import http.client
 import json
 import os
+import re
 import resource
 import signal
 import subprocess
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
 
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from .disks import SmallDisk
+from .keys import partition_keys, partition_of
 from .ports import reserve_port
 from .waiting import wait_until
 
@@ -42,7 +45,12 @@ class Node:
         # `port` is for plain clients: the client port in standalone mode, and the proxy endpoint otherwise.
         self.port, self.cluster_port, self.grpc_port, self.metrics_port = (lab.port() for _ in range(4))
         self.process = None
-        self.client = redis.Redis("127.0.0.1", self.port, decode_responses=True, socket_timeout=60, retry=Retry(NoBackoff(), 0))
+        self.client = self.connect()
+
+    def connect(self, **options):
+        """Returns another client that never retries, for example with `port=node.cluster_port` or with a login."""
+        defaults = {"port": self.port, "decode_responses": True, "socket_timeout": 60, "retry": Retry(NoBackoff(), 0)}
+        return redis.Redis("127.0.0.1", **defaults | options)
 
     @property
     def data_dir(self):
@@ -101,6 +109,18 @@ class Node:
             self.process.kill()
             self.wait_exit()
 
+    @contextmanager
+    def paused(self):
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
+    def memory_bytes(self, field="VmRSS"):
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(re.search(rf"{field}:\s*(\d+)", status)[1]) * 1024
+
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
@@ -132,6 +152,18 @@ class Node:
     def ctl_json(self, *words):
         return json.loads(self.ctl(*words, "--json"))
 
+    def status(self):
+        """Returns the cluster metadata, as soon as Raft has a leader."""
+        return wait_until(lambda: self.ctl_json("cluster", "status"), "the status is available")
+
+    def create_user(self, name, *flags):
+        """Returns the user's login, as options for `connect`."""
+        token = self.log_path.with_name(f"{self.name}-{name}.token")
+        self.ctl("users", "create", name, "--token-out", token, *flags)
+        login = {"username": name, "password": token.read_text().strip()}
+        wait_until(self.connect(**login).ping, f"{name} can log in")
+        return login
+
     def persistence(self, field):
         return self.client.info("persistence")[field]
 
@@ -144,6 +176,9 @@ class Node:
     def log(self):
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
+    def assert_no_panic(self):
+        assert "panicked" not in self.log(), f"{self.name} has panicked: see {self.log_path}"
+
     def limit_file_size(self, size_bytes=resource.RLIM_INFINITY):
         """Makes writes beyond this offset fail in every file, which needs no privileges. Without a size, lifts the limit."""
         resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
@@ -152,11 +187,51 @@ class Node:
 class Cluster(list):
     """The nodes of one cluster, in the order in which they joined."""
 
+    def first_running(self):
+        """Returns the node that the other methods ask, which must not be paused."""
+        return next(node for node in self if node.is_running())
+
+    def status(self):
+        return self.first_running().status()
+
+    def member(self, node):
+        """Returns a node's entry in the cluster metadata."""
+        return next(member for member in self.status()["nodes"] if member["name"] == node.name)
+
+    def primary_of(self, key):
+        """Returns the primary of a key of a spread tenant, or None."""
+        status = self.status()
+        ids = {member["name"]: member["id"] for member in status["nodes"]}
+        primary_id = status["partitions"][partition_of(key, status["partition_count"])]["primary"]
+        return next((node for node in self if ids[node.name] == primary_id), None)
+
+    def keys_on(self, primary, replica=None):
+        """Returns one key for each partition that has this primary and, if one is given, this in-sync replica."""
+        primary_id = self.member(primary)["id"]
+        replica_id = self.member(replica or primary)["id"]
+        partitions = self.status()["partitions"]
+        return [
+            key
+            for key, partition in zip(partition_keys(len(partitions)), partitions, strict=True)
+            if partition["primary"] == primary_id and replica_id in partition["in_sync"]
+        ]
+
+    def activate(self):
+        """Waits until all nodes are up, and ends the quarantine of those that have failed repeatedly."""
+        wait_until(lambda: all(member["status"] == "up" for member in self.status()["nodes"]), "all nodes are up")
+        wait_until(lambda: [node.ctl("cluster", "activate", node.name) for node in self], "all nodes are active")
+        return self
+
     def settle(self):
         """Waits until all partitions are in place, with their replicas in sync."""
-        node = next(node for node in self if node.is_running())
+        node = self.first_running()
         wait_until(lambda: node.ctl("cluster", "wait") is not None, "the cluster has settled")
         return self
+
+    def wait_replicated(self):
+        """Waits until the replicas have every write."""
+        self.settle()
+        wait_until(lambda: not any(sum(node.samples("predis_replication_lag_entries")) for node in self), "no replica lags")
 
     def start(self):
         for node in self:
@@ -164,6 +239,12 @@ class Cluster(list):
         for node in self:
             node.wait_ready()
         return self
+
+    def stop(self):
+        for node in self:
+            node.process.terminate()
+        for node in self:
+            assert node.wait_exit() == 0
 
     def crash(self):
         """Kills all nodes before any can notice the end of another."""
@@ -211,6 +292,7 @@ class Lab:
             flags = [*flags, "--bootstrap"]
         node = Node(self, mode, flags, **options)
         self.nodes.append(node)
+        self.cleanup.callback(node.assert_no_panic)
         self.cleanup.callback(node.kill)
         return node
 

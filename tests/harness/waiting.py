@@ -17,3 +17,13 @@ def wait_until(condition, description, timeout=90):
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {timeout} s waiting until {description}; last result: {last!r}")
         time.sleep(0.05)
+
+
+def assert_stays(condition, description, seconds):
+    """Watches a condition for a while, to show that something does not happen."""
+    deadline = time.monotonic() + seconds
+    while True:
+        assert condition(), f"expected that {description}"
+        if time.monotonic() > deadline:
+            return
+        time.sleep(0.2)
