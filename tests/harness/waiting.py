@@ -5,7 +5,7 @@ import time
 import redis
 
 
-def wait_until(condition, description, timeout=90):
+def wait_until(condition, description, timeout=90, interval=0.05):
     """Returns the first true result of `condition`. Connection errors and error replies count as false."""
     deadline = time.monotonic() + timeout
     while True:
@@ -16,7 +16,7 @@ def wait_until(condition, description, timeout=90):
             last = error
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {timeout} s waiting until {description}; last result: {last!r}")
-        time.sleep(0.05)
+        time.sleep(interval)
 
 
 def assert_stays(condition, description, seconds):
