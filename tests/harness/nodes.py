@@ -30,44 +30,29 @@ def kill_group(process):
     process.wait()
 
 
-class Node:
-    """One `predis standalone` or `predis server`. Change `binary`, `flags` or `launcher` between starts as needed."""
+class Process:
+    """A command of predis that runs until the test ends. Change `binary`, `flags` or `launcher` between starts as needed.
 
-    def __init__(self, lab, mode, flags, binary=None, directory=None):
-        self.name = f"n{len(lab.nodes) + 1}"
-        self.mode = mode
+    A subclass provides `is_ready` for `start`, and `grpc_port` for `ctl`.
+    """
+
+    def __init__(self, lab, name, flags, binary=None):
+        self.name = name
         self.flags = list(flags)
         self.binary = binary or lab.binary
         # A command that executes the rest of the command line, for example in a cgroup.
         self.launcher = []
-        self.directory = directory or lab.directory / self.name
-        self.log_path = lab.directory / f"{self.name}.log"
-        # `port` is for plain clients: the client port in standalone mode, and the proxy endpoint otherwise.
-        self.port, self.cluster_port, self.grpc_port, self.metrics_port = (lab.port() for _ in range(4))
+        self.log_path = lab.directory / f"{name}.log"
         self.process = None
-        self.client = self.connect()
-
-    def connect(self, **options):
-        """Returns another client that never retries, for example with `port=node.cluster_port` or with a login."""
-        defaults = {"port": self.port, "decode_responses": True, "socket_timeout": 60, "retry": Retry(NoBackoff(), 0)}
-        return redis.Redis("127.0.0.1", **defaults | options)
-
-    @property
-    def data_dir(self):
-        return self.directory / "dump.predis" if self.mode == "standalone" else self.directory
+        lab.cleanup.callback(self.assert_no_panic)
+        lab.cleanup.callback(self.kill)
 
     def command(self):
-        if self.mode == "standalone":
-            own = ["--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
-        else:
-            own = ["--data-dir", self.directory, "--proxy-listen", address(self.port), "--listen"]
-        common = ["--name", self.name, "--grpc", address(self.grpc_port), "--metrics", address(self.metrics_port)]
-        return [*self.launcher, self.binary, self.mode, *own, address(self.cluster_port), *common, *self.flags]
+        return [*self.launcher, self.binary, *self.flags]
 
     def spawn(self, *flags):
         """Starts the process without waiting for it. `flags` apply to this start only."""
-        self.client.connection_pool.disconnect()
-        # The log goes through a pipe, so that `limit_file_size` does not affect it. Python ignores SIGXFSZ, and the node
+        # The log goes through a pipe, so that `limit_file_size` does not affect it. Python ignores SIGXFSZ, and the child
         # inherits that.
         command = [str(word) for word in [*self.command(), *flags]]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, restore_signals=False)
@@ -81,14 +66,13 @@ class Node:
     def wait_ready(self):
         return self.wait_while_running(self.is_ready, "is ready")
 
-    def wait_serving(self):
-        """Waits until keys can be read, which a node may allow without being ready."""
-        return self.wait_while_running(lambda: self.client.exists("any key") == 0, "serves reads")
-
     def wait_while_running(self, condition, description):
         wait_until(lambda: not self.is_running() or condition(), f"{self.name} {description}")
         assert self.is_running(), f"{self.name} exited with status {self.process.returncode}"
         return self
+
+    def wait_logged(self, text):
+        return self.wait_while_running(lambda: text in self.log(), f"has logged {text!r}")
 
     def wait_exit(self):
         status = self.process.wait(120)
@@ -96,7 +80,7 @@ class Node:
         return status
 
     def failed_start(self, *flags):
-        """Starts a node that must refuse to run, and returns the last line of its log."""
+        """Starts a process that must refuse to run, and returns the last line of its log."""
         assert self.spawn(*flags).wait_exit() != 0
         return self.log().splitlines()[-1]
 
@@ -124,6 +108,66 @@ class Node:
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
+    def run(self, *words):
+        """Runs another subcommand of the same binary."""
+        return subprocess.run([self.binary, *map(str, words)], capture_output=True, text=True, check=False)
+
+    def ctl(self, *words):
+        result = self.run("ctl", "--addr", address(self.grpc_port), *words)
+        if result.returncode:
+            raise ChildProcessError(f"ctl {words} failed: {result.stdout}{result.stderr}")
+        return result.stdout
+
+    def ctl_json(self, *words):
+        return json.loads(self.ctl(*words, "--json"))
+
+    def log(self):
+        return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
+
+    def assert_no_panic(self):
+        assert "panicked" not in self.log(), f"{self.name} has panicked: see {self.log_path}"
+
+    def limit_file_size(self, size_bytes=resource.RLIM_INFINITY):
+        """Makes writes beyond this offset fail in every file, which needs no privileges. Without a size, lifts the limit."""
+        resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
+
+
+class Node(Process):
+    """One `predis standalone` or `predis server`."""
+
+    def __init__(self, lab, mode, flags, binary=None, directory=None):
+        super().__init__(lab, f"n{len(lab.nodes) + 1}", flags, binary)
+        self.mode = mode
+        self.directory = directory or lab.directory / self.name
+        # `port` is for plain clients: the client port in standalone mode, and the proxy endpoint otherwise.
+        self.port, self.cluster_port, self.grpc_port, self.metrics_port = (lab.port() for _ in range(4))
+        self.client = self.connect()
+
+    def connect(self, **options):
+        """Returns another client that never retries, for example with `port=node.cluster_port` or with a login."""
+        defaults = {"port": self.port, "decode_responses": True, "socket_timeout": 60, "retry": Retry(NoBackoff(), 0)}
+        return redis.Redis("127.0.0.1", **defaults | options)
+
+    @property
+    def data_dir(self):
+        return self.directory / "dump.predis" if self.mode == "standalone" else self.directory
+
+    def command(self):
+        if self.mode == "standalone":
+            own = ["--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
+        else:
+            own = ["--data-dir", self.directory, "--proxy-listen", address(self.port), "--listen"]
+        common = ["--name", self.name, "--grpc", address(self.grpc_port), "--metrics", address(self.metrics_port)]
+        return [*self.launcher, self.binary, self.mode, *own, address(self.cluster_port), *common, *self.flags]
+
+    def spawn(self, *flags):
+        self.client.connection_pool.disconnect()
+        return super().spawn(*flags)
+
+    def wait_serving(self):
+        """Waits until keys can be read, which a node may allow without being ready."""
+        return self.wait_while_running(lambda: self.client.exists("any key") == 0, "serves reads")
+
     def is_ready(self):
         return self.http("/readyz")[0] == 200
 
@@ -138,19 +182,6 @@ class Node:
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read().decode()
-
-    def run(self, *words):
-        """Runs another subcommand of this node's binary."""
-        return subprocess.run([self.binary, *map(str, words)], capture_output=True, text=True, check=False)
-
-    def ctl(self, *words):
-        result = self.run("ctl", "--addr", address(self.grpc_port), *words)
-        if result.returncode:
-            raise ChildProcessError(f"ctl {words} failed: {result.stdout}{result.stderr}")
-        return result.stdout
-
-    def ctl_json(self, *words):
-        return json.loads(self.ctl(*words, "--json"))
 
     def status(self):
         """Returns the cluster metadata, as soon as Raft has a leader."""
@@ -167,21 +198,8 @@ class Node:
     def persistence(self, field):
         return self.client.info("persistence")[field]
 
-    def wait_logged(self, text):
-        return self.wait_while_running(lambda: text in self.log(), f"has logged {text!r}")
-
     def wait_writable(self):
         return self.wait_while_running(lambda: self.client.set("probe", 1), "accepts writes")
-
-    def log(self):
-        return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
-
-    def assert_no_panic(self):
-        assert "panicked" not in self.log(), f"{self.name} has panicked: see {self.log_path}"
-
-    def limit_file_size(self, size_bytes=resource.RLIM_INFINITY):
-        """Makes writes beyond this offset fail in every file, which needs no privileges. Without a size, lifts the limit."""
-        resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
 
 
 class Cluster(list):
@@ -292,8 +310,6 @@ class Lab:
             flags = [*flags, "--bootstrap"]
         node = Node(self, mode, flags, **options)
         self.nodes.append(node)
-        self.cleanup.callback(node.assert_no_panic)
-        self.cleanup.callback(node.kill)
         return node
 
     def standalone(self, *flags, **options):
