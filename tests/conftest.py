@@ -1,6 +1,7 @@
 """The suite's options and fixtures."""
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -36,6 +37,13 @@ def old_predis(request):
     if path is None:
         pytest.skip("needs the previous release: pass --old-predis=PATH")
     return path.resolve()
+
+
+@pytest.fixture(scope="session")
+def predis_0_1(old_predis):
+    if not subprocess.check_output([old_predis, "--version"], text=True).startswith("predis 0.1."):
+        pytest.skip("needs release 0.1 as --old-predis")
+    return old_predis
 
 
 def pytest_itemcollected(item):

@@ -240,6 +240,11 @@ class Cluster(list):
         wait_until(lambda: [node.ctl("cluster", "activate", node.name) for node in self], "all nodes are active")
         return self
 
+    def wait_for_voters(self):
+        """Waits until Raft can survive the loss of a node."""
+        wait_until(lambda: self.first_running().ctl("cluster", "status").count(" voter ") >= 2, "three nodes vote")
+        return self
+
     def settle(self):
         """Waits until all partitions are in place, with their replicas in sync."""
         node = self.first_running()
@@ -321,6 +326,7 @@ class Lab:
         # Under quorum, the first node is not ready until it has a replica.
         first.wait_serving()
         others = [self.node(mode, *flags, join=first, binary=binary).start() for _ in range(size - 1)]
+        cluster = Cluster([first, *others])
         if size >= 3:
-            wait_until(lambda: first.ctl("cluster", "status").count(" voter ") >= 2, "three nodes vote")
-        return Cluster([first, *others]).settle()
+            cluster.wait_for_voters()
+        return cluster.settle()
