@@ -27,7 +27,6 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 
 import lab
-import standalone
 import types_lab
 
 HELPERS = pathlib.Path(__file__).resolve().with_suffix("")
@@ -116,9 +115,12 @@ class Suites:
         elif args.port:
             yield args.port
         elif unit == STANDALONE_MODE:
-            node = standalone.Node(args.predis, port, types_lab.fresh(self.folder, "standalone"), join=None)
+            place = types_lab.fresh(self.folder, "standalone")
+            words = ["standalone", "--bind", "127.0.0.1", "--port", port, "--dir", place / "data"]
+            node = lab.Process(args.predis, words, place / "node-1.log")
             with lab.running([node]):
-                node.start_and_wait()
+                node.start()
+                lab.until("the node replies", 60, lambda: types_lab.ask(port, "PING"), 0.1)
                 yield port
         elif is_cluster:
             with types_lab.cluster(args, self.folder, 3, ["--partitions", "16"]) as nodes:

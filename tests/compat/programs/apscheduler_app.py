@@ -1,7 +1,5 @@
 """APScheduler's Redis job store, which changes a hash and a sorted set in one transaction."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import urllib.parse
 
 import rounds

@@ -1,7 +1,5 @@
 """Dramatiq with Redis as its broker and result backend: a message, a delayed message, a pipeline and a group."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import dramatiq
 import rounds
 from dramatiq.brokers.redis import RedisBroker

@@ -1,7 +1,5 @@
 """RQ: jobs on two queues, a job that depends on another, and a job that fails."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import rounds
 from redis import Redis
 from rq import Queue

@@ -1,7 +1,5 @@
 """Celery with Redis as its broker and result backend: a task, a chain and a chord."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import rounds
 from celery import Celery, chord
 

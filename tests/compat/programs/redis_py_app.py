@@ -1,7 +1,5 @@
 """redis-py's `pipeline()`, which is a transaction by default, with and without WATCH."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import concurrent.futures
 from typing import Any
 

@@ -1,7 +1,5 @@
 """channels_redis: direct and group messages between the channel layers of two servers."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import asyncio
 from typing import Any
 

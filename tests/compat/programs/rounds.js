@@ -1,4 +1,4 @@
-// The protocol between a Node.js program and programs_lab.py: it runs its job in rounds, and prints each outcome.
+// The protocol between a Node.js program and running.py: it runs its job in rounds, and prints each outcome.
 const { AssertionError } = require("node:assert");
 const { setTimeout: sleep } = require("node:timers/promises");
 

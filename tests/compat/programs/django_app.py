@@ -1,7 +1,5 @@
 """A Django cache with the backend that the first argument names: `set_many`, `get_many` and `delete_many`."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import sys
 
 import rounds

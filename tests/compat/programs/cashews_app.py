@@ -1,7 +1,5 @@
 """cashews: a cached function, `set_many` and tags. It only logs errors, so every write is read back."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 import rounds
 from cashews import cache
 

@@ -1,7 +1,5 @@
 """arq: plain and deferred jobs, and a job id that can be enqueued only once."""
 
-# mypy: disable-error-code="import-not-found,untyped-decorator"
-
 from typing import Any
 
 import rounds

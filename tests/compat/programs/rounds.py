@@ -1,4 +1,4 @@
-"""The protocol between a Python program and programs_lab.py: it runs its job in rounds, and prints each outcome."""
+"""The protocol between a Python program and running.py: it runs its job in rounds, and prints each outcome."""
 
 import asyncio
 import itertools
