@@ -7,7 +7,6 @@ usage: clouds.py PREDIS_BINARY [PART ...]
   example, stack     the modules' example and `predis deploy` create and remove on moto
   regions, scaling   the machines' scripts start real nodes; docker, curl, aws, dnf and systemctl are stubs
   chart, pods        see clouds_kubernetes.py
-  values, old_folder see clouds_kubernetes_changes.py; OLD_PREDIS names a binary of the previous release
   envoy, mesh        the examples of a gateway and of sidecars, before three nodes
 
 A part whose tools are not on the PATH says so and is skipped. TOFU_PLUGINS names a filesystem mirror of the providers.
@@ -28,7 +27,6 @@ import sys
 from unittest import mock
 
 import clouds_kubernetes
-import clouds_kubernetes_changes
 import hostile_net
 import lab
 from clouds_lab import (DEPLOY, NAME, REPOSITORY, Containers, Machine, attempt, boot, certify, ctl, deploy, fill, is_filled,
@@ -355,9 +353,7 @@ PARTS = {part.__name__: (part, needs) for part, *needs in [
     (checkov, "checkov", "helm"), (hadolint, "hadolint"), (modules, "tofu", "TOFU_PLUGINS", "shellcheck"),
     (example, "tofu", "TOFU_PLUGINS", "shellcheck", "moto_server", "aws"), (stack, "moto_server", "aws"),
     (regions, "tofu", "jq", "strip"), (scaling, "jq", "strip"), (clouds_kubernetes.chart, *clouds_kubernetes.TOOLS),
-    (clouds_kubernetes.pods, *clouds_kubernetes.TOOLS, "strip"),
-    (clouds_kubernetes_changes.values, *clouds_kubernetes.TOOLS, "strip"),
-    (clouds_kubernetes_changes.old_folder, *clouds_kubernetes.TOOLS, "strip", "OLD_PREDIS"), (envoy, "envoy", "jq", "strip"),
+    (clouds_kubernetes.pods, *clouds_kubernetes.TOOLS, "strip"), (envoy, "envoy", "jq", "strip"),
     (mesh, "envoy", "openssl", "jq", "strip"),
 ]}
 
@@ -388,7 +384,7 @@ def main():
     elif not shutil.which("unshare") or attempt(*ISOLATED, "ip", "link", "add", "type", "veth").returncode:
         print("clouds: skipped, it needs root, ip and unshare for a network of its own")
     else:
-        env = {name: os.environ[name] for name in ("PATH", "TMPDIR", "TOFU_PLUGINS", "OLD_PREDIS") if name in os.environ}
+        env = {name: os.environ[name] for name in ("PATH", "TMPDIR", "TOFU_PLUGINS") if name in os.environ}
         env.update(CLOUDS_ISOLATED="yes", PYTHONDONTWRITEBYTECODE="1")
         os.execvpe("unshare", [*ISOLATED, sys.executable, *sys.argv], env)
 

@@ -1,22 +1,20 @@
-"""Runs every `predis ctl` command from the host, with only the variables that ONBOARDING.md exports. Part of demonstrations.py.
+"""Runs every `predis ctl` command from the host, with only the variables that ONBOARDING.md exports.
 
 The commands that connect to each member must succeed. Those that need a disaster or an experiment must get as far as the
 cluster's own refusal.
 """
 
-import pathlib
 import re
 from dataclasses import dataclass
 
-import lab
-from demonstrations_lab import Customer
+import pytest
+
+from .customer import EVERY_NODE, call
 
 # An RDB file with the one key `imported`. A checksum of zero is not verified.
 RDB = b"REDIS0009\xfe\x00\x00\x08imported\x03yes\xff" + bytes(8)
 # The exit status of `timeout` when it has ended a command that was still running.
 STILL_RUNNING = 124
-# `models status` has a row for each node that has replied.
-EVERY_NODE = r"(?s)(\n\d+ +default +\w+ .*){3}"
 
 
 @dataclass(frozen=True)
@@ -98,30 +96,31 @@ CASES = [
 ]
 
 
-def subcommands(customer: Customer, command: str) -> list[str]:
-    """Returns the commands at and below `command` that have no subcommands, as its help lists them."""
-    listing = re.search(r"^Commands:\n(.*?)\n\n", customer.shell(f"{command} --help"), re.MULTILINE | re.DOTALL)
-    customer.transcript.pop()
+def subcommands(predis, *words):
+    """Returns the commands at and below `words` that have no subcommands, as the help lists them."""
+    listing = re.search(r"^Commands:\n(.*?)\n\n", call(predis, *words, "--help").stdout, re.MULTILINE | re.DOTALL)
     if listing is None:
-        return [command]
+        return [" ".join(words)]
     names = [name for name in re.findall(r"^  (\S+)", listing[1], re.MULTILINE) if name != "help"]
-    return [leaf for name in names for leaf in subcommands(customer, f"{command} {name}")]
+    return [leaf for name in names for leaf in subcommands(predis, *words, name)]
 
 
-def run(customer: Customer, checks: lab.Checks, work: pathlib.Path) -> None:
-    """Runs all cases, and checks that there is one for each command."""
-    for command in subcommands(customer, "predis ctl"):
-        checks.that(any(command in case.line for case in CASES), f"no case runs {command}")
+def test_every_command_has_a_case(predis):
+    assert not [command for command in subcommands(predis, "ctl") if not any(command in case.line for case in CASES)]
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+@pytest.mark.timeout(1200, func_only=True)
+def test_every_command_works_from_the_host(customer, full_cache, tmp_path, subtests):
+    work = tmp_path / "work"
+    work.mkdir()
     (work / "dump.rdb").write_bytes(RDB)
     customer.environment["WORK"] = str(work)
     for case in CASES:
-        try:
+        with subtests.test(case.line):
             output = customer.shell(case.line, codes=[case.code])
-        except lab.Failed as failure:
-            checks.that(False, str(failure))
-            continue
-        checks.that(re.search(case.output, output), f"{case.line} prints {output}")
-        checks.that(not re.search("cannot connect|lookup address|certificate is", output), f"{case.line} prints {output}")
+            assert re.search(case.output, output)
+            assert not re.search("cannot connect|lookup address|certificate is", output)
 
-    output = customer.shell("env -u PREDIS_ADDRESS_MAP predis ctl models status", codes=())
-    checks.that("PREDIS_ADDRESS_MAP" in output, f"without the address map, nothing names it: {output}")
+    assert "PREDIS_ADDRESS_MAP" in customer.shell("env -u PREDIS_ADDRESS_MAP predis ctl models status", codes=())

@@ -1,0 +1,33 @@
+"""Runs the tests of kubernetes_changes.py in a network with no way out, so that no tool can reach a real cluster."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from clouds_kubernetes import TOOLS
+from harness.tools import require_program
+
+pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(1800)]
+
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+
+
+def run_isolated(lab, name, *options):
+    directories = [os.path.dirname(require_program(tool)) for tool in [*TOOLS, "strip", "ip", "unshare"]]
+    if subprocess.call([*UNSHARE, "ip", "link", "add", "type", "veth"]):
+        pytest.skip("needs the right to create namespaces and veth devices")
+    test = f"{Path(__file__).with_name('kubernetes_changes.py')}::{name}"
+    options = [f"--predis={lab.binary}", f"--basetemp={lab.directory}/inner", "--timeout=0", "--capture=no", *options]
+    environment = {"PATH": ":".join([os.environ["PATH"], *directories]), "PREDIS_TEST_ISOLATED": "yes"}
+    subprocess.check_call([*UNSHARE, sys.executable, "-m", "pytest", test, *options], env=environment, umask=0o022)
+
+
+def test_deploy_explains_stuck_pods_and_applies_custom_values(lab):
+    run_isolated(lab, "test_custom_values")
+
+
+def test_a_deployment_of_release_0_1_is_upgraded(lab, predis_0_1):
+    run_isolated(lab, "test_old_folder", f"--old-predis={predis_0_1}")
