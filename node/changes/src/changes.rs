@@ -8,7 +8,7 @@
 
 use crate::{
     change::{ChangeError, Draft, Written, read, shift_expiry},
-    chunk::{CHUNK_BYTES, Chunk, LARGE_BYTES, Laid},
+    chunk::{CHUNK_BYTES, Chunk, FILLED_BYTES, LARGE_BYTES, Laid},
     fields::{Field, begin, message_len},
 };
 use bytes::{Buf, Bytes};
@@ -184,8 +184,15 @@ impl Changes {
 
     /// Adds so many bytes of small ones, which `put` puts behind what it is given.
     fn add(&mut self, size_bytes: usize, put: impl FnOnce(&mut Vec<u8>, &mut SmallVec<[u16; 8]>)) {
-        let full = match &self.last {
-            Chunk::Small { bytes, .. } => (bytes.len() + size_bytes > CHUNK_BYTES).then_some(CHUNK_BYTES),
+        let full = match &mut self.last {
+            Chunk::Small { bytes, .. } if bytes.len() + size_bytes <= CHUNK_BYTES => None,
+            Chunk::Small { bytes, .. }
+                if bytes.len() < FILLED_BYTES && bytes.len() + size_bytes <= 2 * CHUNK_BYTES =>
+            {
+                bytes.reserve_exact(size_bytes);
+                None
+            }
+            Chunk::Small { .. } => Some(CHUNK_BYTES.max(size_bytes)),
             Chunk::Large(_) => Some(0),
         };
         if let Some(capacity) = full {
@@ -362,7 +369,7 @@ mod tests {
                     let gone = changes.trim(place, keep_bytes);
                     // As many as asked for, but whole pieces, and none that need not go.
                     assert!(gone <= place && (gone == 0 || before > keep_bytes));
-                    assert!(gone == 0 || changes.size_bytes() + CHUNK_BYTES.max(LONG) + 99 > keep_bytes);
+                    assert!(gone == 0 || changes.size_bytes() + 2 * CHUNK_BYTES > keep_bytes);
                     let first = changes.chunks().next().map_or(0, Chunk::len);
                     assert!(changes.size_bytes() <= keep_bytes || gone + first > place);
                     model.drain(..gone);
@@ -385,7 +392,11 @@ mod tests {
                     model.extend(ids(&copy));
                 }
                 _ => {
-                    let len = if rng.below(50) == 0 { LONG } else { rng.below(300) as usize };
+                    let len = match rng.below(50) {
+                        0 => LONG,
+                        1..4 => rng.below(LONG as u64) as usize,
+                        _ => rng.below(300) as usize,
+                    };
                     push(&mut changes, next, len);
                     model.push(next);
                     next += 1;
@@ -394,6 +405,20 @@ mod tests {
             assert_eq!(changes.len(), model.len());
             if rng.below(20) == 0 {
                 assert_eq!(ids(&changes), model);
+            }
+        }
+    }
+
+    #[test]
+    fn a_long_log_has_no_small_or_half_empty_allocations() {
+        for len in (0..LONG).step_by(97) {
+            let mut changes = Changes::default();
+            (1..500).for_each(|id| push(&mut changes, id, len));
+            for chunk in changes.before.iter().skip(1) {
+                assert!(chunk.size_bytes() >= FILLED_BYTES, "{len}");
+                if let Chunk::Small { bytes, .. } = chunk {
+                    assert!(bytes.capacity() * 7 <= bytes.len() * 8, "{len}");
+                }
             }
         }
     }

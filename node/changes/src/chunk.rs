@@ -6,11 +6,15 @@ use predis_resp::LONG_BYTES;
 use smallvec::SmallVec;
 use std::ops::Deref;
 
-/// How much lies in one piece of memory.
+/// The size with which a chunk of several changes is allocated.
 pub const CHUNK_BYTES: usize = 4 << 10;
 
-/// What takes as much has a piece of its own.
-pub const LARGE_BYTES: usize = CHUNK_BYTES / 4;
+/// A chunk that holds less than this grows for the next change, instead of leaving the rest of its memory unused.
+pub const FILLED_BYTES: usize = CHUNK_BYTES / 8 * 7;
+
+/// A change of at least this size has an allocation of its own. Smaller allocations come from a heap of the allocating thread, so
+/// a long backlog of them would take its memory once for each thread that has written to it.
+pub const LARGE_BYTES: usize = FILLED_BYTES + 1;
 
 /// Some changes that lie together: fields of this tag and no others.
 #[derive(Clone, Debug)]
