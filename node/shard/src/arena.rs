@@ -483,7 +483,11 @@ impl Arena {
     pub(crate) fn empty_one(&mut self, mut moved: impl FnMut(&Arena, Place, Place)) {
         let count = self.dead_by_block.len();
         let ahead = (0..count.min(COMPARED)).map(|step| (self.hand + step) % count);
-        let most = ahead.filter(|number| *number != self.open).max_by_key(|n| self.dead_by_block[*n]);
+        // By share rather than by bytes, or else small blocks would stay, and keep the free memory between them in pieces.
+        let dead_share = |number: &usize| {
+            (self.dead_by_block[*number] * WIDE_BYTES).div_ceil(self.block(*number).len().max(1))
+        };
+        let most = ahead.filter(|number| *number != self.open).max_by_key(dead_share);
         self.hand = (self.hand + COMPARED) % count.max(1);
         let Some(number) = most.filter(|number| self.dead_by_block[*number] > 0) else { return };
         let bytes = std::mem::take(self.block_mut(number));
