@@ -2,6 +2,8 @@
 
 import time
 
+from contextlib import contextmanager
+
 import pytest
 
 from harness import Cluster, fill, missing_keys, wait_until
@@ -97,7 +99,19 @@ def test_quorum_keys_wait_for_their_primary_under_everysec(lab):
     wait_for_keys(nodes[0].start(), 1000)
 
 
-@pytest.mark.parametrize("then", ["nothing", "compaction", "crash"])
+@contextmanager
+def unreadable(paths):
+    """Replaces files by directories for a while, because permissions do not stop root."""
+    moved = {path: path.rename(path.parent.with_name("moved")) for path in paths}
+    for path in paths:
+        path.mkdir()
+    yield
+    for path, original in moved.items():
+        path.rmdir()
+        original.rename(path)
+
+
+@pytest.mark.parametrize("then", ["nothing", "compaction", "read error", "crash"])
 def test_a_replica_keeps_its_old_keys_until_its_full_sync_is_complete(lab, then):
     nodes = lab.cluster(*LOG, "--save", "", mode="standalone")
     client = nodes[0].client
@@ -118,6 +132,11 @@ def test_a_replica_keeps_its_old_keys_until_its_full_sync_is_complete(lab, then)
     if then == "compaction":
         primary.client.bgrewriteaof()
         wait_until(lambda: primary.persistence("aof_rewrites"), "the primary has compacted its log")
+    if then == "read error":
+        with unreadable([min(node.data_dir.glob("append-log/*.log")) for node in nodes]):
+            primary.kill()
+            for node in nodes:
+                node.wait_logged("cannot read the append-only log")
     primary.kill()
     if then == "crash":
         nodes.crash()

@@ -2,10 +2,10 @@
 //!
 //! If the primary dies before that sync is complete, such a replica may be the best that is left of its partition.
 
-use super::{Shared, writer::wall_ahead_ms};
+use super::{RETRY_DELAY, Shared, writer::wall_ahead_ms};
 use crate::state::NodeState;
 use predis_engine::LogLoader;
-use predis_log::{WriteError, recover_superseded};
+use predis_log::{ReadError, WriteError, recover_superseded};
 use predis_meta::PartitionState;
 use predis_types::PartitionId;
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -40,13 +40,18 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
             |partition: &PartitionState| partition.primary.is_some() && !partition.is_seated(serving.node());
         only_on_disk(&serving, has_moved).into_iter().for_each(|id| shared.log.drop_superseded(id));
         let vacant = to_restore(&serving);
-        if !vacant.is_empty() {
-            restore(&shared, &serving, &vacant).await?;
+        if !vacant.is_empty() && !restore(&shared, &serving, &vacant).await? {
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-async fn restore(shared: &Shared, serving: &NodeState, partitions: &[PartitionId]) -> Result<(), WriteError> {
+/// Returns false if the log cannot be read for now. Its replicas are then kept for another attempt.
+async fn restore(
+    shared: &Shared,
+    serving: &NodeState,
+    partitions: &[PartitionId],
+) -> Result<bool, WriteError> {
     tracing::info!(
         partitions = partitions.len(),
         "loading replicas from before their interrupted full syncs"
@@ -69,11 +74,19 @@ async fn restore(shared: &Shared, serving: &NodeState, partitions: &[PartitionId
         &mut loader,
     )
     .await;
+    let is_final = !matches!(recovered, Err(ReadError::Io(_)));
     let recovered = recovered
-        .inspect_err(|error| tracing::error!(%error, "cannot read the append-only log"))
+        .inspect_err(
+            |error| tracing::error!(%error, will_retry = !is_final, "cannot read the append-only log"),
+        )
         .unwrap_or_default();
-    // The partitions must not wait for what the log cannot provide.
-    partitions.iter().filter(|id| !recovered.contains_key(id)).for_each(|id| shared.log.drop_superseded(*id));
+    if is_final {
+        // The partitions must not wait for what the log cannot provide.
+        partitions
+            .iter()
+            .filter(|id| !recovered.contains_key(id))
+            .for_each(|id| shared.log.drop_superseded(*id));
+    }
     loader.finish(recovered);
-    Ok(())
+    Ok(is_final)
 }
