@@ -2,7 +2,7 @@
 
 use crate::state::NodeState;
 use predis_engine::ReadOnlyReason;
-use predis_meta::{Action, DISK_HEALTH_VERSION};
+use predis_meta::{Action, DISK_HEALTH_VERSION, node_actor};
 use predis_server::cadence::next_tick;
 use predis_types::{
     Replica,
@@ -67,9 +67,7 @@ pub async fn watch_disk(serving: Arc<NodeState>) -> String {
         if agreed_at.elapsed() < if failing { FAILING_AFTER } else { return_delay } {
             continue;
         }
-        match serving
-            .propose(&format!("node:{node}"), Action::SetDiskFailing { node, incarnation, failing })
-            .await
+        match serving.propose(&node_actor(node), Action::SetDiskFailing { node, incarnation, failing }).await
         {
             Ok(_) if failing => {
                 tracing::warn!(problem, "handing this node's partitions to nodes with healthy disks");

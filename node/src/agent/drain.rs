@@ -1,13 +1,9 @@
 //! A node that is about to stop has its copies made elsewhere first, and is active again with its next boot.
 
 use crate::state::NodeState;
-use predis_meta::{Action, ClusterState, Mode};
+use predis_meta::{Action, ClusterState, Mode, node_actor};
 use predis_rollout::{Labels, members_of};
 use predis_types::NodeId;
-
-fn actor(node: NodeId) -> String {
-    format!("node:{node}")
-}
 
 /// Whether the node holds something, and enough of its group in its region stay to take it.
 fn can_drain(state: &ClusterState, me: NodeId) -> bool {
@@ -25,7 +21,7 @@ pub async fn drain(serving: &NodeState) {
     if can_drain(&state, node)
         && state.node(node).is_some_and(|member| member.mode == Mode::Active)
         && let Err(error) =
-            serving.propose(&actor(node), Action::SetMode { node, mode: Mode::Draining }).await
+            serving.propose(&node_actor(node), Action::SetMode { node, mode: Mode::Draining }).await
     {
         return tracing::warn!(%error, "stopping the node without draining it");
     }
@@ -38,5 +34,5 @@ pub fn end_draining(state: &ClusterState, node: NodeId) -> Option<Action> {
     let subject = format!("node {node} {}", Mode::Draining);
     state.node(node).filter(|member| member.mode == Mode::Draining)?;
     let told = state.audit().iter().rfind(|entry| entry.subject == subject)?;
-    (told.actor == actor(node)).then_some(Action::SetMode { node, mode: Mode::Active })
+    (told.actor == node_actor(node)).then_some(Action::SetMode { node, mode: Mode::Active })
 }

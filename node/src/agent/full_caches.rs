@@ -9,7 +9,7 @@
 use crate::{redundancy, state::NodeState};
 use futures_util::future::join_all;
 use predis_client::Metrics;
-use predis_meta::{Action, ClusterState, FULL_CACHE_VERSION, Member};
+use predis_meta::{Action, ClusterState, FULL_CACHE_VERSION, Member, node_actor};
 use predis_proto::node::{
     MetricsRequest, TenantUtilization, UtilizationReply, UtilizationRequest, node_client::NodeClient,
 };
@@ -156,7 +156,7 @@ impl Tracker<'_> {
 
     /// Returns true if the flag was committed. Otherwise the next check tries again.
     async fn propose(&self, tenant: TenantId, full: bool) -> bool {
-        let actor = format!("node:{}", self.node.node());
+        let actor = node_actor(self.node.node());
         let outcome = self.node.propose(&actor, Action::SetFullCache { tenant, full }).await;
         outcome
             .inspect_err(|error| tracing::debug!(%tenant, %error, "cannot record whether a cache is full"))

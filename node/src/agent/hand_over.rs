@@ -7,7 +7,7 @@ use super::follow::min_in_sync;
 use crate::state::NodeState;
 use crate::supervisor::Move;
 use predis_engine::SwitchoverAction;
-use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND};
+use predis_meta::{Action, PlacementChange, PlacementKind, limits::CHANGES_PER_COMMAND, node_actor};
 use predis_raft::ProposeError;
 use predis_replica::{Ask, AskOutcome};
 use predis_server::cadence::next_tick;
@@ -66,7 +66,7 @@ fn is_unmoved(serving: &NodeState, ask: &Ask) -> bool {
 
 /// The command's outcome; `Refused` means that no part of it is or will be committed.
 async fn propose(serving: &NodeState, changes: Vec<PlacementChange>) -> AskOutcome {
-    let actor = format!("node:{}", serving.node());
+    let actor = node_actor(serving.node());
     match serving.propose(&actor, Action::Place { changes }).await {
         Ok(_) => AskOutcome::Committed,
         Err(

@@ -1,7 +1,7 @@
 //! What a node does before it stops: others go on with its partitions, and nobody waits until its lease has run out.
 //!
 //! ```text
-//! give away what others have in sync -> be taken down, as agreed -> have another member lead, if this one does
+//! switch primaries over -> transfer Raft leadership -> commit that the node is down
 //! ```
 //! Whole clusters are stopped too. So a node that is about to stop says so to those that it answers, which give it
 //! nothing any more, and nobody asks anything of a majority that is not there.
@@ -12,6 +12,7 @@ use crate::state::NodeState;
 use crate::supervisor::{Move, Replies};
 use predis_meta::{
     Action, ClusterState, HOLDERS_VERSION, Member, Mode, PartitionState, limits::CHANGES_PER_COMMAND,
+    node_actor,
 };
 use predis_raft::ProposeError;
 use predis_types::{NodeId, PartitionId};
@@ -46,16 +47,27 @@ pub async fn retire(serving: &NodeState) {
     {
         return;
     }
+    // No lease is granted during an election. It is quickest now, before the node's departure sets off a burst of placement
+    // changes and full syncs. Partitions that still have to fail over come first, because a new leader waits one lease period.
+    let is_primary = |partition: &PartitionState| partition.primary == Some(serving.identity);
+    let has_other_voters = serving.meta.members().0.len() > 1;
+    if has_other_voters && !serving.meta.published().state.partitions().iter().any(is_primary) {
+        transfer_leadership(serving).await;
+    }
     take_down(serving).await;
-    let leads = serving.meta.leadership().is_me;
-    if leads && is_missed(serving) {
-        // Whoever leads next decides nothing for the time of a lease.
-        let served = |state: &ClusterState| state.partitions().iter().all(|partition| !is_orphan(partition));
-        let mut published = serving.meta.watch();
-        let _ = tokio::time::timeout(PATIENCE, published.wait_for(|now| served(&now.state))).await;
-        if !serving.meta.pass_leadership_on(PATIENCE + 8 * serving.round_trip).await {
-            tracing::info!("no other member has taken over Raft leadership yet");
-        }
+    transfer_leadership(serving).await;
+}
+
+/// Lets another member take over if this one is the Raft leader, once it has promoted the replicas that it can.
+async fn transfer_leadership(serving: &NodeState) {
+    if !serving.meta.leadership().is_me || !is_missed(serving) {
+        return;
+    }
+    let served = |state: &ClusterState| state.partitions().iter().all(|partition| !is_orphan(partition));
+    let mut published = serving.meta.watch();
+    let _ = tokio::time::timeout(PATIENCE, published.wait_for(|now| served(&now.state))).await;
+    if !serving.meta.pass_leadership_on(PATIENCE + 8 * serving.round_trip).await {
+        tracing::info!("no other member has taken over Raft leadership yet");
     }
 }
 
@@ -106,7 +118,7 @@ async fn announce(serving: &NodeState) {
         return;
     }
     let (actor, stopping) =
-        (format!("node:{}", me.node), Action::Stopping { node: me.node, incarnation: me.incarnation });
+        (node_actor(me.node), Action::Stopping { node: me.node, incarnation: me.incarnation });
     if let Err(error) = serving.propose_within(PATIENCE + 4 * serving.round_trip, &actor, stopping).await {
         tracing::info!(%error, "cannot notify the cluster that this node is stopping");
     }
@@ -168,7 +180,7 @@ fn shared_out(
 /// Has it agreed on that this life is over, unless nobody is left to agree. From then on others serve what it still has:
 /// so it gives up its lease first.
 async fn take_down(serving: &NodeState) {
-    let (actor, life) = (format!("node:{}", serving.node()), serving.identity);
+    let (actor, life) = (node_actor(serving.node()), serving.identity);
     if is_missed(serving) {
         serving.lease.release_permanently();
     }

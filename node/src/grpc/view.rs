@@ -5,7 +5,7 @@ use crate::{
     links,
     supervisor::{Settling, left_out, settling},
 };
-use predis_meta::{ClusterState, Member, PartitionState, Tenant};
+use predis_meta::{ClusterState, Member, PartitionState, Tenant, node_actor};
 use predis_proto::{
     admin::{self, StatusReply},
     node::HeardReply,
@@ -115,7 +115,7 @@ fn last_clean_stop(state: &ClusterState, member: &Member) -> u64 {
     if member.stopping {
         return member.incarnation.0;
     }
-    let actor = format!("node:{}", member.id);
+    let actor = node_actor(member.id);
     let subject = format!("node {}/", member.id);
     let own = state.audit().iter().rev().filter(|entry| entry.action == "node_down" && entry.actor == actor);
     own.filter_map(|entry| entry.subject.strip_prefix(&subject)?.parse().ok()).next().unwrap_or(0)

@@ -18,7 +18,7 @@ use predis_types::{
 
 /// The name in which one process of a node announces itself, made with a random word.
 pub fn announcer(node: NodeId, random: u64) -> String {
-    format!("node:{node}#{:08x}", random >> 32)
+    format!("{}#{:08x}", predis_meta::node_actor(node), random >> 32)
 }
 
 impl Lives {

@@ -5,7 +5,7 @@ use crate::agent::carry_out;
 use crate::state::NodeState;
 use crate::supervisor::Desk;
 use predis_engine::InSyncAction;
-use predis_meta::{Action, InSyncChange, Outcome, limits::CHANGES_PER_COMMAND};
+use predis_meta::{Action, InSyncChange, Outcome, limits::CHANGES_PER_COMMAND, node_actor};
 use predis_raft::ProposeError;
 use predis_replica::SetChange;
 use predis_types::{PartitionId, Replica};
@@ -87,7 +87,7 @@ async fn step_aside(
 /// Whether all of it was agreed on.
 async fn propose(serving: &NodeState, due: &[(PartitionId, SetChange)]) -> bool {
     let action = Action::ChangeInSync { changes: due.iter().map(change).collect() };
-    let actor = format!("node:{}", serving.node());
+    let actor = node_actor(serving.node());
     let limit = LIMIT + 4 * serving.round_trip;
     let (refused, certain) = match serving.propose_within(limit, &actor, action).await {
         Ok(agreed) => match agreed.outcome {

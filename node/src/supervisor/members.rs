@@ -4,7 +4,7 @@
 //! then drops itself, so that one of them is elected; the next leader takes it in again, as a learner, until it has
 //! heard that it has left.
 
-use predis_meta::{AuditEntry, ClusterState, Member, Mode};
+use predis_meta::{AuditEntry, ClusterState, Member, Mode, node_actor};
 use predis_raft::{Candidate, MetaRaft, Published, choose_voters};
 use predis_types::NodeId;
 use std::{
@@ -56,7 +56,7 @@ pub(super) fn is_departing(state: &ClusterState, member: &Member) -> bool {
 pub fn stopped(state: &ClusterState, member: &Member) -> bool {
     let subject = format!("node {}/{}", member.id, member.incarnation);
     let down = |entry: &&AuditEntry| entry.action == "node_down" && entry.subject == subject;
-    state.audit().iter().rev().find(down).is_some_and(|entry| entry.actor == format!("node:{}", member.id))
+    state.audit().iter().rev().find(down).is_some_and(|entry| entry.actor == node_actor(member.id))
 }
 
 impl Members {

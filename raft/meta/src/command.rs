@@ -23,6 +23,20 @@ pub struct MetaCommand {
     pub action: Action,
 }
 
+const NODE_ACTOR_PREFIX: &str = "node:";
+
+/// Returns the actor of the commands that a node proposes on its own behalf.
+pub fn node_actor(node: NodeId) -> String {
+    format!("{NODE_ACTOR_PREFIX}{node}")
+}
+
+impl MetaCommand {
+    /// Returns true if a node has proposed the command on its own behalf.
+    pub fn is_from_node(&self) -> bool {
+        self.actor.starts_with(NODE_ACTOR_PREFIX)
+    }
+}
+
 /// What a command asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]

@@ -240,7 +240,7 @@ impl MetaRaft {
         let _ = self.disk.flush().await;
         // A node repeats its own commands after a crash, so only those may be acknowledged while writes are deferred.
         let disk_error = || {
-            let error = self.disk.error().filter(|_| !command.actor.starts_with("node:"))?;
+            let error = self.disk.error().filter(|_| !command.is_from_node())?;
             Some(format!("node {} cannot store the cluster metadata: {error}", self.node))
         };
         if let Some(error) = disk_error() {
