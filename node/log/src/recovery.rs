@@ -279,6 +279,7 @@ impl Scan {
                 Frame::Invalid(_) if is_unsynced || planted::active(Bug::LogDamageIgnored) => break offset,
                 Frame::Invalid(reason) => {
                     if self.segment.size_bytes.is_some()
+                        || self.synced_bytes.is_some()
                         || reader.was_synced().await.map_err(|error| self.unreadable(offset, error))?
                     {
                         return Err(self.damage(offset, &reason));
