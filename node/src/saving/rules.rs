@@ -27,7 +27,7 @@ pub(super) fn is_due(serving: &NodeState, since_attempt_s: u64) -> bool {
     // As in Redis, a replica stores what a full sync has brought without waiting for a rule.
     let has_resynced = received_full_syncs(serving) != serving.saves.full_syncs.load(Relaxed);
     let rules = &standalone.settings().save;
-    may_save && !rules.is_empty() && (is_retry || has_resynced || is_any_met(rules, since_save_s, changes))
+    may_save && has_rules(serving) && (is_retry || has_resynced || is_any_met(rules, since_save_s, changes))
 }
 
 pub(super) fn has_rules(serving: &NodeState) -> bool {
@@ -60,13 +60,9 @@ fn is_any_met(rules: &[SaveRule], since_save_s: u64, changes: u64) -> bool {
 
 /// Returns true if the replicas that only this node may have will be on its disk when it stops.
 pub fn saves_at_stop(serving: &NodeState) -> bool {
-    serving.engine.log.settings().is_enabled || may_save_at_stop(serving)
-}
-
-/// Returns true if the settings let the node write saved keys when it stops.
-fn may_save_at_stop(serving: &NodeState) -> bool {
-    ensure_allowed(&serving.meta.published().state).is_ok()
-        && serving.standalone.as_ref().is_none_or(|standalone| standalone.saves_at_stop())
+    serving.engine.log.settings().is_enabled
+        || ensure_allowed(&serving.meta.published().state).is_ok()
+            && serving.standalone.as_ref().is_none_or(|standalone| standalone.saves_at_stop())
 }
 
 #[cfg(test)]
