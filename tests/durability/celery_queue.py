@@ -1,10 +1,8 @@
-"""The Celery application of append_log.py. As a program, it enqueues as many jobs as its argument says.
+"""The Celery application of test_log_celery.py. As a program, it enqueues as many jobs as its argument says.
 
 Each job appends its number to the file APP_RECORD, so the evidence does not depend on the server. The job APP_HANG_AT
 never finishes.
 """
-
-# mypy: disable-error-code="import-not-found,untyped-decorator"
 
 import os
 import pathlib

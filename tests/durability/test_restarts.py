@@ -1,0 +1,98 @@
+"""Without the log, SIGTERM and kills around a restart cost no saved keys."""
+
+import time
+
+import pytest
+
+from harness import wait_until
+from lab import Resp, encode
+
+from .datasets import Strings, assert_kept, read_list
+
+
+@pytest.mark.slow
+def test_a_rolling_restart_only_has_to_wait_for_readyz(cluster):
+    strings = Strings(100_000, size=1000).replicate(cluster)
+    # The low rate makes a full sync as slow as that of a much larger dataset.
+    cluster[0].ctl("config", "set", "copy-rate", "2mb")
+    for node in reversed(cluster):
+        node.stop()
+        wait_until(node.spawn().is_ready, f"{node.name} is ready", timeout=240)
+    assert_kept(cluster[0].client, strings)
+    assert cluster.status()["partitions_lost"] == 0
+
+
+def test_a_kill_during_the_start_of_a_stopped_cluster_loses_nothing(cluster):
+    first, second, third = cluster
+    strings = Strings(100_000).replicate(cluster)
+    cluster.stop()
+
+    # Two nodes are a Raft majority, so the second gets as far as serving while the third is still down.
+    log_offset = len(second.log())
+    first.spawn()
+    second.spawn()
+    wait_until(lambda: "serving" in second.log()[log_offset:], "the second node serves", interval=0.002)
+    second.kill()
+    second.spawn()
+    third.spawn()
+    for node in cluster:
+        node.wait_ready()
+    assert_kept(first.client, strings)
+
+
+def test_loading_a_snapshot_does_not_remove_it(lab):
+    node = lab.node("server").start()
+    strings = Strings(100_000).write(node.client)
+    node.client.save()
+    node.stop()
+    assert_kept(node.start().client, strings)
+    # This gives background work the time to remove files, if it were to do so.
+    time.sleep(2)
+    node.kill()
+    assert_kept(node.start().client, strings)
+
+
+def test_a_node_that_cannot_save_at_its_stop_says_why_and_keeps_the_earlier_snapshot(lab):
+    node = lab.node("server").start()
+    saved = Strings(1000, "saved").write(node.client)
+    node.client.save()
+    Strings(100_000).write(node.client)
+    node.limit_file_size(6 << 20)
+    node.process.terminate()
+    assert node.wait_exit() == 1
+    errors = [line for line in node.log().splitlines() if "cannot be saved" in line]
+    assert any(f"{node.data_dir}/" in line and "File too large" in line for line in errors)
+    assert_kept(node.start().client, saved)
+
+
+def test_a_stopping_node_does_not_rely_on_a_replica_that_has_just_crashed(lab):
+    first, stopped, crashed = cluster = lab.cluster("--ack", "quorum")
+    strings = Strings(5000).replicate(cluster)
+    crashed.kill()
+    stopped.stop()
+    stopped.spawn()
+    crashed.spawn()
+
+    def is_served():
+        # The save may have been a replica's, which needs an operator. It has every acknowledged write all the same.
+        if any(wait["reason"] == "operator" for wait in cluster.status()["waits"]):
+            first.ctl("cluster", "accept-loss", "--yes")
+        return all(node.is_ready() for node in cluster)
+
+    wait_until(is_served, "all partitions are served")
+    assert_kept(first.client, strings)
+
+
+def test_a_stop_lets_a_script_that_has_written_finish(lab):
+    move = """
+        local job, start = redis.call('LPOP', KEYS[1]), redis.call('TIME')[1]
+        repeat until redis.call('TIME')[1] - start > 12
+        return redis.call('RPUSH', KEYS[2], job)
+    """
+    node = lab.node("server").start()
+    node.client.rpush("{jobs}waiting", "job")
+    with Resp(node.port) as connection:
+        connection.send(encode("EVAL", move, 2, "{jobs}waiting", "{jobs}active"))
+        time.sleep(1)
+        node.stop()
+    assert read_list(node.start().client, "{jobs}active") == ["job"]
