@@ -2,16 +2,12 @@
 
 usage: console.py PREDIS [PART ...] [--base-port 31101]
 
-walk        `predis up` under load: every page, wide and narrow, light and dark, its figures against /metrics, a kill, a restart
 changes     a model and a rollout on the page
 story       a secured cluster: login; a node is killed, and console, webhook and audit agree; all are killed
 insight     SLOWLOG, LATENCY, MONITOR, MEMORY STATS, hot and big keys; no tenant sees another's, and nobody a token
 doctor      against Predis, Redis and Valkey, which it must not change; evidence
 monitoring  the tests of the alerts; what alerts and dashboard name is on a node's page (the GPU's: see device.py;
-            the models': see exporters_events.py)
-
-access, keys, keys_secured, keys_standalone, learning, incidents, rollouts, audit, savings and demo are described in their
-files, console_*.py.
+            the models': see tests/ops/test_export_events.py)
 
 CHROMIUM, PROMTOOL, REDIS_CLI, REDIS_SERVER and VALKEY_SERVER name programs that are not on the PATH; without one, what needs
 it is skipped with a message. PICTURES names a folder for pictures of the pages. Needs playwright, and what exporters.py does.
@@ -20,26 +16,41 @@ it is skipped with a message. PICTURES names a folder for pictures of the pages.
 import contextlib
 import hashlib
 import json
+import os
 import pathlib
 import random
 import re
+import shutil
 import subprocess
+import sys
 
 import lab
 import redis
-from console_access import access
-from console_demo import demo
-from console_incidents import incidents
-from console_keys import keys, keys_secured, keys_standalone
-from console_lab import HOSTILE, MARKUP, browse, load, look, program, visit
-from console_learning import learning
-from console_rollouts import audit, rollouts
-from console_savings import savings
-from console_walk import follow_incident, forgetting_rules, walk
 from exporters import FarSide, Ops, begin, run, start, webhook
 from secured import Secured, words
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "tests"))
+from harness.browser import check_appearance, open_page, visit
+from ops.clusters import HOSTILE, MARKUP
+from ops.clusters import start_traffic as load
+from ops.pages import follow_incident, forgetting_rules
+
 MONITORING = pathlib.Path(__file__).resolve().parents[2] / "ops/monitoring"
+
+
+def program(name):
+    """Where it is, if anywhere."""
+    found = os.environ.get(name.upper().replace("-", "_")) or shutil.which(name)
+    if not found:
+        print(f"  skipped: what needs {name}")
+    return found
+
+
+def browse(stack, checks):
+    """A tab in which no script may fail or open a dialog; None without a browser."""
+    if not (chromium := program("chromium")):
+        return None
+    return stack.enter_context(open_page(chromium))
 
 
 def changes(predis, base, folder, checks, stack):
@@ -59,7 +70,7 @@ def changes(predis, base, folder, checks, stack):
     lab.until("green is ready", 30, green.ready, 0.2)
     lab.ctl(predis, node.grpc, "rollouts", "start", "--from", "blue", "--to", "green", "--step", "50%", "--no-wait")
     page.get_by_text("8 of 16").first.wait_for()
-    look(checks, page, "changes")
+    check_appearance(page, "changes")
 
 
 def secured(predis, base, folder, stack, tenant="shop"):
@@ -99,7 +110,7 @@ def story(predis, base, folder, checks, stack):
         checks.that(lab.http(ops.port, path)[0] == 401, f"{path} needs no token")
     for who, token in (("a tenant's admin", shop), ("a writer", cluster.user("writer", "read_write")), ("nobody", MARKUP)):
         checks.that(not log_in(token) and page.get_by_role("alert").count() and token not in page.content(), f"the login of {who}")
-    look(checks, page, "login")
+    check_appearance(page, "login")
     checks.that(log_in(cluster.admin_token), "the admin is kept out")
     open_hot_keys()
     page.get_by_text("front-page").first.wait_for()
@@ -120,7 +131,7 @@ def story(predis, base, folder, checks, stack):
     log_in(cluster.admin_token)
     lab.until("there is some history", 60, lambda: len(page.request.get(f"{url}/api/series").json()["calls"]["latest"]) > 25, 1)
     cluster.nodes[2].kill()
-    view = follow_incident(checks, page, url, hook, "node-3")
+    view = follow_incident(page, url, hook, "node-3")
     acts = [one for one in cluster.admin.call("Audit.List", limit=1000).changes if one.action == "remove_node"]
     checks.that(len(acts) == 1 and any(one["action"] == acts[0].action for one in view["audit"]), f"audit: {acts}, {view['audit']}")
     ops.terminate()
@@ -132,7 +143,7 @@ def story(predis, base, folder, checks, stack):
         for node in cluster.nodes[:2]:
             node.kill()
         page.get_by_text("The cluster cannot be reached").first.wait_for()
-        look(checks, page, "unreachable")
+        check_appearance(page, "unreachable")
         checks.that(lab.http(ops.port, "/api/cluster")[0] in (401, 503), "without a cluster anybody is let in")
     files = [path for path in folder.glob("ops*/**/*") if path.is_file()]
     stored = "".join(path.read_text(encoding="latin-1") for path in files)
@@ -262,6 +273,5 @@ def monitoring(predis, base, folder, checks, stack):
 
 
 if __name__ == "__main__":
-    parts = [walk, changes, story, insight, doctor, monitoring]
-    parts += [access, keys, keys_secured, keys_standalone, learning, incidents, rollouts, audit, savings, demo]
+    parts = [changes, story, insight, doctor, monitoring]
     lab.run_parts("console", {part.__name__: part for part in parts}, 31101, run)

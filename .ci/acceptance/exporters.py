@@ -8,8 +8,6 @@ refusals  429, 413, 5xx, 403, 400, 500, a hang and a cut, each at a far side of 
 outage    a far side is away until the queue overflows: the counts add up, the newest are kept, memory is bounded
 restart   unsent items survive a stop and a kill -9, and arrive once and in order when the destination is back
 
-proxy, authorization and aws are described in exporters_access.py, and events in exporters_events.py.
-
 Run it with a Python that has opentelemetry-proto, moto, flask, flask-cors, grpcio, grpcio-reflection and redis-py.
 """
 
@@ -441,9 +439,5 @@ def run(part, predis, base, folder, checks):
 
 
 if __name__ == "__main__":
-    # These import this file, so they cannot be imported at its top.
-    from exporters_access import authorization, aws, proxy
-    from exporters_events import events
-
-    parts = (vendors, refusals, outage, restart, proxy, authorization, aws, events)
+    parts = (vendors, refusals, outage, restart)
     lab.run_parts("exporters", {part.__name__: part for part in parts}, 31601, run)

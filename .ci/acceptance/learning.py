@@ -12,7 +12,6 @@ Parts, all of them unless some are named:
   federate  rounds with participants who leave, the privacy budget, bad rosters
   trainer   two trainers; the one at work is killed, then the other's node
   drift     the load shifts: seconds until drift, candidate, trial and verdict
-  drill     `predis drill rollback`: its errors, Ctrl-C, and a rollback across a change of trainer
   demo      `predis demo --sabotage` refuses one model and promotes two others, twice alike
 
 Run it with a Python that has redis-py and cryptography.
@@ -26,7 +25,6 @@ from pathlib import Path
 
 import lab
 import learning_collect
-import learning_drill
 import learning_federate
 import learning_models
 import learning_trainer
@@ -42,7 +40,6 @@ PARTS = {
     "federate": learning_federate.federate,
     "trainer": learning_trainer.trainer,
     "drift": learning_trainer.drift,
-    "drill": learning_drill.drill,
     "demo": learning_trainer.demo,
 }
 

@@ -1,0 +1,1 @@
+"""The console, the exporters, incident detection and the rollback drill."""

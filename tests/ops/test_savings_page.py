@@ -1,0 +1,192 @@
+"""The Savings page: its estimates against real LRU nodes, the form, CSV, print, and the routes of /roi."""
+
+import json
+import random
+import re
+import time
+from urllib.parse import urlencode
+
+import pytest
+
+from harness import wait_until
+from harness.browser import check_appearance, figure, submit, visit
+from harness.ops import Ops
+from lab import Resp
+
+from .clusters import MARKUP, read_through
+from .pages import download_csv
+
+MEMORY_BYTES = 4 << 20
+READS = 90_000
+PIPELINE_DEPTH = 50
+MILLION_SECONDS_PER_DAY = 0.0864
+# In the order of the form: what is typed, and what it means.
+TYPED = {
+    "origin_million": ("0,4", 0.4),
+    "node_hour": ("$0.02", 0.02),
+    "gigabyte_month": ("$3", 3),
+    "redis_month": ("15", 15),
+    "setup": ("1,000.50", 1000.5),
+    "origin_ms": ("12 ms", 12),
+    "network_ms": ("0.3", 0.3),
+}
+
+
+def start_node(lab, policy, memory_bytes=MEMORY_BYTES):
+    return lab.node("server", "--partitions", 16, "--policy", policy, "--memory", memory_bytes).start()
+
+
+def send_reads(node, pause_s=0):
+    """Sends skewed reads, between which a third of the keys are read only once. Returns the hit ratio."""
+    chance = random.Random(1)
+    keys = [f"once:{index}" if index % 3 == 0 else f"product:{int(30_000 ** chance.random())}" for index in range(READS)]
+    misses = 0
+    with Resp(node.cluster_port, 60) as client:
+        for first in range(0, READS, PIPELINE_DEPTH):
+            misses += read_through(client, keys[first : first + PIPELINE_DEPTH], 1000)
+            time.sleep(pause_s)
+    return 1 - misses / READS
+
+
+def saved_prices(ops):
+    return {price["name"]: price["value"] for price in ops.api.json("/api/savings")["prices"]}
+
+
+@pytest.fixture(scope="module")
+def node(module_lab):
+    return start_node(module_lab, "learned")
+
+
+@pytest.fixture(scope="module")
+def ops(module_lab, node):
+    return Ops(module_lab, node).start()
+
+
+@pytest.fixture(scope="module")
+def hit_ratio(node, ops):
+    """Puts the reads into the history of `ops`."""
+
+    def counted_reads():
+        report = ops.api.json("/api/savings", baseline="none")
+        return report["rows"][1]["baseline"] * report["measured_s"]
+
+    ops.wait_polls(2)
+    hit_ratio = send_reads(node, pause_s=0.01)
+    wait_until(lambda: counted_reads() == pytest.approx(READS, rel=0.005), "every read is in the history")
+    return hit_ratio
+
+
+@pytest.fixture
+def priced(ops, hit_ratio, browser):
+    """The console with its history and the prices of TYPED."""
+    visit(browser, f"{ops.url}/savings")
+    for name, (text, _) in TYPED.items():
+        browser.fill(f"#price-{name}", text)
+    browser.keyboard.press("Enter")
+    browser.get_by_text("Saved the prices.").wait_for()
+    return ops
+
+
+def test_the_estimates_for_lru_match_real_nodes(lab, ops, hit_ratio):
+    report = ops.api.json("/api/savings", baseline="lru")
+    shown = report["rows"][0]
+    multiple = report["lru_memory"]["key_multiple"]
+    lru = send_reads(start_node(lab, "lru"))
+    larger_lru = send_reads(start_node(lab, "lru", round(MEMORY_BYTES * multiple)))
+    print(f"Predis: {hit_ratio:.4f}, shown as {shown['predis']:.4f}. LRU: {lru:.4f}, shown as {shown['baseline']:.4f}.")
+    print(f"LRU with {multiple:.2f} times the memory: {larger_lru:.4f}.")
+    assert hit_ratio - lru > 0.02, "this traffic does not tell the policies apart"
+    assert shown["predis"] == pytest.approx(hit_ratio, abs=0.002)
+    assert shown["baseline"] == pytest.approx(lru, abs=0.01)
+    assert larger_lru == pytest.approx(hit_ratio, abs=0.01)
+
+
+def test_a_cache_that_is_not_full_claims_no_gain(lab, browser):
+    ops = Ops(lab, start_node(lab, "learned")).start()
+    visit(browser, f"{ops.url}/savings?baseline=lru")
+    browser.get_by_text("No difference: the cache is not full").wait_for()
+    check_appearance(browser, "savings-idle")
+
+
+def test_prices_are_entered_by_keyboard_validated_and_kept(lab, browser):
+    node = start_node(lab, "learned")
+    ops = Ops(lab, node)
+    ops.state_path.write_text(json.dumps({"history": {}, "assumptions": {"setup": 77}}))
+    ops.start()
+    send_reads(node)
+    visit(browser, f"{ops.url}/roi?baseline=lru")
+    assert browser.input_value("#price-setup") == "77"
+    net_savings = browser.locator('[data-stat="Net savings per month"]')
+    net_savings.get_by_role("link", name="Cost per million origin reads").press("Enter")
+    for name, (text, _) in TYPED.items():
+        assert browser.evaluate("document.activeElement.name") == name
+        browser.keyboard.type("1,2,3" if name == "redis_month" else text)
+        browser.keyboard.press("Tab")
+    # A refresh must not clear the form.
+    browser.wait_for_event("requestfinished")
+    browser.press("#price-setup", "Enter")
+    browser.get_by_text('Cost of your Redis per month: "1,2,3" has separators').wait_for()
+    assert browser.evaluate("document.activeElement.name") == "redis_month"
+    assert saved_prices(ops)["setup"] == 77
+
+    submit(browser.locator("#price-redis_month"), MARKUP)
+    browser.get_by_text(f'Cost of your Redis per month: "{MARKUP}"').wait_for()
+    check_appearance(browser, "savings-rejected")
+    browser.get_by_role("link", name="Nodes").click()
+    browser.get_by_role("heading", name="Nodes", level=1).wait_for()
+    browser.go_back()
+    assert browser.input_value("#price-setup") == "1,000.50"
+
+    submit(browser.locator("#price-redis_month"), "15")
+    browser.get_by_text("Saved the prices.").wait_for()
+    prices = {name: value for name, (_, value) in TYPED.items()}
+    assert saved_prices(ops) == prices
+    assert ops.api.json("/api/savings")["currency"] == "USD"
+    assert any("setup: 77 to 1000.5" in entry["subject"] for entry in ops.api.json("/api/audit")["entries"])
+    ops.stop()
+    assert saved_prices(ops.start()) == prices
+
+
+def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced, browser):
+    visit(browser, f"{priced.url}/savings?period=year")
+    rows = {row["name"]: row for row in priced.api.json("/api/savings")["rows"]}
+    # The means move a little between two requests. The memory costs a few cents a month.
+    per_day = -rows["origin_reads"]["difference"] * MILLION_SECONDS_PER_DAY * 0.4 + 15 / 30.4 - 24 * 0.02
+    assert figure(browser, "Net savings per year") == pytest.approx(365 * per_day, rel=0.1)
+    assert figure(browser, "Payback") == pytest.approx(1000.5 / per_day, rel=0.1)
+    assert browser.locator(".plot .stroke").count() == 4
+    check_appearance(browser, "savings-priced")
+    assert len(re.findall(rb"/Type /Page\b", browser.pdf())) == 1
+    table = {line["Figure"]: line for line in download_csv(browser)}
+    assert float(table["Cache cost per year"]["Redis with LRU"]) == pytest.approx(15 / 30.4 * 365, rel=1e-9)
+
+    submit(browser.locator("#price-node_hour"), "100")
+    browser.locator('[data-stat="Payback"]').get_by_text("Never").wait_for()
+    browser.get_by_label("Compare with").select_option("none")
+    browser.get_by_role("columnheader", name="No cache").wait_for()
+    assert "baseline=none" in browser.url
+
+
+def test_an_unknown_baseline_is_rejected_with_the_choices(ops):
+    reply = ops.api.get("/api/savings", baseline="fifo")
+    assert reply.status == 400 and "lfu" in reply.text
+
+
+def test_the_released_roi_routes_set_prices_and_report_figures(priced):
+    form = priced.api.with_headers({"Content-Type": "application/x-www-form-urlencoded"})
+    prices = {"origin_million": 0.4, "origin_ms": 12, "network_ms": 0.3, "node_hour": 0.02, "gigabyte_month": 3, "setup": 2000}
+    reply = form.request("POST", "/roi", urlencode(prices))
+    assert (reply.status, reply.headers["Location"]) == (303, "/roi")
+    for text in ("-1", "NaN", "1,5", MARKUP):
+        reply = form.request("POST", "/roi", urlencode({"setup": text}))
+        assert reply.status == 400 and "html" not in reply.headers["Content-Type"], text
+
+    roi = priced.api.json("/api/roi")
+    assert {price["name"]: price["value"] for price in roi["assumptions"]} == prices
+    assert saved_prices(priced)["redis_month"] == 15
+    figures = {row["name"]: row["predis"] for row in roi["figures"]}
+    per_day = figures["Reads that the origin is spared, a second"] * MILLION_SECONDS_PER_DAY * 0.4
+    assert figures["Savings a year"] == pytest.approx(365 * per_day, rel=1e-9)
+    assert figures["Cost a month"] == pytest.approx(730 * 0.02, abs=1)
+    assert figures["GPU use, %"] is None
+    assert roi["figures"][0]["lru"]
