@@ -5,7 +5,8 @@ import socket
 from contextlib import ExitStack, suppress
 
 # Linux takes the ports of outgoing connections from 32768 to 60999, and the scripts with fixed ports use lower ones.
-CANDIDATES = range(61000, 65536)
+# `predis up` takes no base port above 65000.
+CANDIDATES = range(61000, 65000)
 
 
 def reserve_port(cleanup, offsets=(0,)):
@@ -13,7 +14,7 @@ def reserve_port(cleanup, offsets=(0,)):
 
     UDP sockets with the same numbers keep other tests away from them until `cleanup` closes.
     """
-    for base in random.SystemRandom().sample(CANDIDATES[: len(CANDIDATES) - max(offsets)], 1000):
+    for base in random.SystemRandom().sample(CANDIDATES, 1000):
         with suppress(OSError), ExitStack() as claims:
             for offset in offsets:
                 claims.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", base + offset))
