@@ -39,8 +39,8 @@ def traces(customer):
 
 @pytest.fixture
 def full_cache(customer, traces):
-    """Deploys, and replays enough of the traces to fill the cache."""
+    """Deploys, and replays the traces, which fill the cache and provide enough data to train a model."""
     customer.create()
     customer.export_variables()
-    customer.shell(re.sub(r"--requests \d+", "--requests 60000", customer.onboarding("Watch it learn")[0]))
+    customer.shell(customer.onboarding("Watch it learn")[0])
     assert re.search("evicted_keys:[1-9]", customer.redis_cli("info stats"))

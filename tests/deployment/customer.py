@@ -34,7 +34,7 @@ PROMETHEUS = f"http://127.0.0.1:{9091 + PORT_OFFSET}"
 def call(*words, codes=(0,), **options):
     """Runs a program. Unless `codes` is empty, it must exit with one of them."""
     command = [str(word) for word in words]
-    done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False, **options)
+    done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=1200, check=False, **options)
     assert not codes or done.returncode in codes, f"{command}: {done.returncode}, {done.stdout[-2000:]}{done.stderr[-2000:]}"
     return done
 
