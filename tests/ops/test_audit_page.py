@@ -16,7 +16,7 @@ FORMULA = "=1+1"
 
 RECORD_RENDERINGS = """() => {
   window.renderings = [];
-  const entries = document.querySelector("main .live");
+  const entries = document.querySelector(".live:has(table)");
   new MutationObserver(() => renderings.push(entries.textContent)).observe(entries, { subtree: true, childList: true });
 }"""
 

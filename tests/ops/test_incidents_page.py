@@ -53,6 +53,7 @@ def test_filters_select_incidents_and_the_url_restores_them(incident_link, brows
     search.fill("n2")
     assert "No incident matches" in browser.inner_text("main")
     search.fill("N3")
+    browser.wait_for_url(lambda url: "q=N3" in url)
     visit(browser, browser.url)
     assert [field.input_value() for field in (state, cause, search)] == ["unresolved", "node-down", "N3"]
     assert incident_link.count() == 1

@@ -62,8 +62,10 @@ def ops(lab, cluster, browser):
 def test_a_cluster_that_learns_nothing_says_why(cluster, ops, browser):
     cluster[0].ctl("tenants", "create", "plain", "--policy", "lru")
     cluster[0].ctl("tenants", "create", "roomy")
+    cluster[0].ctl("tenants", "create", "unread", "--memory", "768kb")
     visit(browser, f"{ops.url}/learning")
-    wait_for_text(browser, "has not read any key yet")
+    browser.locator("#tenant").select_option("unread")
+    wait_for_text(browser, "Tenant unread has not read any key yet")
     wait_for_text(browser, "Models come from a trainer, and none is running")
     check_appearance(browser, "learning-idle")
     browser.locator("#tenant").select_option("plain")
@@ -200,7 +202,7 @@ def test_a_model_is_followed_from_drift_to_rollback_and_across_restarts(lab, clu
     # The cluster reports the evidence without `ops`.
     ops.stop()
     cluster[2].stop()
-    cluster[2].start()
+    cluster[2].spawn()
     wait_until(lambda: evidence_of(cluster[2], model) == evidence, "the restarted node has the evidence", interval=0.5)
 
     # `ops` keeps the evidence and the events even if the trainer and all nodes have lost theirs.

@@ -164,7 +164,7 @@ def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced
     browser.locator('[data-stat="Payback"]').get_by_text("Never").wait_for()
     browser.get_by_label("Compare with").select_option("none")
     browser.get_by_role("columnheader", name="No cache").wait_for()
-    assert "baseline=none" in browser.url
+    browser.wait_for_url(lambda url: "baseline=none" in url)
 
 
 def test_an_unknown_baseline_is_rejected_with_the_choices(ops):
