@@ -11,7 +11,10 @@ use predis_meta::{
     Ack, Action, Addresses, ClusterInfo, Expect, MetaCommand, NewMember, NewTenant, TenantPlacement,
     TenantSettings, VERSION,
 };
-use predis_types::{ClusterId, Incarnation, NodeId, PartitionCount, TenantId, probe::NoProbe};
+use predis_types::{
+    ClusterId, Incarnation, NodeId, PartitionCount, TenantId,
+    probe::{Event, Probe},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -32,6 +35,16 @@ pub(super) struct Switchboard {
     doors: Arc<Mutex<BTreeMap<String, mpsc::UnboundedSender<BoxedStream>>>>,
     cut: Arc<Mutex<BTreeSet<String>>>,
     slow: Arc<Mutex<BTreeMap<String, Duration>>>,
+    /// The size of each Raft message that has been sent.
+    pub(super) sent_bytes: Arc<Mutex<Vec<usize>>>,
+}
+
+impl Probe for Switchboard {
+    fn event(&self, event: Event) {
+        if let Event::Sent { size_bytes, .. } = event {
+            self.sent_bytes.lock().unwrap().push(size_bytes);
+        }
+    }
 }
 
 impl Switchboard {
@@ -166,7 +179,7 @@ impl Group {
             snapshot_every: 20,
             disk: crate::MetadataDisk::new(Arc::new(disk.clone())),
             connector: Arc::new(self.board.clone()),
-            probe: Arc::new(NoProbe),
+            probe: Arc::new(self.board.clone()),
             seeds: BTreeMap::new(),
             places: places.to_vec(),
             addr: addr.to_owned(),

@@ -228,6 +228,20 @@ async fn a_leader_that_stops_is_followed_at_once_by_one_that_has_all() {
     group.members[1].propose(&set("led", "on"), LIMIT).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_does_not_resend_the_entries_that_its_followers_have() {
+    let group = Group::start(3).await;
+    for _ in 0..8 {
+        group.members[0].propose(&set("long", &"v".repeat(200)), LIMIT).await.unwrap();
+    }
+    tokio::time::sleep(LIMIT).await;
+    group.board.sent_bytes.lock().unwrap().clear();
+    assert!(group.members[0].pass_leadership_on(LIMIT).await);
+    group.members[1].propose(&set("led", "on"), LIMIT).await.unwrap();
+    let sent_bytes = group.board.sent_bytes.lock().unwrap();
+    assert!(sent_bytes.iter().all(|bytes| *bytes < 1000), "{sent_bytes:?}");
+}
+
 #[tokio::test]
 async fn among_five_too_somebody_follows_a_leader_that_stops() {
     let group = Group::start(5).await;

@@ -51,13 +51,15 @@ pub(crate) struct Link {
     target: u64,
     // Where Raft's membership says it is; the metadata may know a newer address.
     addr: String,
+    /// Whether the target has turned out to lack entries of earlier terms.
+    is_behind: bool,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link {
-        Link { network: self.clone(), target, addr: node.addr.clone() }
+        Link { network: self.clone(), target, addr: node.addr.clone(), is_behind: false }
     }
 }
 
@@ -87,6 +89,23 @@ impl Method {
 
 fn unreachable(error: &(impl std::error::Error + 'static)) -> RpcError {
     RPCError::Unreachable(Unreachable::new(error))
+}
+
+/// Returns the request without its entries of earlier terms, or `None` if it has none.
+///
+/// A new leader searches for the end of a follower's log by sending it half of its own, although most followers have all of that.
+/// No lease is granted meanwhile. By Raft's Log Matching property, a follower that accepts the shorter request has those entries.
+fn without_earlier_terms(
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Option<AppendEntriesRequest<TypeConfig>> {
+    let term = request.vote.leader_id.term;
+    let (earlier, own) =
+        request.entries.split_at(request.entries.partition_point(|entry| entry.log_id.leader_id.term < term));
+    Some(AppendEntriesRequest {
+        prev_log_id: Some(earlier.last()?.log_id),
+        entries: own.to_vec(),
+        ..*request
+    })
 }
 
 impl Link {
@@ -153,7 +172,16 @@ impl RaftNetwork<TypeConfig> for Link {
             let text = "entries do not follow the previous log id: not sent";
             return Err(unreachable(&std::io::Error::new(std::io::ErrorKind::InvalidData, text)));
         }
-        self.call(Method::Append, &request, option.hard_ttl().max(self.network.timing.answer)).await
+        let timeout = option.hard_ttl().max(self.network.timing.answer);
+        if !self.is_behind
+            && let Some(shorter) = without_earlier_terms(&request)
+        {
+            match self.call(Method::Append, &shorter, timeout).await? {
+                AppendEntriesResponse::Conflict => self.is_behind = true,
+                response => return Ok(response),
+            }
+        }
+        self.call(Method::Append, &request, timeout).await
     }
 
     async fn vote(
