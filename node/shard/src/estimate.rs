@@ -26,13 +26,6 @@ const CELLS_PER_ELEMENT: usize = 64;
 const UNKNOWN_FRACTION: usize = 8;
 
 impl Shard {
-    /// Whether a command is expected to visit [`LONG_WORK`] elements or more.
-    #[inline]
-    pub fn runs_long(&self, tenant: TenantId, request: &Request<'_>) -> bool {
-        let is_plain = matches!(request.command.id, CommandId::Get | CommandId::Set);
-        !is_plain && self.estimate(tenant, request) >= LONG_WORK
-    }
-
     /// About how many elements a command will visit. Small amounts may be reported as zero.
     pub fn estimate(&self, tenant: TenantId, request: &Request<'_>) -> usize {
         if request.command.id == CommandId::Restore {

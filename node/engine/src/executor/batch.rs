@@ -164,7 +164,7 @@ impl<'e> Batch<'e> {
         let mut runs_long = false;
         let execute = |operation: &mut Operation<'_>| {
             // The estimate depends on the size of the keys, so it can only be made under the lock.
-            runs_long = operation.shard.runs_long(caller.tenant, &command.request);
+            runs_long = operation.runs_long(caller.database, &command.request);
             if runs_long {
                 return Outcome::Done(Err(Rejection::WouldBlock));
             }

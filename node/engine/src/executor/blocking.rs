@@ -54,7 +54,13 @@ impl Executor {
         loop {
             let mut registered = None;
             let attempt = |batch: &mut Batch<'_>| {
-                if batch.run(id, writes, scope, |operation| Ok(runs_long(operation, command)), || 0)? {
+                if batch.run(
+                    id,
+                    writes,
+                    scope,
+                    |operation| Ok(runs_long(operation, caller, command)),
+                    || 0,
+                )? {
                     let take = |operation: &mut Operation<'_>| {
                         Outcome::Done(Ok(execute(operation, caller, command)))
                     };
@@ -114,10 +120,8 @@ impl Executor {
     }
 }
 
-fn runs_long(operation: &Operation<'_>, command: &OwnedCommand) -> bool {
-    operation
-        .shard
-        .runs_long(operation.cx.tenant, &operation.shard.request(command.spec, &borrowed(&command.args)))
+fn runs_long(operation: &Operation<'_>, caller: Caller, command: &OwnedCommand) -> bool {
+    operation.runs_long(caller.database, &operation.shard.request(command.spec, &borrowed(&command.args)))
 }
 
 fn execute(operation: &mut Operation<'_>, caller: Caller, command: &OwnedCommand) -> Reply {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use predis_resp::{CommandId, Reply};
 use predis_shard::{
     Context, Discarded, Effect, HashPosition, Journal, LONG_WORK, PageEntry, PieceError, ScanOptions,
-    ScanPage, Shard, Stats,
+    ScanPage, Shard,
 };
 use predis_types::{Database, ScanCursor, Slot};
 
@@ -54,8 +54,6 @@ pub enum KeyspaceCommand {
         /// The maximum number of keys to return.
         limit: usize,
     },
-    /// Reads the tenant's statistics. Returns [`KeyspaceReply::Stats`].
-    Stats,
 }
 
 /// The result of a [`KeyspaceCommand`].
@@ -69,8 +67,6 @@ pub enum KeyspaceReply {
     Keys(Vec<Bytes>),
     /// A key, or `None` if there are no keys.
     Key(Option<Bytes>),
-    /// The tenant's statistics in the partition.
-    Stats(Stats),
     /// Whether a piece was added to its collection.
     Appended(Result<(), PieceError>),
     /// The command succeeded and has no result.
@@ -91,7 +87,7 @@ impl KeyspaceReply {
                 array(page.keys),
             ]),
             KeyspaceReply::Appended(Err(error)) => Reply::error(format!("ERR {error}")),
-            KeyspaceReply::Done | KeyspaceReply::Stats(_) | KeyspaceReply::Appended(Ok(())) => Reply::ok(),
+            KeyspaceReply::Done | KeyspaceReply::Appended(Ok(())) => Reply::ok(),
         }
     }
 }
@@ -202,7 +198,6 @@ impl KeyspaceCommand {
             KeyspaceCommand::KeysInSlot { slot, limit } => {
                 KeyspaceReply::Keys(shard.keys_in_slot(cx, database, *slot, *limit, effects))
             }
-            KeyspaceCommand::Stats => KeyspaceReply::Stats(shard.stats(cx.tenant)),
         };
         Ok((reply, None))
     }

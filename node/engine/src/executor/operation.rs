@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use predis_resp::{CommandId, Flag, Group, Reply};
-use predis_shard::{Context, Event, Kind, Request, Shard, ensure_patterns_in_slot, events};
+use predis_shard::{Context, Event, Kind, LONG_WORK, Request, Shard, ensure_patterns_in_slot, events};
 use predis_types::{Database, Epoch, PartitionId};
 use smallvec::SmallVec;
 use std::{borrow::Cow, collections::BTreeSet, sync::atomic::Ordering::Relaxed};
@@ -49,6 +49,18 @@ impl Executor {
 }
 
 impl Operation<'_> {
+    /// Returns true if a command is expected to visit [`LONG_WORK`] elements or more in a database.
+    #[inline]
+    pub(super) fn runs_long(&self, database: Database, request: &Request<'_>) -> bool {
+        let is_plain = matches!(request.command.id, CommandId::Get | CommandId::Set);
+        !is_plain && self.estimate(database, request) >= LONG_WORK
+    }
+
+    /// Returns about how many elements a command will visit in a database.
+    pub(super) fn estimate(&self, database: Database, request: &Request<'_>) -> usize {
+        self.executor.in_database(database, request, |request| self.shard.estimate(self.cx.tenant, request))
+    }
+
     /// Returns true if the tenant's memory budget allows the command. Reads are always allowed.
     #[inline]
     pub(super) fn admits(&mut self, request: &Request<'_>) -> bool {
@@ -203,7 +215,7 @@ impl Operation<'_> {
             let request = self.shard.request(spec, &args);
             // A removed waiter retries by itself, and can then run without the lock. Pops are always served here, because
             // Redis promises to serve them in the order in which they blocked.
-            if spec.group == Group::Stream && self.shard.runs_long(self.cx.tenant, &request) {
+            if spec.group == Group::Stream && self.runs_long(caller.database, &request) {
                 self.waiters.remove(id);
                 continue;
             }

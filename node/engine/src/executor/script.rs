@@ -613,7 +613,7 @@ impl Calls {
             host.observe(TransactionEvent::CrossSlot(self.command));
             return Err(Reply::error(CROSS_SLOT));
         }
-        if !is_long_call && operation.shard.runs_long(operation.cx.tenant, &request) {
+        if !is_long_call && operation.runs_long(self.caller.database, &request) {
             return Ok(Dispatch::Long);
         }
         if writes {

@@ -220,7 +220,8 @@ impl Execution<'_> {
         let requests: Vec<Request<'_>> =
             plain.iter().map(|(spec, args)| operation.shard.request(spec, args)).collect();
 
-        let estimates = requests.iter().map(|request| operation.shard.estimate(operation.cx.tenant, request));
+        let estimates =
+            requests.iter().map(|request| operation.estimate(self.caller.database, request));
         if !self.runs_long && !matches!(self.steps, Steps::Check(_)) && estimates.sum::<usize>() >= LONG_WORK
         {
             self.runs_long = true;

@@ -58,9 +58,7 @@ fn work_on_all_keys_of_a_partition() {
         assert_eq!(rig.ask(0, work), [expected]);
     }
     rig.call("GET k");
-    let [Came::Answer(KeyspaceReply::Stats(stats))] = &rig.ask(0, KeyspaceCommand::Stats)[..] else {
-        panic!("no stats")
-    };
+    let stats = rig.engine.memory.stats(TENANT);
     assert_eq!((stats.keys, stats.counters.hits), (1, 1));
     rig.engine.memory.reset_counters(TENANT);
     assert_eq!(rig.engine.memory.stats(TENANT).counters.hits, 0);
@@ -77,4 +75,17 @@ fn random_keys_vary_between_calls() {
     }
     let drawn: Vec<Vec<Came>> = (0..20).map(|_| rig.ask(0, KeyspaceCommand::RandomKey)).collect();
     assert!(drawn.iter().any(|answer| *answer != drawn[0]));
+}
+
+#[tokio::test]
+async fn a_long_command_is_recognized_in_its_own_database() {
+    let rig = Rig::new(1);
+    let call = async |database, may_block, line: &str| {
+        let database = predis_types::Database::new(database).unwrap();
+        let caller = Caller { database, may_block, ..Caller::new(TENANT, Protocol::Resp3) };
+        Came::from(rig.engine.executor.execute_all(caller, PartitionId(0), &[command(line)]).await.remove(0))
+    };
+    call(1, true, &format!("RPUSH k{}", " a".repeat(predis_shard::LONG_WORK))).await;
+    assert_eq!(call(1, false, "LRANGE k 0 -1").await, Came::Refused(Rejection::WouldBlock));
+    assert_eq!(call(0, false, "LRANGE k 0 -1").await, Came::Reply(Reply::Array(Vec::new())));
 }

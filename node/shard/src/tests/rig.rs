@@ -72,7 +72,8 @@ impl Rig {
     /// Runs a line of words; `""` is the empty word.
     pub(crate) fn runs_long(&self, line: &str) -> bool {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        self.shard.runs_long(self.tenant, &self.shard.request(lookup(&args).unwrap(), &args))
+        self.shard.estimate(self.tenant, &self.shard.request(lookup(&args).unwrap(), &args))
+            >= crate::LONG_WORK
     }
 
     pub(crate) fn call(&mut self, line: &str) -> Reply {
