@@ -437,3 +437,25 @@ fn no_arguments_make_a_command_panic() {
         );
     }
 }
+
+#[test]
+fn zscan_prints_scores_as_redis_does_for_each_encoding() {
+    for (score, small, large) in [
+        ("-9223372036854775808", "-9223372036854776000", "-9.2233720368547758e+18"),
+        ("4e18", "4000000000000000000", "4e+18"),
+        ("1e16", "10000000000000000", "10000000000000000"),
+        ("100", "100", "100"),
+        ("0", "0", "0"),
+        ("0.1", "0.1", "0.10000000000000001"),
+        ("1e-7", "1e-7", "9.9999999999999995e-08"),
+        ("-inf", "-inf", "-inf"),
+    ] {
+        let reply = |text| format!(r#"["0" ["a" "{text}"]]"#);
+        Rig::new().script(&[
+            (&format!("ZADD k {score} a"), ":1"),
+            ("ZSCAN k 0 MATCH a", &reply(small)),
+            (&format!("ZADD k 1 {}", "b".repeat(65)), ":1"),
+            ("ZSCAN k 0 MATCH a", &reply(large)),
+        ]);
+    }
+}

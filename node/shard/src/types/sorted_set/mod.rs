@@ -27,6 +27,10 @@ pub(super) const TYPE: Type = Type {
 const ZSET: Kind = Kind::SORTED_SET;
 const SIGN: u64 = 1 << 63;
 
+/// Redis's defaults for `zset-max-listpack-entries` and `zset-max-listpack-value`.
+const LISTPACK_MEMBERS: usize = 128;
+const LISTPACK_MEMBER_BYTES: usize = 64;
+
 /// `ZREM key member [member ...]`
 pub(crate) fn zrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     replies::remove(store, request, ZSET)
@@ -68,9 +72,25 @@ pub(crate) fn zrandmember(store: &mut Store<'_>, request: &Request<'_>) -> Resul
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn zscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    replies::scan(store, request, ZSET, |(member, value)| {
-        [bulk(member), Reply::bulk(double_text(score(value)))]
-    })
+    // Redis prints 17 digits if the set is too large for a listpack. `scan` reports a wrong type, after a wrong cursor.
+    let is_large = store.lookup_fields(request.key(), ZSET).is_ok_and(|members| {
+        members.len() > LISTPACK_MEMBERS
+            || members.iter().any(|(member, _)| member.len() > LISTPACK_MEMBER_BYTES)
+    });
+    let text = if is_large { seventeen_digits } else { double_text };
+    replies::scan(store, request, ZSET, |(member, value)| [bulk(member), Reply::bulk(text(score(value)))])
+}
+
+/// Formats a number as C's `%.17g` does.
+fn seventeen_digits(value: f64) -> String {
+    let scientific = format!("{value:.16e}");
+    let Some((digits, exponent)) = scientific.split_once('e') else { return scientific };
+    let trimmed = |text: &str| text.trim_end_matches('0').trim_end_matches('.').to_owned();
+    match exponent.parse::<i32>().unwrap_or_default() {
+        16 => format!("{value:.0}"),
+        exponent @ -4..16 => trimmed(&format!("{value:.0$}", (16 - exponent) as usize)),
+        exponent => format!("{}e{exponent:+03}", trimmed(digits)),
+    }
 }
 
 /// A member and its score.
