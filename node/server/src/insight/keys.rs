@@ -86,8 +86,11 @@ impl KeyStats {
         let overall = self.rate_over(KEPT_SECONDS - 1, now_us)?;
         let recent = SHORT_PERIODS_S.into_iter().find_map(|period_s| {
             let rate = self.rate_over(period_s, now_us)?;
-            // The overall rate would understate a key that has only just become hot.
-            let has_risen = rate.low > overall.estimate;
+            // The overall rate would understate a key that has only just become hot. It would also rise so gradually that an
+            // anomaly detector takes it for a new baseline.
+            let earlier_samples = f64::from(self.all_samples() - self.samples_in(period_s));
+            let earlier_rate = earlier_samples * SAMPLE_ONE_IN as f64 / (KEPT_SECONDS - 1 - period_s) as f64;
+            let has_risen = rate.low > earlier_rate;
             (has_risen || self.samples_in(period_s) >= ENOUGH_SAMPLES).then_some(rate)
         });
         Some(recent.unwrap_or(overall))
@@ -288,6 +291,17 @@ mod tests {
         };
         let accurate = (0..100).filter(is_accurate).count();
         assert!(accurate >= 90, "{accurate}");
+    }
+
+    #[test]
+    fn the_first_rate_of_a_moderately_hot_key_is_already_close() {
+        for seed in 0..100 {
+            let mut traffic = Traffic::new(seed);
+            while traffic.rates().is_empty() {
+                traffic.send(1, 1_000, 400);
+            }
+            assert!(traffic.rates()[0].estimate > 100.0, "seed {seed}: {:?}", traffic.rates());
+        }
     }
 
     #[test]
