@@ -149,7 +149,12 @@ impl Blocked {
             Err(error) => return Ok(Err(error)),
         };
         connection.record_forwarded_writes(std::slice::from_ref(&self.command));
-        proxy::record_forwarded(&connection.server, &self.command, self.caller.tracked_reader);
+        proxy::record_forwarded(
+            &connection.server,
+            connection.session.id,
+            &self.command,
+            self.caller.tracked_reader,
+        );
         let reply = pin!(async {
             tokio::select! {
                 biased;

@@ -240,9 +240,9 @@ impl Stats {
         self.stripes[0].query_buffer_disconnections.fetch_add(1, Relaxed);
     }
 
-    /// Counts commands that the proxy forwarded.
-    pub(crate) fn count_forwarded(&self, commands: u64) {
-        self.stripes[0].forwarded.fetch_add(commands, Relaxed);
+    /// Counts commands that the proxy forwarded for a client.
+    pub(crate) fn count_forwarded(&self, client_id: u64, commands: u64) {
+        self.stripe(client_id).forwarded.fetch_add(commands, Relaxed);
     }
 
     /// Counts a command that failed because its keys were in different slots. Returns true the first time for each command.
@@ -458,7 +458,7 @@ mod tests {
             stats.stripe(1).record_calls(CommandId::Get, 3, 1_000);
             stats.internal_stripe(1).record_calls(CommandId::Get, 1, 1_000);
             stats.count_connection();
-            stats.count_forwarded(2);
+            stats.count_forwarded(1, 2);
         };
         let read = |counts: Counts<'_>| {
             (counts.latency(CommandId::Get).count, counts.connections_received(), counts.forwarded())

@@ -198,6 +198,7 @@ impl Server {
             }
             true
         });
+        logs.retain(|_, log| log.has_open_chunk());
         self.insight.is_monitored.store(!sessions.is_empty(), Relaxed);
     }
 }

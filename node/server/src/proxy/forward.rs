@@ -168,9 +168,14 @@ pub(crate) async fn forward(connection: &mut Connection, command: OwnedCommand) 
 
 /// Counts a forwarded command. This node will not learn when the keys that the command read change, so a client that tracks them
 /// gets an invalidation right after the reply.
-pub(crate) fn record_forwarded(server: &Server, command: &OwnedCommand, tracked_reader: Option<u64>) {
+pub(crate) fn record_forwarded(
+    server: &Server,
+    client_id: u64,
+    command: &OwnedCommand,
+    tracked_reader: Option<u64>,
+) {
     let OwnedCommand { spec, args } = command;
-    server.stats.count_forwarded(1);
+    server.stats.count_forwarded(client_id, 1);
     let reads_keys = spec.has_keys() && (spec.flags.contains(Flag::Readonly) || spec.runs_script());
     if let Some(reader) = tracked_reader.filter(|_| reads_keys) {
         let keys = spec.keys_of(args).map(|at| args[at].clone()).collect();
@@ -335,7 +340,12 @@ async fn reply_all(connection: &mut Connection, finished: Vec<Finished>) -> io::
     });
     for Finished { command, .. } in finished.iter().filter(|one| matches!(one.outcome, Outcome::Forwarded(_)))
     {
-        record_forwarded(&connection.server, command, connection.session.tracked_reader());
+        record_forwarded(
+            &connection.server,
+            connection.session.id,
+            command,
+            connection.session.tracked_reader(),
+        );
     }
     connection.session.clear_caching_override();
 

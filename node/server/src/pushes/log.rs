@@ -65,6 +65,11 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// Returns false if the log is equivalent to a new one.
+    pub(crate) fn has_open_chunk(&self) -> bool {
+        self.last.strong_count() > 0
+    }
+
     /// Appends what `encode` writes, and returns the span of it. `memory` is `None` for the log of a single client, and must be
     /// the same in every call.
     pub(crate) fn append(

@@ -145,7 +145,7 @@ pub(super) async fn run(
             }
             Replies::Remote(arrays) => {
                 for command in participant.units.iter().flat_map(|unit| &unit.commands) {
-                    proxy::record_forwarded(&server, command, caller.tracked_reader);
+                    proxy::record_forwarded(&server, connection.session.id, command, caller.tracked_reader);
                 }
                 let elements = |reply| if let Reply::Array(replies) = reply { replies } else { Vec::new() };
                 by_partition.extend(partitions.zip(arrays.into_iter().map(elements)));

@@ -245,7 +245,9 @@ async fn run_upstream(connection: &mut Connection, unit: &Unit, is_exec: bool) -
         reply => return Ok(Outcome::Instead(reply)),
     };
 
-    commands.iter().for_each(|command| proxy::record_forwarded(server, command, caller.tracked_reader));
+    commands
+        .iter()
+        .for_each(|command| proxy::record_forwarded(server, session.id, command, caller.tracked_reader));
     Ok(Outcome::forwarded(commands, replies, caller.protocol))
 }
 
