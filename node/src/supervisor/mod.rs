@@ -284,6 +284,7 @@ impl Supervisor {
             self.settled = Some((index, until_us));
             return;
         }
+        let mut lost = 0;
         for chunk in changes.chunks(CHANGES_PER_COMMAND) {
             // What has changed since would have all of them refused.
             let state = self.meta.published().state;
@@ -293,16 +294,15 @@ impl Supervisor {
             };
             let changes = chunk.iter().filter(holds).cloned().collect();
             match self.propose(Action::Place { changes }).await {
-                Ok(lost) if lost > 0 => tracing::warn!(
-                    lost,
-                    "partitions were lost, and restart empty or from an out-of-date replica"
-                ),
-                Ok(_) => {}
+                Ok(count) => lost += count,
                 Err(error) => {
                     tracing::info!(%error, "cannot commit the placement, will recompute it");
-                    return;
+                    break;
                 }
             }
+        }
+        if lost > 0 {
+            tracing::warn!(lost, "partitions were lost, and restart empty or from an out-of-date replica");
         }
     }
 
