@@ -249,9 +249,9 @@ fn answer(args: &CreateArgs, index: &Index) -> Answer {
     let Index { cluster, begun_at_ms, finished_at_ms, .. } = index;
     let directory = args.to.display().to_string();
     let text = format!(
-        "backed up cluster {cluster} to {directory}: {} partitions, {}, {keys} keys and {changes} concurrent \
+        "backed up cluster {cluster} to {directory}: {}, {}, {keys} keys and {changes} concurrent \
          changes\ncheck it with `predis ctl backup verify {directory}`",
-        index.files.len(),
+        crate::blocked::partitions(index.files.len()),
         HumanBytes(bytes),
     );
     let json = json!({

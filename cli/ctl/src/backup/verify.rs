@@ -29,8 +29,8 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     let tenants: Vec<_> =
         tenants.map(|(tenant, keys)| json!({ "id": tenant.id, "name": tenant.name, "keys": keys })).collect();
     let text = format!(
-        "the backup is intact: {} partitions of cluster {}, {}, {keys} keys\n\n{}",
-        index.files.len(),
+        "the backup is intact: {} of cluster {}, {}, {keys} keys\n\n{}",
+        crate::blocked::partitions(index.files.len()),
         index.cluster,
         HumanBytes(bytes),
         table::render(&["TENANT", "KEYS"], &rows),
