@@ -2,12 +2,16 @@
 //!
 //! It sends one request at a time and retries while the slot is unavailable.
 
+use crate::cluster::Observer;
 use bytes::{Bytes, BytesMut};
 use predis_load::wire::{SlotMap, WireError, Wires, is_passing};
 use predis_resp::{Reply, encode_command};
 use predis_trace::Request;
 use predis_types::{Slot, key_slot};
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// How long to wait before a request is sent again. Over a socket nothing tells that it will be served now.
 const RETRY: Duration = Duration::from_millis(5);
@@ -51,6 +55,7 @@ pub(crate) struct Served {
 
 /// The client.
 pub(crate) struct Client {
+    observer: Arc<dyn Observer>,
     seeds: Vec<String>,
     wires: Wires,
     map: SlotMap,
@@ -59,11 +64,13 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// A client that asks these addresses who serves what, and stores values of up to `value_bytes`.
-    pub(crate) async fn new(seeds: Vec<String>, value_bytes: usize) -> Client {
+    /// Returns a client of the observed cluster, which stores values of up to `value_bytes`.
+    pub(crate) async fn new(observer: Arc<dyn Observer>, value_bytes: usize) -> Client {
+        let seeds = observer.addrs();
         let map = SlotMap::single(seeds.first().map_or("", String::as_str));
         let value = Bytes::from(vec![b'.'; value_bytes]);
-        let mut client = Client { seeds, wires: Wires::default(), map, value, out: BytesMut::new() };
+        let mut client =
+            Client { observer, seeds, wires: Wires::default(), map, value, out: BytesMut::new() };
         client.learn().await;
         client
     }
@@ -118,6 +125,11 @@ impl Client {
             *retries += 1;
             if !last.starts_with("MOVED ") {
                 tokio::time::sleep(RETRY).await;
+                // Partitions return in several steps, and each changes what the nodes sample and evict. Requests between those
+                // steps would make the result depend on timing.
+                while !self.observer.snapshot().all_slots_served() && began.elapsed() < LIMIT {
+                    tokio::time::sleep(RETRY).await;
+                }
             }
             self.learn().await;
         }

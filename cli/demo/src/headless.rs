@@ -46,7 +46,7 @@ impl Headless<'_> {
     /// Sends all requests.
     pub(crate) async fn run(mut self) -> Result<Outcome, Failure> {
         let observer = self.cluster.observer();
-        let mut client = Client::new(observer.addrs(), MAX_VALUE_BYTES as usize).await;
+        let mut client = Client::new(observer.clone(), MAX_VALUE_BYTES as usize).await;
         let (mut score, mut latencies) = (Score::default(), Latencies::default());
         let (mut retries, mut retries_before) = (0, 0);
         let mut death: Option<(Killed, Receiver<Recovered>)> = None;

@@ -270,8 +270,12 @@ impl Observer for LocalObserver {
             let mine = state.node(status.node());
             snapshot.disturbed |= mine.is_some_and(|mine| !mine.is_up() || mine.incarnation.0 > 1);
             let Some(running) = status.running() else { continue };
+            // A node publishes its topology only after it has applied the whole placement.
+            let topology = running.serving.topology.load();
             for (partition, _) in running.serving.engine.partitions.served() {
-                if let Some(served) = snapshot.served_by.get_mut(usize::from(partition.0)) {
+                if let Some(served) = snapshot.served_by.get_mut(usize::from(partition.0))
+                    && topology.owners[usize::from(partition.0)].primary == Some(status.node())
+                {
                     *served = Some(index);
                     snapshot.nodes[index].partitions += 1;
                 }

@@ -114,14 +114,17 @@ impl Narrator<'_> {
             }
             let progress = Progress {
                 elapsed_s: began.elapsed().as_secs_f64(),
+                workload_share: load.board().requests() as f64 / survey.requests.max(1) as f64,
                 has_workload_changed: matches!(workload, Workload::Generated { .. })
                     && load.board().requests() > season::changes_after(survey.requests),
                 awaits_verdict,
             };
+            let Some(chapter) = story.next(progress) else { continue };
             // A viewer may have done something that a chapter conflicts with, which is no reason to end the demo.
-            if let Some(Err(failure)) = story.next(progress).map(|chapter| self.perform(chapter)) {
+            if let Err(failure) = self.perform(chapter) {
                 self.demo.journal.note(Severity::Bad, format!("skipped a step of the story: {failure}"));
             }
+            story.end_chapter(began.elapsed().as_secs_f64());
         }
         load.stop().map(drop).map_err(Failure::failed)
     }

@@ -25,6 +25,8 @@ pub(super) enum Chapter {
 #[derive(Clone, Copy)]
 pub(super) struct Progress {
     pub(super) elapsed_s: f64,
+    /// The share of the workload that has been sent. It falls behind on a busy machine, and exceeds 1 when the workload repeats.
+    pub(super) workload_share: f64,
     pub(super) has_workload_changed: bool,
     /// Whether a trainer runs that has not yet promoted or rejected a model.
     pub(super) awaits_verdict: bool,
@@ -54,26 +56,33 @@ impl Story {
             return Some(Chapter::WorkloadChange);
         }
         let chapter = *self.remaining.last()?;
-        if progress.elapsed_s < self.due_at_s(chapter, progress) {
+        if !self.is_due(chapter, progress) {
             return None;
         }
-        self.previous_at_s = progress.elapsed_s;
         self.remaining.pop()
     }
 
-    fn due_at_s(&self, chapter: Chapter, progress: Progress) -> f64 {
+    /// Records when the latest chapter ended. Starting nodes can take longer than the pause that should follow.
+    pub(super) fn end_chapter(&mut self, elapsed_s: f64) {
+        self.previous_at_s = elapsed_s;
+    }
+
+    fn is_due(&self, chapter: Chapter, progress: Progress) -> bool {
+        // Drift and verdicts come after a number of requests, so the chapters between them have to wait for the load too.
+        let share = progress.workload_share.min(progress.elapsed_s / self.seconds);
+        let since_previous_s = progress.elapsed_s - self.previous_at_s;
         match chapter {
-            Chapter::Traffic | Chapter::WorkloadChange => 0.0,
-            Chapter::Keys => self.seconds * 0.1,
-            Chapter::SlowScript => self.seconds * 0.2,
-            Chapter::Tenant => self.seconds * 0.3,
-            Chapter::Kill => self.seconds * 0.5,
-            Chapter::Restart => self.previous_at_s + MIN_DOWN_S.max(self.seconds * 0.1),
-            Chapter::Savings => self.seconds * 0.9,
+            Chapter::Traffic | Chapter::WorkloadChange => true,
+            Chapter::Keys => share >= 0.1,
+            Chapter::SlowScript => share >= 0.2,
+            Chapter::Tenant => share >= 0.3,
+            Chapter::Kill => share >= 0.5,
+            Chapter::Restart => since_previous_s >= MIN_DOWN_S.max(self.seconds * 0.1),
+            Chapter::Savings => share >= 0.9,
             // The rollout would disturb the experiment, so it waits for the verdict, but not for ever.
-            Chapter::Rollout if progress.awaits_verdict => self.seconds * 1.3,
-            Chapter::Rollout => self.seconds,
-            Chapter::End => self.previous_at_s + ROLLOUT_S,
+            Chapter::Rollout if progress.awaits_verdict => share >= 1.3,
+            Chapter::Rollout => share >= 1.0,
+            Chapter::End => since_previous_s >= ROLLOUT_S,
         }
     }
 }
@@ -84,13 +93,23 @@ mod tests {
 
     /// Returns each chapter with the second at which it is due.
     fn tell(seconds: f64, verdict_at_s: u32) -> Vec<(Chapter, u32)> {
+        tell_slowly(seconds, verdict_at_s, 1)
+    }
+
+    fn tell_slowly(seconds: f64, verdict_at_s: u32, slowdown: u32) -> Vec<(Chapter, u32)> {
         let mut story = Story::new(seconds);
         let progress = |at_s: u32| Progress {
             elapsed_s: f64::from(at_s),
-            has_workload_changed: at_s >= 28,
+            workload_share: f64::from(at_s / slowdown) / seconds,
+            has_workload_changed: at_s / slowdown >= 28,
             awaits_verdict: at_s < verdict_at_s,
         };
-        (0..1000).filter_map(|at_s| story.next(progress(at_s)).map(|chapter| (chapter, at_s))).collect()
+        let tell = |at_s| {
+            let chapter = story.next(progress(at_s))?;
+            story.end_chapter(f64::from(at_s));
+            Some((chapter, at_s))
+        };
+        (0..1000).filter_map(tell).collect()
     }
 
     fn time_of(story: &[(Chapter, u32)], wanted: Chapter) -> u32 {
@@ -108,6 +127,15 @@ mod tests {
     fn the_rollout_waits_for_the_verdict() {
         assert_eq!(time_of(&tell(75.0, 60), Chapter::Rollout), 75);
         assert_eq!(time_of(&tell(75.0, 85), Chapter::Rollout), 85);
+    }
+
+    #[test]
+    fn a_busy_machine_tells_the_same_story() {
+        let slow = tell_slowly(75.0, 240, 4);
+        assert!(
+            slow.iter().map(|(chapter, _)| chapter).eq(tell(75.0, 60).iter().map(|(chapter, _)| chapter))
+        );
+        assert!(time_of(&slow, Chapter::Rollout) > 240);
     }
 
     #[test]
