@@ -18,6 +18,12 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(45);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
+/// How often the move back to blue is started at most.
+const MOVE_BACK_ATTEMPTS: u32 = 5;
+
+/// The reason with which a new Raft leader rolls a rollout back, in `node/rollout/src/steering.rs`.
+const ROLLOUT_LEADER_GONE: &str = "the Raft leader that was driving it is gone";
+
 /// The nodes of a deployment on a platform.
 pub(crate) struct Cluster<'r, 'a> {
     pub(crate) run: &'r mut Deployment<'a>,
@@ -148,8 +154,8 @@ impl Cluster<'_, '_> {
             "rollouts start --no-wait --from green --to blue --step 25% --every 1s --health {}",
             self.run.options.pace.health
         );
-        self.start_rollout(&line)
-            .and_then(|()| self.ctl_with_progress("rollouts wait"))
+        let attempt = || self.start_rollout(&line).and_then(|()| self.ctl_with_progress("rollouts wait"));
+        repeat_after_leader_changes(attempt, || self.ctl("rollouts status"))
             .map_err(|error| error.hint("the green nodes are still serving: run this command again"))
     }
 
@@ -239,5 +245,43 @@ fn retry<T>(attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
             Err(_) if began.elapsed() < RETRY_TIMEOUT => thread::sleep(RETRY_PAUSE),
             outcome => return outcome,
         }
+    }
+}
+
+/// Runs a rollout again whenever a new Raft leader has rolled it back, which says nothing about the health of the release.
+fn repeat_after_leader_changes(
+    rollout: impl Fn() -> Result<(), Error>,
+    status: impl Fn() -> Result<Value, Error>,
+) -> Result<(), Error> {
+    for _ in 1..MOVE_BACK_ATTEMPTS {
+        match rollout() {
+            Err(_) if text(&status()?["last"]["reason"]).contains(ROLLOUT_LEADER_GONE) => {}
+            outcome => return outcome,
+        }
+    }
+    rollout()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    /// Returns the outcome and the number of attempts of a rollout that first fails for each of these reasons.
+    fn outcome_after(reasons: &[&str]) -> (bool, usize) {
+        let attempts = Cell::new(0);
+        let rollout = || match reasons.get(attempts.replace(attempts.get() + 1)) {
+            Some(_) => Err(Error::Failed("rolled back".to_owned())),
+            None => Ok(()),
+        };
+        let status = || Ok(json!({ "last": { "reason": reasons[attempts.get() - 1] } }));
+        (repeat_after_leader_changes(rollout, status).is_ok(), attempts.get())
+    }
+
+    #[test]
+    fn only_a_change_of_leader_repeats_the_move_back() {
+        assert_eq!(outcome_after(&[ROLLOUT_LEADER_GONE; 2]), (true, 3));
+        assert_eq!(outcome_after(&[ROLLOUT_LEADER_GONE, "blue: too many errors"]), (false, 2));
+        assert_eq!(outcome_after(&[ROLLOUT_LEADER_GONE; 9]), (false, 5));
     }
 }
