@@ -1,7 +1,6 @@
 """After a crash of all nodes, replicas never make things worse than one node."""
 
 import time
-
 from contextlib import contextmanager
 
 import pytest
@@ -156,7 +155,8 @@ def test_a_replica_keeps_its_old_keys_until_its_full_sync_is_complete(lab, then)
 
 @pytest.mark.quick
 def test_a_node_that_joins_can_only_strengthen_appendfsync(lab):
-    first = lab.standalone(*LOG)
+    # With the default timeouts, a debug build on a busy machine keeps losing its Raft majority.
+    first = lab.standalone(*LOG, "--round-trip-ms", 300)
     for given, expected in [("no", "everysec"), ("always", "always"), ("everysec", "always")]:
         node = lab.standalone(*LOG, "--appendfsync", given, join=first)
         assert node.client.config_get("appendfsync") == {"appendfsync": expected}

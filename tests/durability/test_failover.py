@@ -13,9 +13,11 @@ from .datasets import Strings, assert_kept
 
 @pytest.mark.quick
 def test_replicas_take_over_with_every_acknowledged_write(lab):
-    victim, survivor, _ = cluster = lab.cluster("--ack", "quorum", "--replication-factor", 3, "--partitions", 16)
+    # With the default timeouts, a debug build on a busy machine keeps losing its Raft majority.
+    flags = ["--round-trip-ms", 300, "--ack", "quorum", "--replication-factor", 3, "--partitions", 16]
+    victim, survivor, _ = cluster = lab.cluster(bootstrap_flags=flags)
     before = Strings(1000, "before").write(victim.client)
-    assert cluster.activate().settle().keys_on(victim)
+    wait_until(lambda: cluster.activate().keys_on(victim), "the victim is a primary")
     victim.kill()
     assert_kept(survivor.client, before)
     after = Strings(1000, "after").write(survivor.client)
