@@ -132,6 +132,17 @@ def test_an_operators_move_evicts_nothing(lab, command):
     assert under_replicated(cluster[0]) == 0
 
 
+def test_nothing_is_evicted_to_replace_a_running_node_in_its_first_quarantine(lab):
+    cluster, keys = full_cache(lab)
+    for _ in range(2):
+        cluster.settle()
+        kill(cluster[2], cluster[0])
+        cluster[2].spawn().wait_serving()
+    assert "quarantined" in cluster[0].ctl("cluster", "status")
+    wait_until(lambda: under_replicated(cluster[0]) == 0, "all partitions have their replicas")
+    assert stable_key_count(cluster[0]) > 0.97 * keys
+
+
 def test_a_cleanly_stopped_node_gets_time_to_restart(lab):
     cluster, keys = full_cache(lab)
     cluster[2].stop()

@@ -357,6 +357,7 @@ impl Lives {
                 rng: self.rng().into(),
             },
             saves,
+            self.config.profile.damping,
         )))
     }
 

@@ -1,6 +1,9 @@
 //! Which partitions are short of replicas, and which full syncs may evict keys; pure.
 
-use crate::{regions, supervisor::stopped};
+use crate::{
+    regions,
+    supervisor::{Damping, left_out, stopped},
+};
 use predis_engine::MoveEviction;
 use predis_meta::{ClusterState, Member, Mode, PartitionState};
 use predis_rollout::{Labels, Rollout, members_of};
@@ -13,8 +16,8 @@ pub const EVICT_FOR_MOVES: &str = "evict-for-moves";
 /// How long a partition waits for a lost replica to return before keys are evicted to replace it, in microseconds.
 const FAILURE_WAIT_US: u64 = 10_000_000;
 
-/// The same after a clean stop, which is usually part of a restart.
-const CLEAN_STOP_WAIT_US: u64 = 60_000_000;
+/// The same while a node is expected back: after a clean stop, which is usually part of a restart, or during its quarantine.
+const RETURN_WAIT_US: u64 = 60_000_000;
 
 /// Returns a test for whether a partition is served with fewer in-sync replicas than the replication factor. A cluster
 /// with fewer members than that is expected to have one replica on each.
@@ -28,17 +31,17 @@ pub fn is_under_replicated(state: &ClusterState) -> impl Fn(&PartitionState) -> 
 }
 
 /// Returns which full syncs to `node` may evict keys.
-pub fn move_eviction(state: &ClusterState, node: NodeId) -> MoveEviction {
+pub fn move_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
     match state.config().get(EVICT_FOR_MOVES).map(String::as_str) {
         Some("yes") => MoveEviction::Always,
         Some("no") => MoveEviction::Never,
-        _ => automatic_eviction(state, node),
+        _ => automatic_eviction(state, node, damping, now_ms),
     }
 }
 
 /// A drain never evicts, because an operator can cancel it or add memory first. It does not hold up the replacement of
 /// lost replicas either.
-fn automatic_eviction(state: &ClusterState, node: NodeId) -> MoveEviction {
+fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
     let members = || state.nodes().values();
     let is_draining = members().any(|member| {
         member.is_up() && member.mode != Mode::Active && state.seats_of(member.id).next().is_some()
@@ -53,13 +56,16 @@ fn automatic_eviction(state: &ClusterState, node: NodeId) -> MoveEviction {
     let is_remote = state.node(node).is_some_and(|member| regions::is_apart(regions::home(state), member));
     let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining_its_share(state, node));
     let is_short = is_under_replicated(state);
+    // Finding quarantines reads the whole audit log, and matters only for a full cache.
+    let awaits_quarantined = state.tenants().values().any(|tenant| tenant.full_cache)
+        && left_out(state, damping, now_ms).keys().any(|id| state.node(*id).is_some_and(Member::is_up));
     let wait_us = |partition: &PartitionState| {
         if !is_short(partition) {
             needs_all.then_some(0)
-        } else if partition.former_replicas.is_disjoint(&restarting) {
+        } else if partition.former_replicas.is_disjoint(&restarting) && !awaits_quarantined {
             Some(FAILURE_WAIT_US)
         } else {
-            Some(CLEAN_STOP_WAIT_US)
+            Some(RETURN_WAIT_US)
         }
     };
     let partitions = (0..).map(PartitionId).zip(state.partitions());

@@ -1,6 +1,7 @@
 //! The state of one incarnation of a node: the context that it shares with the RESP server, and what only its background tasks
 //! use.
 
+use crate::supervisor::Damping;
 use crate::{agent::Library, saving::Saves};
 use predis_server::{InheritedCounters, NodeContext, Server};
 use std::{
@@ -17,6 +18,8 @@ pub struct NodeState {
     pub context: Arc<NodeContext>,
     /// The keys that are saved on disk.
     pub saves: Arc<Saves>,
+    /// The lengths of quarantines.
+    pub damping: Damping,
     /// The eviction models that have been verified.
     pub library: Library,
     /// Whether the node is about to stop, so that it should not be given any more partitions.
@@ -27,11 +30,12 @@ pub struct NodeState {
 
 impl NodeState {
     /// Creates the state of an incarnation that has just started.
-    pub fn new(context: NodeContext, saves: Arc<Saves>) -> NodeState {
+    pub fn new(context: NodeContext, saves: Arc<Saves>, damping: Damping) -> NodeState {
         NodeState {
             scanned_us: AtomicU64::new(context.booted_us),
             context: Arc::new(context),
             saves,
+            damping,
             library: Library::default(),
             stopping: AtomicBool::new(false),
         }

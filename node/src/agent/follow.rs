@@ -106,7 +106,13 @@ fn apply_since(serving: &NodeState, published: &Published, before: Option<&Publi
     serving.engine.replication.set_min_in_sync(min_in_sync(&published.state));
     let copies = published.state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
     serving.engine.replication.set_replication_factor(copies.min(published.state.nodes().len()));
-    serving.engine.memory.set_move_eviction(redundancy::move_eviction(&published.state, serving.node()));
+    let eviction = redundancy::move_eviction(
+        &published.state,
+        serving.node(),
+        &serving.damping,
+        serving.clock.wall_ms(),
+    );
+    serving.engine.memory.set_move_eviction(eviction);
     serving.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
     serving.engine.executor.set_metadata_version(published.state.level());
     let copy_rate = published.state.config().get(COPY_RATE);

@@ -159,6 +159,7 @@ impl Rig {
                 rng: Mutex::new(Box::new(SplitMix64::new(2))),
             },
             Arc::new(crate::saving::Saves::new(Arc::new(MemoryDisk::new()), 0)),
+            crate::Damping::default(),
         ));
         agent::apply(&serving, &published);
         let server = serving.new_server(predis_server::InheritedCounters::default());
