@@ -32,6 +32,7 @@ use std::{
     path::PathBuf,
     sync::Arc,
 };
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// The approximate maximum number of keys and bytes in one call.
@@ -114,6 +115,27 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer,
     Ok(restoring.answer(args, cluster.to_string(), &homes, &now))
 }
 
+/// Sends a file's keys in batches, with large collections in pieces, until nothing receives them any more.
+fn read_pieces(
+    backup: &Backup,
+    checked: Checked,
+    piece_bytes: usize,
+    sender: &mpsc::Sender<Vec<Key>>,
+) -> Result<(), Failure> {
+    let mut batch = Vec::new();
+    let mut batch_bytes = 0;
+    for key in backup.keys(checked).map_err(unusable)? {
+        let key = key.map_err(unusable)?;
+        batch_bytes += key.key.len() + key.value.len();
+        batch.extend(key.split(piece_bytes));
+        if batch.len() >= CALL_KEYS || batch_bytes >= CALL_BYTES {
+            sender.blocking_send(std::mem::take(&mut batch)).map_err(Failure::failed)?;
+            batch_bytes = 0;
+        }
+    }
+    sender.blocking_send(batch).map_err(Failure::failed)
+}
+
 /// Returns true if every node can add pieces to a collection. An older one would replace the key with each piece.
 fn supports_pieces(status: &StatusReply) -> bool {
     status.metadata_version >= Tuning::LARGE_COLLECTIONS_VERSION
@@ -158,7 +180,7 @@ struct Waiting {
 struct Restoring<'a> {
     session: &'a Session,
     members: Members<'a>,
-    backup: &'a Backup,
+    backup: &'a Arc<Backup>,
     partitions: PartitionCount,
     token: u64,
     bar: ProgressBar,
@@ -226,16 +248,16 @@ impl Restoring<'_> {
     }
 
     async fn file(&self, checked: Checked, homes: &BTreeMap<u32, Home>) -> Result<(), Failure> {
-        let keys = self.backup.keys(checked).map_err(unusable)?;
         let mut waiting: BTreeMap<(u32, u32), Waiting> = BTreeMap::new();
         let (mut waiting_bytes, level) = (0, self.members.status().metadata_version);
         let piece_bytes = if supports_pieces(&self.members.status()) { PIECE_BYTES } else { usize::MAX };
-        let pieces = keys.flat_map(|key| match key {
-            Ok(key) => key.split(piece_bytes).into_iter().map(Ok).collect(),
-            Err(error) => vec![Err(error)],
-        });
-        for key in pieces {
-            let Key { tenant, key, kind, value, expire_at_ms, fields_before } = key.map_err(unusable)?;
+        // Reading up to the first key can outlast the backup lease, which this task has to renew meanwhile.
+        let (sender, mut batches) = mpsc::channel(1);
+        let backup = self.backup.clone();
+        let reading =
+            tokio::task::spawn_blocking(move || read_pieces(&backup, checked, piece_bytes, &sender));
+        let mut pieces = stream::poll_fn(|context| batches.poll_recv(context)).flat_map(stream::iter);
+        while let Some(Key { tenant, key, kind, value, expire_at_ms, fields_before }) = pieces.next().await {
             // An older node would store a value of an unknown type as a string.
             let known = Kind::numbered(kind.into()).map_or(Ok(()), |kind| kind.ensure_known(level));
             known.map_err(|rule| Failure::failed(anyhow!(rule)))?;
@@ -273,6 +295,7 @@ impl Restoring<'_> {
                 waiting_bytes = 0;
             }
         }
+        reading.await.map_err(Failure::failed)??;
         for (place, rest) in waiting {
             self.send(place, rest).await?;
         }
