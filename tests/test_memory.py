@@ -13,8 +13,6 @@ from harness.nodes import address
 
 pytestmark = pytest.mark.slow
 
-CONTAINER_MIB = 256
-
 
 def status_mib(node, field):
     lines = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
@@ -100,8 +98,9 @@ def test_loading_keys_takes_no_more_memory_than_writing_them(lab, source):
 
 @pytest.mark.root
 @pytest.mark.parametrize("mode", ["server", "standalone"])
-def test_nodes_without_a_budget_survive_in_a_small_container(lab, mode):
-    groups = [MemoryGroup(lab.cleanup, CONTAINER_MIB) for _ in range(3)]
+@pytest.mark.parametrize("limit_mib", [128, 256])
+def test_nodes_without_a_budget_survive_in_a_small_container(lab, mode, limit_mib):
+    groups = [MemoryGroup(lab.cleanup, limit_mib) for _ in range(3)]
     flags = ["--maxmemory-policy", "allkeys-lru", "--appendonly", "yes"] if mode == "standalone" else []
     cluster = Cluster()
     for group in groups:
@@ -120,7 +119,7 @@ def test_nodes_without_a_budget_survive_in_a_small_container(lab, mode):
     def total(name):
         return sum(metric(node, name) for node in cluster if node.is_running())
 
-    write(first, 2 * CONTAINER_MIB).check_returncode()
+    write(first, 2 * limit_mib).check_returncode()
     assert total("predis_evicted_keys_total") > 0
     check("filling")
 
@@ -128,7 +127,7 @@ def test_nodes_without_a_budget_survive_in_a_small_container(lab, mode):
         first.kill()
         # The survivors turn over more than their whole memory, so no backlog can spare the dead node a full sync.
         evicted = total("predis_evicted_keys_total")
-        wait_until(lambda: total("predis_evicted_keys_total") > evicted + 1500 * CONTAINER_MIB, "writes continue", 300)
+        wait_until(lambda: total("predis_evicted_keys_total") > evicted + 1500 * limit_mib, "writes continue", 300)
         check("a failover")
 
         pages = total("predis_replication_pages_total")
@@ -147,6 +146,6 @@ def test_nodes_without_a_budget_survive_in_a_small_container(lab, mode):
     cluster.crash()
     cluster.start().settle()
     assert total("predis_keys") > 0.8 * keys
-    write(first, CONTAINER_MIB).check_returncode()
+    write(first, limit_mib).check_returncode()
     check("a restart")
     assert all(node.is_running() for node in cluster)

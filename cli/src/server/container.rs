@@ -8,7 +8,7 @@ use std::{fs, path::Path};
 const HEADROOM_DIVISOR: u64 = 4;
 
 /// What a busy node needs however small its budget is: the executable, metadata, shadow caches and its clients' buffers.
-const FIXED_BYTES: u64 = 128 << 20;
+const FIXED_BYTES: u64 = 80 << 20;
 
 /// Version 1 of cgroups writes a number near `i64::MAX` for no limit.
 const UNLIMITED: u64 = 1 << 60;
@@ -21,7 +21,7 @@ pub(super) fn memory_budget() -> Option<u64> {
     Some(budget)
 }
 
-/// Returns the budget for a limit. Below 1 GiB, the fixed costs make it less than three quarters.
+/// Returns the budget for a limit. Below 640 MiB, the fixed costs make it less than three quarters.
 fn budget_within(limit_bytes: u64) -> u64 {
     // During a failover, backlogs and full syncs add up to a sixth of the budget.
     let fitting_bytes = limit_bytes.saturating_sub(FIXED_BYTES) * 6 / 7;
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_small_container_leaves_a_larger_share_free() {
         let budgets_mib = [64, 128, 256, 512, 1024, 8192].map(|mib| budget_within(mib << 20) >> 20);
-        assert_eq!(budgets_mib, [16, 32, 109, 329, 768, 6144]);
+        assert_eq!(budgets_mib, [16, 41, 150, 370, 768, 6144]);
     }
 
     #[test]
