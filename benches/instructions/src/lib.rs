@@ -1,4 +1,4 @@
-//! One shard by itself: what is counted here, and timed in `predis-benches`.
+//! One shard by itself, whose instructions are counted here, and whose pauses `predis-versus` measures.
 
 mod store;
 

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use predis_policy::{PolicyKind, Pool};
 use predis_resp::{CommandSpec, Protocol, find};
-use predis_shard::{Context, Cost, Effect, Journal, KeyHasher, ReplyWriter, Request, Shard};
+use predis_shard::{Context, Cost, Effect, HashPosition, Journal, KeyHasher, ReplyWriter, Request, Shard};
 use predis_types::{PartitionId, TenantId};
 
 /// The rate at which [`Store::execute`] advances the clock.
@@ -84,6 +84,16 @@ impl Store {
         let cx = context(self.tick, self.now_ms, &self.pool);
         self.shard.evict(&cx, class, &mut Unheard);
         true
+    }
+
+    /// Reads the keys page by page, as a full sync does. Each item is the number of keys on one page.
+    pub fn pages(&self, page_keys: usize) -> impl Iterator<Item = usize> {
+        let mut from = Some(HashPosition::START);
+        std::iter::from_fn(move || {
+            let page = self.shard.iterate(TenantId(0), from?, page_keys, u64::MAX).ok()?;
+            from = page.next;
+            Some(page.entries.len())
+        })
     }
 
     fn run(&mut self, command: &'static CommandSpec, args: &[&[u8]]) {

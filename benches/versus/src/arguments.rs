@@ -39,6 +39,9 @@ Tables:
   threads      CPU time with two threads
   crowd        Latency while clients beyond the connection limit connect
   budget       Resident memory and latency under writes of all sizes
+  pauses       The longest single operations in a shard of Predis
+  rebalance    Latency while a fourth node joins a Predis cluster
+  placement    How evenly Predis places partitions, and how many a join or a leave moves
 
 Programs are found on the PATH, or named by REDIS_SERVER, VALKEY_SERVER, MEMCACHED and REDIS_BENCHMARK.
 Predis is the newer of target/dist/predis and target/release/predis, or named by PREDIS.",
@@ -60,11 +63,14 @@ pub(crate) enum Table {
     Threads,
     Crowd,
     Budget,
+    Pauses,
+    Rebalance,
+    Placement,
 }
 
 impl Table {
     const DEFAULT: [Table; 3] = [Table::Cpu, Table::Overhead, Table::Hits];
-    const ALL: [Table; 9] = [
+    const ALL: [Table; 12] = [
         Table::Cpu,
         Table::Overhead,
         Table::Hits,
@@ -74,6 +80,9 @@ impl Table {
         Table::Threads,
         Table::Crowd,
         Table::Budget,
+        Table::Pauses,
+        Table::Rebalance,
+        Table::Placement,
     ];
 
     /// Returns the name that `--only` takes.
@@ -88,6 +97,9 @@ impl Table {
             Table::Threads => "threads",
             Table::Crowd => "crowd",
             Table::Budget => "budget",
+            Table::Pauses => "pauses",
+            Table::Rebalance => "rebalance",
+            Table::Placement => "placement",
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::{
     arguments::Arguments,
     load::{Clients, fill},
-    report::{Cell, Table, median},
+    report::{Cell, Table, median, quantiles},
     requests::{CONNECTIONS, KEYS, Keys, Operation, Protocol, Requests, VALUE_BYTES},
     servers::{Kind, Setup},
 };
@@ -47,8 +47,7 @@ pub(crate) fn at_fixed_rate(setup: &Setup, arguments: &Arguments) -> anyhow::Res
                 let at = if round % 2 == 0 { turn } else { servers.len() - 1 - turn };
                 let ahead = &mut requests[Protocol::of(servers[at].kind) as usize];
                 let mut took = clients[at].offer(ahead, count, rate)?;
-                took.sort_unstable();
-                samples[at].push(SHARES.map(|share| took[(took.len() as f64 * share) as usize] as f64 / 1e3));
+                samples[at].push(quantiles(&mut took, SHARES).map(|ns| ns / 1e3));
             }
         }
         for (server, samples) in servers.iter().zip(&samples) {

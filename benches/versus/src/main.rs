@@ -17,7 +17,10 @@ mod latency;
 mod load;
 mod memory;
 mod overhead;
+mod pauses;
+mod placement;
 mod programs;
+mod rebalance;
 mod redis_benchmark;
 mod report;
 mod requests;
@@ -72,7 +75,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let obstacle = match (table, &benchmark) {
             (Table::Cpu, Err(error)) => Some(error.to_string()),
             (Table::Hits, _) if traces.is_empty() => Some("it needs a trace; pass --trace FILE".to_owned()),
-            (Table::Hits, _) if setup.program(Kind::Predis).is_none() => Some("it needs Predis".to_owned()),
+            (Table::Hits | Table::Rebalance, _) if setup.program(Kind::Predis).is_none() => {
+                Some("it needs Predis".to_owned())
+            }
             _ => None,
         };
         match obstacle {
@@ -103,6 +108,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Table::Threads => threads::two_beside_one(&setup, arguments)?,
             Table::Crowd => crowd::beyond_the_limit(&setup, arguments)?,
             Table::Budget => budget::written_full(&setup, arguments)?,
+            Table::Pauses => pauses::in_one_shard(arguments),
+            Table::Rebalance => rebalance::during_a_join(&setup, arguments)?,
+            Table::Placement => placement::balance_and_moves(),
         };
         println!("{result}");
         measured.push((table.name(), result));

@@ -84,3 +84,9 @@ pub(crate) fn median(numbers: impl Iterator<Item = f64>) -> f64 {
     numbers.sort_by(f64::total_cmp);
     numbers[(numbers.len() - 1) / 2].midpoint(numbers[numbers.len() / 2])
 }
+
+/// Returns the sample that each of the `shares` of at least one sample do not exceed. A share of 1 gives the maximum.
+pub(crate) fn quantiles<const N: usize>(samples: &mut [u64], shares: [f64; N]) -> [f64; N] {
+    samples.sort_unstable();
+    shares.map(|share| samples[((samples.len() as f64 * share) as usize).min(samples.len() - 1)] as f64)
+}

@@ -64,6 +64,8 @@ pub(crate) struct Settings {
     pub(crate) threads: Option<usize>,
     pub(crate) budget: Option<Budget>,
     pub(crate) max_clients: Option<usize>,
+    /// The gRPC port of a Predis node whose cluster to join.
+    pub(crate) join: Option<u16>,
 }
 
 /// The programs to measure, and the cores on which they run.
@@ -120,13 +122,20 @@ impl Setup {
         command.current_dir(folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = self.cores.for_server(settings.threads.unwrap_or(1), || command.spawn())?;
         let child = child.with_context(|| format!("cannot start {}", program.path.display()))?;
-        let mut server = Server { kind: program.kind, port: ports[0], child, folder };
+        let mut server = Server {
+            kind: program.kind,
+            port: ports[0],
+            grpc_port: ports[1],
+            proxy_port: ports[3],
+            child,
+            folder,
+        };
         server.wait_until_ready(ports[2])?;
         Ok(server)
     }
 
     /// Returns the command line of a server that listens only on loopback, and takes no snapshots.
-    fn command(&self, program: &Program, settings: Settings, ports: [u16; 3]) -> Command {
+    fn command(&self, program: &Program, settings: Settings, ports: [u16; 4]) -> Command {
         let mut command = Command::new(&program.path);
         let port = ports[0].to_string();
         let threads = settings.threads.unwrap_or(1).to_string();
@@ -156,9 +165,13 @@ impl Setup {
                         command.env_remove(name);
                     }
                 }
-                let [listen, grpc, metrics] = ports.map(|port| format!("127.0.0.1:{port}"));
+                let [listen, grpc, metrics, proxy] = ports.map(|port| format!("127.0.0.1:{port}"));
                 let budget = settings.budget.map(|budget| budget.size_bytes.to_string());
-                command.args(["server", "--bootstrap", "--data-dir", "data"]);
+                command.args(["server", "--data-dir", "data", "--proxy-listen", &proxy]);
+                match settings.join {
+                    Some(port) => command.args(["--join", &format!("127.0.0.1:{port}")]),
+                    None => command.arg("--bootstrap"),
+                };
                 command.args(["--listen", &listen, "--grpc", &grpc, "--metrics", &metrics]);
                 command.args(["--memory", budget.as_deref().unwrap_or(AMPLE_BUDGET)]);
                 if let Some(limit) = settings.max_clients {
@@ -178,6 +191,9 @@ impl Setup {
 pub(crate) struct Server {
     pub(crate) kind: Kind,
     pub(crate) port: u16,
+    /// Only Predis listens on these two.
+    pub(crate) grpc_port: u16,
+    pub(crate) proxy_port: u16,
     child: Child,
     /// Holds the server's data and log.
     folder: TempDir,
@@ -252,11 +268,11 @@ fn reports_ready(metrics_port: u16) -> std::io::Result<bool> {
     Ok(response.starts_with("HTTP/1.1 200"))
 }
 
-/// Returns three free ports. They are bound at the same time, so that they differ.
-fn free_ports() -> anyhow::Result<[u16; 3]> {
+/// Returns four free ports. They are bound at the same time, so that they differ.
+fn free_ports() -> anyhow::Result<[u16; 4]> {
     let bind = |_| TcpListener::bind("127.0.0.1:0");
-    let held = (0..3).map(bind).collect::<Result<Vec<_>, _>>().context("no port is free")?;
-    let mut ports = [0; 3];
+    let held = (0..4).map(bind).collect::<Result<Vec<_>, _>>().context("no port is free")?;
+    let mut ports = [0; 4];
     for (port, listener) in ports.iter_mut().zip(&held) {
         *port = listener.local_addr()?.port();
     }
