@@ -17,8 +17,12 @@ use std::ptr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
 
-use mimalloc::MiMalloc;
+#[cfg(not(feature = "asan"))]
+use mimalloc::MiMalloc as Fallback;
 use predis_types::lock;
+// AddressSanitizer replaces the system's allocator, and cannot see into mimalloc.
+#[cfg(feature = "asan")]
+use std::alloc::System as Fallback;
 
 use super::free_list::FreeList;
 
@@ -63,6 +67,20 @@ unsafe extern "C" {
     fn madvise(address: *mut c_void, size_bytes: usize, advice: c_int) -> c_int;
     safe fn getpagesize() -> c_int;
 }
+
+/// Tells AddressSanitizer that only the first `used_bytes` of a range of `size_bytes` may be accessed.
+#[cfg(feature = "asan")]
+fn annotate(address: usize, used_bytes: usize, size_bytes: usize) {
+    unsafe extern "C" {
+        safe fn __asan_poison_memory_region(address: usize, size_bytes: usize);
+        safe fn __asan_unpoison_memory_region(address: usize, size_bytes: usize);
+    }
+    __asan_poison_memory_region(address, size_bytes);
+    __asan_unpoison_memory_region(address, used_bytes);
+}
+
+#[cfg(not(feature = "asan"))]
+fn annotate(_address: usize, _used_bytes: usize, _size_bytes: usize) {}
 
 /// Denies huge pages to mimalloc's first segments. Call it on the main thread, before that allocates much.
 ///
@@ -188,7 +206,9 @@ impl Heap {
         if !is_medium(layout.size()) || layout.align() > UNIT_BYTES || !self.is_enabled.load(Relaxed) {
             return None;
         }
-        self.take(rounded(layout.size())).map(ptr::with_exposed_provenance_mut)
+        let address = self.take(rounded(layout.size()))?;
+        annotate(address, layout.size(), rounded(layout.size()));
+        Some(ptr::with_exposed_provenance_mut(address))
     }
 
     #[inline(never)]
@@ -232,11 +252,13 @@ impl Heap {
         let skipped_bytes = if is_first { SMALL_PAGES_BYTES } else { 0 };
         // SAFETY: the range is within the region, and this advice changes no contents.
         unsafe { madvise(region.add(skipped_bytes).cast(), REGION_BYTES - skipped_bytes, MADV_HUGEPAGE) };
+        annotate(start, 0, REGION_BYTES);
         Some(start..start + REGION_BYTES)
     }
 
     #[inline(never)]
     fn put(stripe: &Stripe, address: usize, size_bytes: usize) {
+        annotate(address, 0, size_bytes);
         let mut ranges = lock(&stripe.ranges);
         ranges.free.put(address..address + size_bytes);
         ranges.used_bytes -= size_bytes;
@@ -251,7 +273,7 @@ unsafe impl GlobalAlloc for Heap {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller upholds the same contract.
-        self.pack(layout).unwrap_or_else(|| unsafe { MiMalloc.alloc(layout) })
+        self.pack(layout).unwrap_or_else(|| unsafe { Fallback.alloc(layout) })
     }
 
     #[inline]
@@ -265,7 +287,7 @@ unsafe impl GlobalAlloc for Heap {
                     pointer.write_bytes(0, layout.size());
                     pointer
                 }
-                None => MiMalloc.alloc_zeroed(layout),
+                None => Fallback.alloc_zeroed(layout),
             }
         }
     }
@@ -278,7 +300,7 @@ unsafe impl GlobalAlloc for Heap {
         match self.stripe_of(pointer, layout.size()) {
             Some(stripe) => Heap::put(stripe, pointer.addr(), rounded(layout.size())),
             // SAFETY: the pointer came from mimalloc.
-            None => unsafe { MiMalloc.dealloc(pointer, layout) },
+            None => unsafe { Fallback.dealloc(pointer, layout) },
         }
     }
 
@@ -287,6 +309,7 @@ unsafe impl GlobalAlloc for Heap {
         let stripe = self.stripe_of(pointer, layout.size());
         let is_packed = stripe.is_some();
         if is_packed && is_medium(new_bytes) && rounded(new_bytes) == rounded(layout.size()) {
+            annotate(pointer.addr(), new_bytes, rounded(new_bytes));
             return pointer;
         }
         if let Some(stripe) = stripe
@@ -297,6 +320,7 @@ unsafe impl GlobalAlloc for Heap {
                 pointer.addr() + rounded(new_bytes),
                 rounded(layout.size()) - rounded(new_bytes),
             );
+            annotate(pointer.addr(), new_bytes, rounded(new_bytes));
             return pointer;
         }
         let may_pack = is_medium(new_bytes) && self.is_enabled.load(Relaxed);
@@ -304,7 +328,7 @@ unsafe impl GlobalAlloc for Heap {
         // allocation does not overlap it.
         unsafe {
             if !is_packed && !may_pack {
-                return MiMalloc.realloc(pointer, layout, new_bytes);
+                return Fallback.realloc(pointer, layout, new_bytes);
             }
             let moved = self.alloc(Layout::from_size_align_unchecked(new_bytes, layout.align()));
             if !moved.is_null() {
