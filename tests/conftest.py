@@ -1,5 +1,6 @@
 """The suite's options and fixtures."""
 
+import fcntl
 import os
 import subprocess
 from pathlib import Path
@@ -9,7 +10,7 @@ import pytest
 from harness import Lab
 from harness.browser import open_page
 from harness.peers import Peer
-from harness.tools import require_program
+from harness.tools import CACHE, require_program
 
 LOG_LINES = 60
 
@@ -54,6 +55,15 @@ def pytest_itemcollected(item):
 def pytest_runtest_setup(item):
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("needs root")
+
+
+@pytest.fixture
+def fixed_ports():
+    """Lets one test at a time use fixed ports and container names. Request it before `lab`, so that it is released last."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / "fixed-ports.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 @pytest.fixture

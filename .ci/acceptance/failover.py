@@ -119,7 +119,7 @@ class Elections(threading.Thread):
 def detected(nodes, since_wall):
     """When the log of a node says that a lease ran out, after a moment; wall-clock seconds."""
     found = []
-    # An earlier release has the second wording.
+    # recovery.py also runs this with an earlier release, which has the second wording.
     words = "lease expired: declaring the node dead|lease ran out: the node is taken to be dead"
     for node in nodes:
         text = node.log.read_text(encoding="utf-8", errors="replace")

@@ -44,7 +44,7 @@ def php(packages):
 
 
 def install_once(install, packages):
-    folder = CACHE.resolve() / re.sub(r"[^\w.]+", "-", " ".join(packages))
+    folder = CACHE / re.sub(r"[^\w.]+", "-", " ".join(packages))
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -1,25 +1,20 @@
-import fcntl
 import re
 
 import pytest
 
-from harness.tools import CACHE, find_program, require_path, require_program
+from harness.tools import find_program, require_path, require_program
 
 from .customer import FIRST_IMAGE, Customer, call
 from .images import build_from_source, provide_monitoring_images
 
 
 @pytest.fixture
-def customer(lab):
+def customer(fixed_ports, lab):
     """A customer who has the images, and has not deployed yet."""
     if call(require_program("docker"), "ps", codes=()).returncode:
         pytest.skip("needs a running Docker engine")
     if not find_program("docker-compose") and call("docker", "compose", "version", codes=()).returncode:
         pytest.skip("needs Docker Compose")
-    # The names and the ports are fixed, so parallel tests take turns.
-    CACHE.mkdir(parents=True, exist_ok=True)
-    fcntl.flock(lab.cleanup.enter_context((CACHE / "docker.lock").open("w")), fcntl.LOCK_EX)
-
     customer = Customer(lab)
     assert not customer.containers(), f"this engine already has a deployment {customer.name}, which is left alone"
     dry_run = call(lab.binary, "deploy", "--customer-id", customer.name, "--dry-run", cwd=lab.directory)

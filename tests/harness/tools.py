@@ -9,7 +9,7 @@ import pytest
 REPOSITORY = Path(__file__).resolve().parents[2]
 
 # Libraries that tests install are kept here between runs.
-CACHE = Path(os.environ.get("PREDIS_TEST_CACHE") or REPOSITORY / "target/tests")
+CACHE = Path(os.environ.get("PREDIS_TEST_CACHE") or REPOSITORY / "target/tests").resolve()
 
 
 def variable_of(program):

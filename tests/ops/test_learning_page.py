@@ -202,7 +202,7 @@ def test_a_model_is_followed_from_drift_to_rollback_and_across_restarts(lab, clu
     # The cluster reports the evidence without `ops`.
     ops.stop()
     cluster[2].stop()
-    cluster[2].spawn()
+    cluster[2].start()
     wait_until(lambda: evidence_of(cluster[2], model) == evidence, "the restarted node has the evidence", interval=0.5)
 
     # `ops` keeps the evidence and the events even if the trainer and all nodes have lost theirs.

@@ -3,12 +3,12 @@
 import datetime
 import time
 
-import gpu
 import numpy as np
 import redis
 import rig
 from rig import MIB
 
+import gpu
 import predis_local
 
 EXTREMES = [0, 7, -1, -10, 10**18, 2**63 - 1, -(2**63)]

@@ -8,10 +8,10 @@ import pathlib
 import time
 from unittest import mock
 
-import gpu
 import numpy as np
 import rig
 
+import gpu
 import predis_local
 
 WIDTH = 256

@@ -3,12 +3,12 @@
 import random
 import threading
 
-import gpu
 import numpy as np
 import redis
 import rig
 from rig import MIB
 
+import gpu
 import predis_local
 
 
