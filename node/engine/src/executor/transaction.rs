@@ -220,8 +220,7 @@ impl Execution<'_> {
         let requests: Vec<Request<'_>> =
             plain.iter().map(|(spec, args)| operation.shard.request(spec, args)).collect();
 
-        let estimates =
-            requests.iter().map(|request| operation.estimate(self.caller.database, request));
+        let estimates = requests.iter().map(|request| operation.estimate(self.caller.database, request));
         if !self.runs_long && !matches!(self.steps, Steps::Check(_)) && estimates.sum::<usize>() >= LONG_WORK
         {
             self.runs_long = true;
