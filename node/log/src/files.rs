@@ -245,22 +245,14 @@ impl LogFiles {
     /// # Errors
     /// Fails if a file cannot be removed.
     pub async fn delete(mut self) -> io::Result<()> {
-        self.manifest.segments.clear();
-        // An empty manifest makes the deletion atomic. On a full disk it cannot be written, and deleting is the way out.
-        match self.manifest.write(&*self.directory).await {
+        // The rename makes the deletion atomic, even on a full disk.
+        match self.directory.rename(manifest::FILE, manifest::DELETED_FILE).await {
             // The directory has never been writable, so there is nothing to delete.
             Err(_) if self.manifest.last_number == 0 => return Ok(()),
-            Err(error)
-                if !matches!(
-                    error.kind(),
-                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
-                ) =>
-            {
-                return Err(error);
-            }
-            _ => self.delete_unlisted().await?,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => self.manifest.segments.clear(),
         }
-        self.directory.remove(manifest::FILE).await
+        self.delete_unlisted().await
     }
 
     fn seal(&mut self) {
@@ -295,12 +287,17 @@ impl LogFiles {
         let directory = self.directory.clone();
         let Manifest { segments, last_number, .. } = self.manifest.clone();
         Box::pin(async move {
-            for name in directory.list().await?.into_keys() {
+            let files = directory.list().await?;
+            for name in files.keys() {
                 let is_dropped =
                     |number| number <= last_number && segments.iter().all(|segment| segment.number != number);
-                if segment_number(&name).is_some_and(is_dropped) {
-                    directory.remove(&name).await?;
+                if segment_number(name).is_some_and(is_dropped) {
+                    directory.remove(name).await?;
                 }
+            }
+            // This comes last, because segments without any manifest are damage.
+            if files.contains_key(manifest::DELETED_FILE) {
+                directory.remove(manifest::DELETED_FILE).await?;
             }
             Ok(())
         })

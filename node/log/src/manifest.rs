@@ -6,6 +6,9 @@ use std::{io, ops::Range};
 
 pub(crate) const FILE: &str = "manifest";
 
+/// The name that the manifest has while its log is being deleted.
+pub(crate) const DELETED_FILE: &str = "manifest.deleted";
+
 /// The version of the manifest, the frames and the records.
 const FORMAT: u64 = 1;
 
@@ -82,23 +85,28 @@ impl Manifest {
     /// # Errors
     /// Fails if the manifest cannot be read, or if there are segments without one.
     pub async fn read(directory: &dyn Directory) -> Result<Option<Manifest>, ReadError> {
-        let file = directory.path_of(FILE);
+        let files = directory.list().await?;
+        let is_deleted = !files.contains_key(FILE) && files.contains_key(DELETED_FILE);
+        let name = if is_deleted { DELETED_FILE } else { FILE };
+        let file = directory.path_of(name);
         let damage =
             |reason: &str| Damage { file: file.clone(), offset: 0, reason: reason.to_owned(), segment: None };
-        let files = directory.list().await?;
-        if !files.contains_key(FILE) {
+        if !files.contains_key(name) {
             let has_segments = files.iter().any(|(name, size)| *size > 0 && segment_number(name).is_some());
             return if has_segments { Err(damage("the file is missing").into()) } else { Ok(None) };
         }
-        let text = directory.read(FILE, 0, MAX_BYTES).await?;
+        let text = directory.read(name, 0, MAX_BYTES).await?;
         let malformed = |error: serde_json::Error| damage(&format!("the file is malformed: {error}"));
         let envelope: Envelope<serde_json::Value> = serde_json::from_slice(&text).map_err(malformed)?;
         if envelope.format != FORMAT {
             return Err(ReadError::UnknownFormat { file, format: envelope.format });
         }
-        let manifest: Manifest = serde_json::from_value(envelope.log).map_err(malformed)?;
+        let mut manifest: Manifest = serde_json::from_value(envelope.log).map_err(malformed)?;
         if manifest.checksum()? != envelope.checksum {
             return Err(damage("the checksum does not match").into());
+        }
+        if is_deleted {
+            manifest.segments.clear();
         }
         Ok(Some(manifest))
     }

@@ -192,6 +192,17 @@ impl Directory for FileDirectory {
         })
     }
 
+    fn rename(&self, name: &str, new_name: &str) -> Pending<()> {
+        let new_name = new_name.to_owned();
+        self.run(name, move |shared, path| {
+            let new_path = path.with_file_name(new_name);
+            shared.close(path);
+            shared.close(&new_path);
+            fs::rename(path, new_path)?;
+            sync_directory(&shared.path)
+        })
+    }
+
     fn remove(&self, name: &str) -> Pending<()> {
         self.run(name, |shared, path| {
             shared.close(path);

@@ -253,6 +253,16 @@ impl Directory for MemoryDirectory {
         })
     }
 
+    fn rename(&self, name: &str, new_name: &str) -> Pending<()> {
+        let new_name = new_name.to_owned();
+        self.run(name, move |disk, name| {
+            let file = std::mem::take(disk.file(name)?);
+            disk.files.remove(name);
+            disk.files.insert(new_name, file);
+            Ok(())
+        })
+    }
+
     fn remove(&self, name: &str) -> Pending<()> {
         self.run(name, |disk, name| {
             disk.files.remove(name);

@@ -54,6 +54,9 @@ pub trait Directory: Send + Sync + 'static {
     /// Creates or replaces a file, atomically and durably.
     fn replace(&self, name: &str, content: Vec<u8>) -> Pending<()>;
 
+    /// Renames a file, atomically and durably. Unlike [`Directory::replace`], this works on a full disk.
+    fn rename(&self, name: &str, new_name: &str) -> Pending<()>;
+
     /// Removes a file durably, if it exists.
     fn remove(&self, name: &str) -> Pending<()>;
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use predis_types::{Rng, SplitMix64};
+use std::time::Duration;
 
 #[tokio::test]
 async fn a_power_loss_keeps_a_prefix_that_includes_everything_synced() {
@@ -70,4 +71,22 @@ async fn a_log_can_be_deleted_on_a_full_disk_and_leaves_other_files_alone() {
     directory.set_free_bytes(Some(0));
     files.delete().await.unwrap();
     assert_eq!(directory.files().into_keys().collect::<Vec<_>>(), ["20240101.log"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_while_a_log_is_deleted_on_a_full_disk_leaves_all_of_it_or_nothing() {
+    for crash_ms in (2..50).step_by(10) {
+        let (directory, mut files) = empty_log().await;
+        files.rotate().await.unwrap();
+        append(&mut files, [entries(0, 1, &["a"])], true).await;
+        directory.set_free_bytes(Some(0));
+        directory.slow(Duration::from_millis(10));
+        let _ = tokio::time::timeout(Duration::from_millis(crash_ms), files.delete()).await;
+
+        let is_deleted = crash_ms > 5;
+        assert_eq!(load(&directory).await.unwrap().0.of(ID).is_empty(), is_deleted, "{crash_ms} ms");
+        directory.set_free_bytes(None);
+        reopen(&directory).await;
+        assert_eq!(directory.files().len(), if is_deleted { 2 } else { 4 }, "{crash_ms} ms");
+    }
 }
