@@ -12,6 +12,9 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout of one attempt at all checks.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The additional time for the check of the trainer, which waits until its lease is renewed or expires.
+const TRAINER_LEASE: Duration = Duration::from_secs(30);
+
 /// The pause between attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -44,9 +47,10 @@ impl Target {
     /// Returns the check that failed last, and what to do about it.
     pub async fn finish(&self, timeout: Duration) -> Result<Vec<String>, Error> {
         let began = Instant::now();
+        let attempt_timeout = if self.trainer { ATTEMPT_TIMEOUT + TRAINER_LEASE } else { ATTEMPT_TIMEOUT };
         loop {
             let timed_out = |_| Err(Error::check("nodes", "timed out", "check the node logs"));
-            match tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt()).await.unwrap_or_else(timed_out) {
+            match tokio::time::timeout(attempt_timeout, self.attempt()).await.unwrap_or_else(timed_out) {
                 Err(Error::Failed(_)) if began.elapsed() < timeout => tokio::time::sleep(RETRY_PAUSE).await,
                 outcome => return outcome,
             }

@@ -8,11 +8,14 @@ use predis_proto::admin::{
     ListAuditRequest, ListExperimentsRequest, audit_client::AuditClient, models_client::ModelsClient,
 };
 use serde::{Deserialize, de::IgnoredAny};
-use std::{fmt::Display, io, time::Duration};
+use std::{fmt::Display, io, num::NonZeroU64, time::Duration};
 use tonic::{Code, Status};
 
 /// The timeout of an HTTP request. A login makes the console call the cluster, which takes a [`CALL_TIMEOUT`] at worst.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause between two reads of the trainer lease.
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How much of an unexpected response goes into an error message.
 const MAX_QUOTED_CHARS: usize = 200;
@@ -82,17 +85,45 @@ pub(crate) async fn check_console(addr: &str, token: &str, nodes: usize) -> Resu
     Ok(format!("console: logged in at http://{addr}, which shows {seen} nodes"))
 }
 
-/// Checks that a trainer holds the trainer lease.
+/// The state of the trainer lease.
+#[derive(Clone, Copy, PartialEq)]
+enum Lease {
+    Free,
+    /// An older release does not report the expiry.
+    Held {
+        until_ms: Option<NonZeroU64>,
+    },
+}
+
+/// Checks that a running trainer holds the trainer lease.
 pub(crate) async fn check_trainer(admin: &AdminChannel) -> Result<String, Error> {
-    match tokio::time::timeout(CALL_TIMEOUT, has_trainer(admin)).await {
-        Ok(Ok(true)) => Ok("trainer: it holds the trainer lease".to_owned()),
-        Ok(Ok(false)) => Err(Error::Failed("trainer: no trainer holds the trainer lease".to_owned())),
-        Ok(Err(status)) => Err(Error::Failed(format!("trainer: {}", status.message()))),
-        Err(_) => Err(Error::Failed("trainer: the node did not reply".to_owned())),
+    let read = || async move {
+        match tokio::time::timeout(CALL_TIMEOUT, trainer_lease(admin)).await {
+            Ok(lease) => lease.map_err(|status| Error::Failed(format!("trainer: {}", status.message()))),
+            Err(_) => Err(Error::Failed("trainer: the node did not reply".to_owned())),
+        }
+    };
+    if is_renewed(read).await? {
+        Ok("trainer: it holds the trainer lease".to_owned())
+    } else {
+        Err(Error::Failed("trainer: no trainer holds the trainer lease".to_owned()))
     }
 }
 
-async fn has_trainer(admin: &AdminChannel) -> Result<bool, Status> {
+/// Waits until the lease is renewed or expires, because it may be left over from a trainer that has just been replaced.
+async fn is_renewed<F: Future<Output = Result<Lease, Error>>>(
+    mut read: impl FnMut() -> F,
+) -> Result<bool, Error> {
+    let first = read().await?;
+    let mut lease = first;
+    while lease == first && matches!(lease, Lease::Held { until_ms: Some(_) }) {
+        tokio::time::sleep(LEASE_POLL_INTERVAL).await;
+        lease = read().await?;
+    }
+    Ok(lease != Lease::Free)
+}
+
+async fn trainer_lease(admin: &AdminChannel) -> Result<Lease, Status> {
     match ModelsClient::new(admin.clone()).experiments(ListExperimentsRequest::default()).await {
         // Release 0.1 shows the lease only in its audit log.
         Err(status) if status.code() == Code::Unimplemented => {
@@ -100,9 +131,14 @@ async fn has_trainer(admin: &AdminChannel) -> Result<bool, Status> {
                 .list(ListAuditRequest { limit: u32::MAX })
                 .await?
                 .into_inner();
-            Ok(audit.changes.iter().any(|entry| entry.subject.starts_with("role trainer")))
+            let was_granted = audit.changes.iter().any(|entry| entry.subject.starts_with("role trainer"));
+            Ok(if was_granted { Lease::Held { until_ms: None } } else { Lease::Free })
         }
-        reply => Ok(reply?.into_inner().has_trainer),
+        reply => {
+            let reply = reply?.into_inner();
+            let until_ms = NonZeroU64::new(reply.trainer_until_ms);
+            Ok(if reply.has_trainer { Lease::Held { until_ms } } else { Lease::Free })
+        }
     }
 }
 
@@ -191,6 +227,19 @@ mod tests {
             error.to_string(),
             "console: the login as monitor failed: HTTP 503 invalid peer certificate"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_renewal_shows_that_a_trainer_runs() {
+        let held = |until_ms| Lease::Held { until_ms: NonZeroU64::new(until_ms) };
+        let check = async |leases: &[Lease]| {
+            let mut leases = leases.iter();
+            is_renewed(|| std::future::ready(Ok(*leases.next().unwrap()))).await.unwrap()
+        };
+        assert!(check(&[held(30), held(30), held(40)]).await);
+        assert!(!check(&[held(30), held(30), Lease::Free]).await);
+        assert!(!check(&[Lease::Free]).await);
+        assert!(check(&[held(0)]).await, "an older release cannot show a renewal");
     }
 
     #[test]

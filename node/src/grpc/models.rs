@@ -276,11 +276,12 @@ impl models_server::Models for Models {
         Permit::of(&request)?;
         let state = self.admin.shared.meta.published().state;
         let now_ms = self.admin.shared.clock.wall_ms();
-        let has_trainer = state.roles().get(TRAINER).is_some_and(|lease| lease.until_ms > now_ms);
+        let trainer_until_ms = state.roles().get(TRAINER).map_or(0, |lease| lease.until_ms);
+        let has_trainer = trainer_until_ms > now_ms;
         let mut held = lock(&self.reports);
         held.retain(|id| state.models().contains_key(id));
         let reports = held.changed_since(&request.get_ref().known);
-        Ok(Response::new(ListExperimentsReply { reports, has_trainer }))
+        Ok(Response::new(ListExperimentsReply { reports, has_trainer, trainer_until_ms }))
     }
 
     async fn report(

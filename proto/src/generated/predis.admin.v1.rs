@@ -1172,6 +1172,9 @@ pub struct ListExperimentsReply {
     /// True if a trainer holds the trainer lease.
     #[prost(bool, tag = "2")]
     pub has_trainer: bool,
+    /// When that lease expires, in milliseconds since the Unix epoch. Each renewal changes it. Older releases leave it 0.
+    #[prost(uint64, tag = "3")]
+    pub trainer_until_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportExperimentsRequest {

@@ -124,7 +124,10 @@ mod tests {
             Model { id: "ab".into(), status: status.into(), reason: "the cause".into(), ..Model::default() };
         let probation = Some(ProbationReport { losing_streak, ..ProbationReport::default() });
         let report = ExperimentReport { model_id: "ab".into(), probation, ..ExperimentReport::default() };
-        Observation::new(model, &ListExperimentsReply { reports: vec![report], has_trainer })
+        Observation::new(
+            model,
+            &ListExperimentsReply { reports: vec![report], has_trainer, ..Default::default() },
+        )
     }
 
     #[test]

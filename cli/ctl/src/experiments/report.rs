@@ -244,7 +244,7 @@ mod tests {
             history: (1..=37).map(point).collect(),
             ..ExperimentReport::default()
         };
-        ListExperimentsReply { reports: vec![report], has_trainer }
+        ListExperimentsReply { reports: vec![report], has_trainer, ..Default::default() }
     }
 
     #[test]

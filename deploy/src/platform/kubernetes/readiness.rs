@@ -6,8 +6,11 @@ use std::{
     time::Duration,
 };
 
-/// How long a pod may stay Pending before the user is told why, and how long it may be stuck before the wait fails.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a pod may stay Pending before the user is told why.
+const NOTICE_DELAY: Duration = Duration::from_secs(30);
+
+/// How long an obstacle that needs the user's help may last before the wait fails.
+const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long the number of ready and of updated pods may stay the same. A pod's termination grace period is added, which
 /// covers both saving and loading its keys.
@@ -115,18 +118,18 @@ impl Watch<'_> {
         });
         let mut notices = Vec::new();
         for (uid, obstacle) in &obstacles {
-            let is_overdue = |since: &mut BTreeMap<String, Duration>| {
-                now.saturating_sub(*since.entry((*uid).to_owned()).or_insert(now)) >= PENDING_TIMEOUT
+            let elapsed = |since: &mut BTreeMap<String, Duration>| {
+                now.saturating_sub(*since.entry((*uid).to_owned()).or_insert(now))
             };
             if let Some(remedy) = obstacle.remedy
-                && is_overdue(&mut self.stuck_since)
+                && elapsed(&mut self.stuck_since) >= STUCK_TIMEOUT
             {
                 return Progress::Failed {
                     message: format!("{}; {remedy}", obstacle.description),
                     failing_pod: None,
                 };
             }
-            if is_overdue(&mut self.pending_since) && self.notified.insert((*uid).to_owned()) {
+            if elapsed(&mut self.pending_since) >= NOTICE_DELAY && self.notified.insert((*uid).to_owned()) {
                 notices.push(format!("still waiting: {}", obstacle.description));
             }
         }
