@@ -17,12 +17,16 @@ use predis_proto::raft::{
 };
 use predis_types::NodeId;
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
+use tokio::time::Instant;
 
 /// The most bytes a proposal may take in the log: an entry around it must still fit into one value of the store.
 const MAX_PROPOSAL_BYTES: usize = MAX_VALUE_BYTES - 4096;
 
 /// How many times a call is passed on before giving up on finding the leader.
 const MAX_HOPS: usize = 4;
+
+/// How often a read repeats a confirmation of the leader that has timed out.
+const READ_RETRIES: usize = 2;
 
 /// The result of asking this member for something that only a leader can do.
 pub(crate) enum Step<T> {
@@ -63,7 +67,20 @@ impl MetaRaft {
         Err(ProposeError::Unavailable("the leader keeps changing".into()))
     }
 
-    pub(super) async fn read_index_anywhere(&self, limit: Duration) -> Result<u64, ProposeError> {
+    /// Returns the index that a linearizable read must see. One late round of heartbeats does not mean that the majority is gone,
+    /// so it is repeated. An immediate failure, such as a refused connection, is returned at once.
+    pub(super) async fn read_index(&self, limit: Duration) -> Result<u64, ProposeError> {
+        for _ in 0..READ_RETRIES {
+            let started = Instant::now();
+            let result = self.read_index_anywhere(limit).await;
+            if result.is_ok() || started.elapsed() < self.reply_timeout {
+                return result;
+            }
+        }
+        self.read_index_anywhere(limit).await
+    }
+
+    async fn read_index_anywhere(&self, limit: Duration) -> Result<u64, ProposeError> {
         let mut leader = match self.read_index_here().await? {
             Step::Done(index) => return Ok(index),
             Step::NotLeader(leader) => leader,

@@ -64,6 +64,8 @@ pub struct MetaRaft {
     raft: Raft,
     node: NodeId,
     cluster: ClusterId,
+    /// The shortest timeout of a message to another member.
+    reply_timeout: Duration,
     published: watch::Receiver<Published>,
     channels: Arc<Channels>,
     seeds: Arc<BTreeMap<u64, String>>,
@@ -115,6 +117,7 @@ impl MetaRaft {
             raft,
             node: options.node,
             cluster: options.cluster,
+            reply_timeout: options.timing.answer,
             published,
             channels,
             seeds: Arc::new(options.seeds),
@@ -306,7 +309,7 @@ impl MetaRaft {
             return Ok(self.published());
         }
         let work = async {
-            let index = self.read_index_anywhere(limit).await?;
+            let index = self.read_index(limit).await?;
             self.applied(index).await
         };
         let elapsed = |_| ProposeError::Unavailable(format!("no reply within {limit:?}"));

@@ -186,6 +186,16 @@ async fn a_voter_whose_answers_take_longer_than_heartbeats_are_apart_is_heard() 
     assert_eq!(group.members[0].leadership(), before, "nobody else was elected");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_read_outlasts_one_late_round_of_heartbeats() {
+    let group = Group::start(3).await;
+    group.leads(0).await;
+    group.members[2].shutdown().await;
+    group.board.slow_down(&name(2), Duration::from_millis(60));
+    group.members[0].channels().forget_all();
+    group.members[0].read(LIMIT).await.unwrap();
+}
+
 #[tokio::test]
 async fn a_leader_that_is_dropped_steps_down_and_may_follow_again() {
     let group = Group::start(3).await;
