@@ -53,9 +53,14 @@ pub enum Eviction<H> {
 /// How it is found who is next.
 enum Order {
     /// The ranks say it.
-    Ranks(Lineup),
+    Ranks(Box<Lineup>),
     /// What entries are worth changes with time, and is looked up for some.
-    Worth(Look),
+    Worth {
+        /// The partition's number in its pool.
+        partition: u32,
+        /// It is allocated at the first eviction or hint.
+        look: Option<Box<Look>>,
+    },
 }
 
 /// One partition's.
@@ -73,9 +78,9 @@ impl Evictor {
         Evictor {
             policy: kind.build(),
             order: if kind == PolicyKind::Learned {
-                Order::Worth(Look::default())
+                Order::Worth { partition: 0, look: None }
             } else {
-                Order::Ranks(Lineup::default())
+                Order::Ranks(Box::default())
             },
             items: [0; CLASSES],
             used: [0; CLASSES],
@@ -145,7 +150,7 @@ impl Evictor {
     fn in_arm(&self, pool: &Pool, hash: u64, rank: Rank) -> Rank {
         match self.order {
             Order::Ranks(_) => rank,
-            Order::Worth(_) => pool.learning().in_arm(hash, rank),
+            Order::Worth { .. } => pool.learning().in_arm(hash, rank),
         }
     }
 
@@ -240,7 +245,7 @@ impl Evictor {
         if pool.sample().has(hash) {
             pool.sample().see(Seen { hash, deed: Deed::Left, cost, expire_at_ms: None, rank });
         }
-        if let Order::Worth(look) = &mut self.order {
+        if let Order::Worth { look: Some(look), .. } = &mut self.order {
             look.hints.forget(hash);
         }
         self.take(pool, rank.class(), cost);
@@ -252,7 +257,8 @@ impl Evictor {
     /// Why it is of no effect.
     pub fn hint(&mut self, entry: (u64, Rank), hint: Hint, ticks: Range<u64>) -> Result<(), Unheeded> {
         let entries = self.entries();
-        let Order::Worth(look) = &mut self.order else { return Err(Unheeded::Policy) };
+        let Order::Worth { look, .. } = &mut self.order else { return Err(Unheeded::Policy) };
+        let look = look.get_or_insert_default();
         look.hints.expire(ticks.start);
         look.hints.give(entry, hint, ticks.end, entries)
     }
@@ -262,7 +268,7 @@ impl Evictor {
         match &self.order {
             Order::Ranks(lineup) => (*self.items.get(class)? > 0).then(|| lineup.floor(class).order()),
             // Which are next is for the sweep to say; here it counts whether there are any.
-            Order::Worth(_) => (class == 0 && self.entries() > 0).then_some(0),
+            Order::Worth { .. } => (class == 0 && self.entries() > 0).then_some(0),
         }
     }
 
@@ -270,7 +276,10 @@ impl Evictor {
     #[inline]
     pub(crate) fn look(&mut self, partition: usize) -> Option<&mut Look> {
         match &mut self.order {
-            Order::Worth(look) => look.news(partition),
+            Order::Worth { partition: own, look } => {
+                *own = partition as u32;
+                look.as_mut()?.news(partition)
+            }
             Order::Ranks(_) => None,
         }
     }
@@ -287,7 +296,7 @@ impl Evictor {
         let count = self.entries();
         let lineup = match &mut self.order {
             Order::Ranks(lineup) => lineup,
-            Order::Worth(_) => return self.evict_least(pool, class, tick, entries),
+            Order::Worth { .. } => return self.evict_least(pool, class, tick, entries),
         };
         if self.items.get(class).is_none_or(|items| *items == 0) {
             return Eviction::Empty;
@@ -332,19 +341,20 @@ impl Evictor {
         tick: u64,
         entries: &E,
     ) -> Eviction<E::Handle> {
-        let Order::Worth(look) = &mut self.order else { return Eviction::Again };
+        let Order::Worth { partition, look } = &mut self.order else { return Eviction::Again };
         if class > learned::NEXT || self.items.iter().all(|items| *items == 0) {
             return Eviction::Empty;
         }
         pool.note_eviction();
         let learning = pool.learning();
+        let look = look.get_or_insert_default();
         look.hints.expire(tick);
         if class == learned::NEXT {
             look.go_on(&learning.places(), entries);
             return Eviction::Again;
         }
         let arms = learning.over(&pool.usage());
-        let taken = learning.sweep().take(look.partition(), &learning.places(), arms);
+        let taken = learning.sweep().take(*partition as usize, &learning.places(), arms);
         let taken = taken.filter(|next| next.hint == look.hints.of(|| next.hash, next.rank));
         let found = taken.and_then(|next| Some((next, entries.find(next.hash, next.rank)?)));
         let Some((next, (entry, cost))) = found else { return Eviction::Again };

@@ -17,6 +17,7 @@ mod addresses;
 pub(crate) use addresses::BlockAddresses;
 
 use predis_policy::Rank;
+use thin_vec::ThinVec;
 
 use crate::machine::{CacheLines, prefetch_address};
 use crate::min_tree::MinTree;
@@ -114,7 +115,7 @@ pub(crate) struct Arena {
     /// The narrow blocks.
     blocks: Vec<Vec<u8>>,
     /// The wide blocks, whose numbers follow those of the narrow ones. There are none until `blocks` has `max_narrow`.
-    wide: Vec<WideBlock>,
+    wide: ThinVec<WideBlock>,
     max_narrow: usize,
     /// The size of each block's dead records; apart, so that a search reads as little as possible.
     dead_by_block: Vec<usize>,
@@ -125,9 +126,9 @@ pub(crate) struct Arena {
     /// The size up to which the open block is filled, if it is narrow.
     open_bytes: usize,
     /// Numbers of narrow blocks without memory.
-    vacant: Vec<u32>,
+    vacant: ThinVec<u32>,
     /// Numbers of wide blocks without memory.
-    vacant_wide: Vec<u32>,
+    vacant_wide: ThinVec<u32>,
     used_bytes: u64,
     dead_bytes: u64,
     /// The size of the record that was added last.
@@ -151,14 +152,14 @@ impl Arena {
     pub(crate) fn with_narrow_blocks(max_narrow: usize) -> Arena {
         Arena {
             blocks: Vec::new(),
-            wide: Vec::new(),
+            wide: ThinVec::new(),
             max_narrow,
             dead_by_block: Vec::new(),
             expiry_by_block: MinTree::default(),
             open: 0,
             open_bytes: SMALL_BYTES,
-            vacant: Vec::new(),
-            vacant_wide: Vec::new(),
+            vacant: ThinVec::new(),
+            vacant_wide: ThinVec::new(),
             used_bytes: 0,
             dead_bytes: 0,
             last_bytes: 0,

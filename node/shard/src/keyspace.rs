@@ -45,8 +45,8 @@ pub(crate) struct Keyspace {
     evictor: Evictor,
     /// The total cost of the entries.
     used: u64,
-    /// The fixed overhead that the keyspace has charged to the pool, or `None` while the keyspace is empty.
-    overhead: Option<u64>,
+    /// Whether the fixed overhead is charged to the pool, as it is while the keyspace has keys.
+    is_charged: bool,
     expiring: Expiring,
     /// The state for WATCH, allocated when a key is first watched.
     watched: Option<Box<Watched>>,
@@ -57,6 +57,10 @@ pub(crate) struct Keyspace {
     /// Set if other threads prefetch the keys.
     publisher: Option<Publisher>,
 }
+
+// Every tenant has a keyspace in every partition, so what few of them need is allocated on demand. The limit is a size class of
+// the allocator.
+const _: () = assert!(size_of::<Keyspace>() <= 640);
 
 /// The result of a search in the index.
 #[derive(Clone, Copy)]
@@ -84,7 +88,7 @@ impl Keyspace {
             last_found: None,
             evictor: Evictor::new(kind),
             used: 0,
-            overhead: None,
+            is_charged: false,
             expiring: Expiring::default(),
             watched: None,
             due_fields: None,
@@ -280,7 +284,9 @@ impl Keyspace {
     /// policy in hash order. The assigned ticks rise with the hash, up to `cx.tick`, so that eviction remains spread
     /// evenly over the tenant's partitions when all of them change policy.
     pub(crate) fn change_pool(&mut self, cx: &Context<'_>, old_pool: &Pool) {
-        old_pool.release(self.overhead.take().unwrap_or_default());
+        if self.is_charged {
+            self.toggle_overhead(old_pool);
+        }
         if self.evictor.move_to(cx.pool, old_pool) {
             return;
         }
@@ -309,7 +315,7 @@ impl Keyspace {
             pool.publish(partition, &mut self.evictor);
         }
         // The keyspace has gained its first key or lost its last one.
-        if self.overhead.is_none() != self.data.index.is_empty() {
+        if self.is_charged == self.data.index.is_empty() {
             self.toggle_overhead(pool);
         }
         if self.data.arena.is_wasteful() {
@@ -339,7 +345,7 @@ impl Keyspace {
     /// Returns the cost that the keyspace counts against its tenant's budget.
     #[inline]
     pub(crate) fn cost(&self) -> u64 {
-        self.used + self.overhead.unwrap_or_default()
+        self.used + if self.is_charged { self.data.cost.of_keyspace() } else { 0 }
     }
 
     /// Makes the next [`Keyspace::finish_operation`] publish the eviction candidates, even if they have not changed.
@@ -358,10 +364,9 @@ impl Keyspace {
     /// loses its last key.
     #[cold]
     fn toggle_overhead(&mut self, pool: &Pool) {
-        match self.overhead.take() {
-            Some(overhead) => pool.release(overhead),
-            None => pool.hold(*self.overhead.insert(self.data.cost.of_keyspace())),
-        }
+        let overhead = self.data.cost.of_keyspace();
+        self.is_charged = !self.is_charged;
+        if self.is_charged { pool.hold(overhead) } else { pool.release(overhead) }
     }
 
     /// Returns a page of places in hash order; see [`crate::index::Index::page`].

@@ -144,7 +144,7 @@ impl PendingRecord<'_> {
 /// A keyspace's connection to a directory. Dropping it removes the keyspace's view.
 pub(crate) struct Publisher {
     directory: Arc<dyn SharedDirectory>,
-    partition: usize,
+    partition: PartitionId,
     tenant: TenantId,
     /// The id and the depth of the view, if there is one.
     published: Option<(u64, u32)>,
@@ -156,7 +156,7 @@ impl Publisher {
         partition: PartitionId,
         tenant: TenantId,
     ) -> Publisher {
-        Publisher { directory, partition: usize::from(partition.0), tenant, published: None }
+        Publisher { directory, partition, tenant, published: None }
     }
 
     /// Returns true if `data` has changed in a way that its view does not see by itself.
@@ -183,7 +183,7 @@ impl Publisher {
             let mut segments: Vec<_> =
                 prefixes.map(|prefix| (prefix, SegmentView::of(index, prefix))).collect();
             self.directory.update(&mut |directory| {
-                let views = &mut directory.by_partition[self.partition];
+                let views = &mut directory.by_partition[usize::from(self.partition.0)];
                 let Some(position) = find(views, self.tenant, id) else { return };
                 // Swapping leaves the old memory to be freed after the lock has been released.
                 let view = &mut views[position];
@@ -204,7 +204,7 @@ impl Publisher {
             let segments = take(&mut segments);
             let view =
                 View { tenant: self.tenant, depth, segments, tables, blocks: blocks.clone(), hot_fields, id };
-            directory.insert(self.partition, view);
+            directory.insert(usize::from(self.partition.0), view);
             self.published = Some((id, depth));
         });
     }
@@ -214,7 +214,7 @@ impl Publisher {
         let Some((id, _)) = self.published.take() else { return };
         let mut removed = None;
         self.directory.update(&mut |directory| {
-            let views = &mut directory.by_partition[self.partition];
+            let views = &mut directory.by_partition[usize::from(self.partition.0)];
             removed = find(views, self.tenant, id).map(|position| views.remove(position));
         });
         // Dropping a large view takes long, so the lock is released first.

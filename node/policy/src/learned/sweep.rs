@@ -105,11 +105,6 @@ impl Look {
         self.partition = partition;
         (self.seen > 0).then_some(self)
     }
-
-    /// Which partition it is.
-    pub(crate) fn partition(&self) -> usize {
-        self.partition
-    }
 }
 
 /// One pool's.

@@ -18,6 +18,8 @@ mod tests;
 
 use std::ops::RangeInclusive;
 
+use thin_vec::ThinVec;
+
 use crate::hashing::HashPosition;
 use crate::machine::prefetch_middle_of;
 pub(crate) use segment::Buckets;
@@ -74,14 +76,15 @@ pub(crate) struct Index {
     depth: u32,
     segments: Vec<Segment>,
     /// Numbers of segments that merging left unused.
-    unused: Vec<u32>,
+    unused: ThinVec<u32>,
     /// How many segments there are of each depth so far: the directory halves when none needs its last bit.
-    at_depth: Vec<u32>,
+    /// It is empty until the first split.
+    at_depth: ThinVec<u32>,
     len: usize,
     /// Whether a segment has been rebuilt since the last call of [`Index::take_rebuilt`].
     has_rebuilt: bool,
     /// The hashes of those segments. They are only recorded after the first such call, because most indexes never get one.
-    rebuilt: Option<Vec<RangeInclusive<u64>>>,
+    rebuilt: Option<ThinVec<RangeInclusive<u64>>>,
 }
 
 impl Default for Index {
@@ -90,8 +93,8 @@ impl Default for Index {
             directory: vec![0],
             depth: 0,
             segments: vec![Segment::new(0)],
-            unused: Vec::new(),
-            at_depth: vec![1],
+            unused: ThinVec::new(),
+            at_depth: ThinVec::new(),
             len: 0,
             has_rebuilt: false,
             rebuilt: None,
@@ -141,7 +144,7 @@ impl Index {
     }
 
     /// Returns the hashes whose buckets may have been replaced since the last call. The first call returns none.
-    pub(crate) fn take_rebuilt(&mut self) -> Vec<RangeInclusive<u64>> {
+    pub(crate) fn take_rebuilt(&mut self) -> ThinVec<RangeInclusive<u64>> {
         self.has_rebuilt = false;
         std::mem::take(self.rebuilt.get_or_insert_default())
     }
@@ -306,6 +309,9 @@ impl Index {
         };
         let middle = span.start + span.len() / 2;
         self.directory[middle..span.end].fill(upper_number);
+        if self.at_depth.is_empty() {
+            self.at_depth.push(1);
+        }
         let deepest = self.at_depth.len().max(depth as usize + 2);
         self.at_depth.resize(deepest, 0);
         self.at_depth[depth as usize] -= 1;

@@ -40,8 +40,9 @@ impl Indexed {
         for number in used {
             by_depth[self.index.segments[number as usize].depth() as usize] += 1;
         }
-        let (known, deeper) = by_depth.split_at(self.index.at_depth.len());
-        assert_eq!((known, deeper.iter().sum()), (&self.index.at_depth[..], 0));
+        let counted: &[u32] = if self.index.at_depth.is_empty() { &[1] } else { &self.index.at_depth };
+        let (known, deeper) = by_depth.split_at(counted.len());
+        assert_eq!((known, deeper.iter().sum()), (counted, 0));
         assert!(
             self.index.depth == 0 || by_depth[self.index.depth as usize] > 0,
             "the directory is too large"
