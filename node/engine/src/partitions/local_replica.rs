@@ -210,12 +210,31 @@ pub(crate) struct LocalReplica {
     pub(crate) role: ReplicaRole,
     /// Its records in the append-only log, if it is in the log.
     pub(crate) log: Option<Box<LogStream>>,
+    pub(crate) key_size: KeySize,
+}
+
+/// The last measurement of [`LocalReplica::recent_key_bytes`].
+#[derive(Default)]
+pub(crate) struct KeySize {
+    bytes: u64,
+    calls_since: usize,
 }
 
 impl LocalReplica {
     /// Creates a replica from an empty shard. No tenant has a pool in it yet.
     pub(crate) fn new(shard: Shard, role: ReplicaRole) -> LocalReplica {
-        LocalReplica { shard, pools: Pools::default(), role, log: None }
+        LocalReplica { shard, pools: Pools::default(), role, log: None, key_size: KeySize::default() }
+    }
+
+    /// Returns the size of all keys. Measuring visits every tenant, so the more there are, the more calls share one measurement.
+    pub(crate) fn recent_key_bytes(&mut self) -> u64 {
+        const TENANTS_PER_CALL: usize = 8;
+        self.key_size.calls_since += 1;
+        if self.key_size.calls_since * TENANTS_PER_CALL >= self.shard.tenants().count() {
+            let bytes = self.shard.tenants().map(|tenant| self.shard.stats(tenant).cost).sum();
+            self.key_size = KeySize { bytes, calls_since: 0 };
+        }
+        self.key_size.bytes
     }
 
     /// Returns the buffers of the readers of this replica.

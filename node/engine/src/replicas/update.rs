@@ -206,7 +206,9 @@ impl Replicas {
         epoch: Epoch,
         members: Members,
     ) {
-        let Some(LocalReplica { shard, pools, role: stream, log }) = locked.replica.take() else { return };
+        let Some(LocalReplica { shard, pools, role: stream, log, key_size }) = locked.replica.take() else {
+            return;
+        };
         let identity = self.partitions.identity;
         let now_us = self.partitions.clock.mono_us();
         let (stream, unapplied) = match stream {
@@ -230,7 +232,7 @@ impl Replicas {
         let mut primary = PrimaryState::new(stream);
         self.replication.start_backlog(&mut primary);
         self.replication.attach_queues(id, &mut primary);
-        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Primary(primary), log };
+        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Primary(primary), log, key_size };
         self.log_new_primary(&mut replica);
         self.memory.migrate_pools(&mut replica, locked.random());
         // The changes that the replica received but held back are part of its log, so the shard must show them from now on.
@@ -256,7 +258,9 @@ impl Replicas {
 
     /// Makes the local replica follow the primary of `epoch`, keeping its data. A primary is demoted.
     fn continue_as_replica(&self, locked: &mut LockedPartition, epoch: Epoch, members: &Members) {
-        let Some(LocalReplica { shard, pools, role: stream, log }) = locked.replica.take() else { return };
+        let Some(LocalReplica { shard, pools, role: stream, log, key_size }) = locked.replica.take() else {
+            return;
+        };
         let (follow, freshness, admission) = match stream {
             ReplicaRole::Primary(primary) => {
                 (primary.stream.retire(epoch), Freshness::default(), Admission::Done)
@@ -269,7 +273,7 @@ impl Replicas {
         };
         let freshness = freshness.again(follow.applied());
         let state = ReplicaState { admission, ..ReplicaState::complete(follow, freshness, members.lost) };
-        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state), log };
+        let mut replica = LocalReplica { shard, pools, role: ReplicaRole::Replica(state), log, key_size };
         self.memory.migrate_pools(&mut replica, locked.random());
         locked.replica = Some(replica);
     }

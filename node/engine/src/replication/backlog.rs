@@ -73,7 +73,7 @@ impl Replication {
 
     /// Fits a replica's history to the node's budget and to the size of its keys.
     fn resize_history(&self, replica: &mut LocalReplica, now_us: u64) {
-        let key_bytes: u64 = replica.shard.tenants().map(|tenant| replica.shard.stats(tenant).cost).sum();
+        let key_bytes = replica.recent_key_bytes();
         let share_bytes =
             self.partitions.buffer_limits.history_bytes(self.partitions.all().len(), key_bytes as usize);
         let bytes = share_bytes.min(self.backlog.max_history_bytes);
