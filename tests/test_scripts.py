@@ -106,7 +106,7 @@ def public_binary(predis):
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_script(request, public_binary, fixed_ports, lab, script):
     options = [word for option in options_of(script, request) if option[1] for word in option]
-    env = os.environ | {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
+    env = os.environ | {"PYTHONUNBUFFERED": "1"}
     if script in ("applications", "transactions") and find_program("npm"):
         env["NODE_PATH"] = str(libraries.install_once(libraries.install_from_npm, NPM_PACKAGES) / "node_modules")
     path = REPOSITORY / f".ci/acceptance/{script}.py"

@@ -42,7 +42,9 @@ def save(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) -> 
     with types_lab.cluster(args, folder, 3, ["--partitions", "1"]) as nodes:
         ask(nodes[0].proxy, "SET", "k", 1)
         for node, size in zip(nodes, (0, 1, 0), strict=True):
-            ask(node.proxy, "SWAPDB", 0, 1)
+            with Client(node.proxy) as client:
+                client.must("SWAPDB", 0, 1)
+                client.must("WAIT", 1, 0)
             checks.that(ask(node.proxy, "DBSIZE") == size, "SWAPDB swaps nothing")
             ask(node.proxy, "SAVE")
             checks.that(all(b"since_last_save:0" in ask(one.resp, "INFO") for one in nodes), "a node has not saved")

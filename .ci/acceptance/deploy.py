@@ -4,7 +4,7 @@ usage: deploy.py PREDIS [PART ...] [--base-port 27001] [--dry-run-s 1] [--deploy
 
 files   dry runs, hostile ids and values, modes, the wrapper script
 cost    `plan` and `prices`
-docker  builds the image and takes acme-corp through its life; skipped where no engine answers. Needs BuildKit and compose.
+docker  builds the image and takes acme-corp through its life; skipped where no engine answers. Needs compose.
         Nothing is pulled: Prometheus runs if its image is there, Grafana and Datadog never do
 """
 
@@ -214,7 +214,7 @@ def boots():
 
 def build(acme):
     """The image under three tags, and one whose node does not start."""
-    context, env = acme.folder / "context", {**os.environ, "DOCKER_BUILDKIT": "1"}
+    context, env = acme.folder / "context", os.environ
     call(ROOT / "deploy/rootfs.sh", acme.predis, context / "target/rootfs")
     for name in ("Dockerfile", ".dockerignore"):
         shutil.copy(ROOT / name, context)

@@ -100,7 +100,7 @@ def found(cluster, checks):
     us = cluster.of("us")
     lab.until("us shows all of it", 30, lambda: cluster.wrong(us, True) == 0, 0.1)
     said = cluster.ctl("cluster", "recover-majority", "--lost", LOST, "--yes", node=us[0], code=1)
-    checks.that("there is a majority" in said, f"refused: {said}")
+    checks.that("a majority exists" in said, f"refused: {said}")
 
 
 def gone(cluster, checks):

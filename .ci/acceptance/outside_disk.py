@@ -200,7 +200,7 @@ def snapshots(place, library):
 
 
 def failing(place, disk, name, writes, syncs, change, limit_s=5):
-    """A member whose disk fails cannot keep what it agrees to: it ends, and says why."""
+    """A member whose disk fails cannot keep what it agrees to: it ends or waits for space, and says why."""
     node, done = disk.node, threading.Event()
 
     def changes():
@@ -240,7 +240,8 @@ def ended(place, disk, what, cause, end, named=None):
         time.sleep(0.02)
     code, files, log = disk.node.child.poll(), disk.failed(), disk.node.log.read_text(encoding="utf-8")
     what += f", {os.path.relpath(files[0], disk.node.data) if files else 'no file'} first"
-    place.checks.that(code is not None and code > 0, f"{what}: 5 s later it has ended with {code}")
+    is_expected = code is None if cause == os.strerror(errno.ENOSPC) else code is not None and code > 0
+    place.checks.that(is_expected, f"{what}: 5 s later it has ended with {code}")
     # A file that takes another's place has that one's name, and a word more.
     names = [named] if named else {file.removesuffix(".tmp") for file in files}
     said = [line for line in log.splitlines() if cause in line and any(name in line for name in names)]

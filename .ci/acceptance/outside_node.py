@@ -48,7 +48,7 @@ def cursors(place, one, partitions):
 
 
 def transactions(place, one):
-    """EXEC carries out what was queued and DISCARD does not; keys of several slots are refused as a whole."""
+    """EXEC carries out what was queued and DISCARD does not; keys of several slots are refused as a whole, except at the proxy."""
     for door, port in (("a node", one.resp), ("the proxy", one.proxy)):
         for last, expected in (("EXEC", b"1"), ("DISCARD", None)):
             with lab.Resp(port) as client:
@@ -65,8 +65,11 @@ def transactions(place, one):
                 said = client.pipeline().incr("a").set("b", 1).execute()
             except redis.RedisError as error:
                 said = error
-            place.checks.that(isinstance(said, redis.RedisError), f"redis-py's pipeline() at {door} does not raise: {said}")
-            place.checks.that(client.get("a") is None, f"redis-py's pipeline() at {door} raised and changed something")
+            if port == one.proxy:
+                place.checks.that(said == [1, True] and client.mget("a", "b") == [b"1"] * 2, f"redis-py's pipeline() at {door}: {said}")
+            else:
+                place.checks.that(isinstance(said, redis.RedisError), f"redis-py's pipeline() at {door} does not raise: {said}")
+                place.checks.that(client.get("a") is None, f"redis-py's pipeline() at {door} raised and changed something")
             place.checks.that(client.ping(), f"redis-py after its pipeline() at {door}")
 
 

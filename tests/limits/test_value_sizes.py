@@ -33,7 +33,7 @@ def test_values_of_all_sizes_reach_a_replica_and_the_log_intact(lab):
     nodes.wait_replicated()
     nodes.stop()
     nodes.start().settle()
-    primary.ctl("cluster", "drain", primary.name)
+    primary.ctl("cluster", "drain", primary.name, "--force")
     client = replica.connect(decode_responses=False)
     assert [key for key, value in expected.items() if client.get(key) != value] == []
     assert client.dbsize() == len(expected)

@@ -199,11 +199,15 @@ def test_a_model_is_followed_from_drift_to_rollback_and_across_restarts(lab, clu
     roll_back(browser, ops, node, model)
     assert_page_matches_metrics(browser, ops, cluster)
 
+    # The rollback has ended the probation, which is part of the evidence.
+    final = evidence_of(node, model)
+    assert {field for field in final if final[field] != evidence[field]} <= {"probation", "updated_at_ms"}
+
     # The cluster reports the evidence without `ops`.
     ops.stop()
     cluster[2].stop()
     cluster[2].start()
-    wait_until(lambda: evidence_of(cluster[2], model) == evidence, "the restarted node has the evidence", interval=0.5)
+    wait_until(lambda: evidence_of(cluster[2], model) == final, "the restarted node has the evidence", interval=0.5)
 
     # `ops` keeps the evidence and the events even if the trainer and all nodes have lost theirs.
     trainer.stop()
