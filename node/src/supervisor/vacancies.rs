@@ -4,11 +4,15 @@ use super::{
     resume::Replies,
     vacancy::{Reason, Resumption, Vacancy, Wait},
 };
-use predis_proto::node as wire;
+use predis_meta::{ClusterState, Member};
+use predis_proto::{node as wire, replica::SavedReply};
 use predis_raft::{MetaRaft, Published};
 use predis_shard::Kind;
 use predis_types::{Epoch, NodeId, PartitionId};
 use std::{collections::BTreeMap, time::Duration};
+
+/// For how long a member counts as loading after it last said so, in microseconds.
+const STILL_LOADING_US: u64 = 5_000_000;
 
 /// What one leader remembers. The next leader starts every wait again, which can only make it longer.
 #[derive(Default)]
@@ -17,6 +21,8 @@ pub(super) struct Vacancies {
     since_us: BTreeMap<(PartitionId, Epoch), u64>,
     /// What nodes have to load.
     loads: Vec<(NodeId, PartitionId)>,
+    /// When each member last replied that it is loading, in microseconds.
+    loading_at_us: BTreeMap<NodeId, u64>,
     /// The waits that were logged last.
     logged: Vec<(Reason, Vec<NodeId>)>,
 }
@@ -42,7 +48,8 @@ impl Vacancies {
         if self.since_us.is_empty() || state.level() < Kind::METADATA_VERSION {
             return BTreeMap::new();
         }
-        let replies = Replies::ask(meta, published, &self.loads, limit).await;
+        let mut replies = Replies::ask(meta, published, &self.loads, limit).await;
+        self.add_silent_loaders(state, &mut replies, now_us);
         let decide = |(&(id, _), since_us): (&(PartitionId, Epoch), &u64)| {
             let age = Duration::from_micros(now_us - since_us);
             Some((
@@ -57,6 +64,24 @@ impl Vacancies {
         };
         self.loads = decided.iter().filter_map(load).collect();
         decided
+    }
+
+    /// Adds a reply for each member that was loading a moment ago, and is still up. A loading node is busy and may miss a request.
+    /// Late in a long load, that would otherwise end the wait for it, and lose the writes that only it has.
+    pub(super) fn add_silent_loaders(&mut self, state: &ClusterState, replies: &mut Replies, now_us: u64) {
+        self.loading_at_us.retain(|node, at_us| {
+            !replies.0.contains_key(node)
+                && now_us < *at_us + STILL_LOADING_US
+                && state.node(*node).is_some_and(Member::is_up)
+        });
+        let loading = replies.0.iter().filter(|(_, reply)| reply.is_loading);
+        self.loading_at_us.extend(loading.map(|(node, _)| (*node, now_us)));
+        for node in self.loading_at_us.keys() {
+            replies
+                .0
+                .entry(*node)
+                .or_insert_with(|| SavedReply { is_loading: true, ..SavedReply::default() });
+        }
     }
 
     /// Groups the partitions that wait for the same, and logs the groups that are new.

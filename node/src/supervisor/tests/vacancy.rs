@@ -3,6 +3,7 @@
 use super::*;
 use crate::supervisor::{
     resume::Replies,
+    vacancies::Vacancies,
     vacancy::{LOST_AFTER, Reason, Resumption, Vacancy, Wait},
 };
 use predis_proto::replica::{SavedCopy, SavedReply};
@@ -194,4 +195,20 @@ fn a_log_does_not_replace_a_newer_snapshot() {
     let snapshot = SavedCopy { epoch: 1, last: 10, is_snapshot: true, ..SavedCopy::default() };
     vacant.replies.0.get_mut(&node).unwrap().on_disk = vec![snapshot];
     assert_eq!(vacant.after(10), Some(Resumption::Load(node)));
+}
+
+#[test]
+fn a_loading_primary_may_miss_a_request() {
+    let mut vacant = Vacant::crashed_together(Ack::Async, "everysec");
+    let primary = vacant.primary.node;
+    vacant.returns(vacant.replica.node, vec![logged(false)]);
+    vacant.returns(primary, Vec::new());
+    vacant.replies.0.get_mut(&primary).unwrap().is_loading = true;
+    let mut vacancies = Vacancies::default();
+    let loading = Some((Reason::Loading, None));
+    for (second, expected) in [(100, loading), (101, loading), (104, loading), (105, None)] {
+        vacancies.add_silent_loaders(&vacant.rig.state, &mut vacant.replies, second * 1_000_000);
+        assert_eq!(vacant.wait_after(second), expected, "after {second} s");
+        vacant.replies.0.remove(&primary);
+    }
 }
