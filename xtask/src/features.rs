@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, bail};
 
@@ -77,7 +78,11 @@ fn differing(root: &Path) -> anyhow::Result<Features> {
 }
 
 fn resolve(root: &Path, selection: &[&str]) -> anyhow::Result<Features> {
-    let tree = ["tree", "--quiet", "--color=never", "--charset=ascii", "--no-dedupe", "--format={p};{f}"];
+    // Cargo prints a crate's dependencies only once. With an explicit target, it does so once for the host and once for the target.
+    let host =
+        Command::new("rustc").args(["--print", "host-tuple"]).output().context("cannot run rustc")?.stdout;
+    let target = format!("--target={}", String::from_utf8_lossy(&host).trim());
+    let tree = ["tree", "--quiet", "--color=never", "--charset=ascii", "--format={p};{f}", &target];
     parse(&String::from_utf8_lossy(&metadata::cargo(root, &[&tree, selection].concat())?))
 }
 
@@ -94,7 +99,7 @@ fn parse(tree: &str) -> anyhow::Result<Features> {
             children_are_host[depth] = ancestors_are_host[depth] || text == "[build-dependencies]";
             continue;
         }
-        let Some((package, enabled)) = text.split_once(';') else {
+        let Some((package, enabled)) = text.trim_end_matches(" (*)").split_once(';') else {
             bail!("cannot read `{line}` from cargo tree")
         };
         let is_host = package.ends_with("(proc-macro)") || depth > 0 && children_are_host[depth - 1];
