@@ -358,6 +358,10 @@ READS = {
     "Backup.Read": "admin",
     "Backup.Write": "admin",
     "Backup.Count": "admin",
+    "Backup.ReadLibraries": "admin",
+    "Backup.WriteLibrary": "admin",
+    "Cluster.AcceptLoss": "admin",
+    "Cluster.WhoAmI": "read_only",
 }
 ROLES = ["read_only", "read_write", "operator", "admin"]
 
