@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-/// How long a pod may stay Pending before the user is told why.
+/// How long a pod may stay Pending before the reason is printed.
 const NOTICE_DELAY: Duration = Duration::from_secs(30);
 
 /// How long an obstacle that needs the user's help may last before the wait fails.
