@@ -8,6 +8,8 @@ import pytest
 import redis
 
 from harness import wait_until
+from harness.tools import require_program
+from outside_clock import preload
 
 from . import logs
 from .datasets import Strings, assert_kept, retry
@@ -90,3 +92,39 @@ def test_a_node_exits_after_a_failed_sync_without_acknowledging_the_write(lab):
     disk.set_sync_error(0)
     disk.lose_unsynced_writes()
     assert_kept(node.start().client, strings)
+
+
+# A rename needs space if the directory has to grow, or if the file system copies on write.
+RENAME_WITHOUT_SPACE = """
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+int rename(const char *from, const char *to) {
+    if (strstr(to, "/append-log/") && access(getenv("DISK_IS_FULL"), F_OK) == 0) {
+        errno = ENOSPC;
+        return -1;
+    }
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
+}
+"""
+
+
+def test_a_node_keeps_serving_while_the_disk_is_too_full_to_delete_the_log(lab):
+    require_program("gcc", "cc")
+    is_full = lab.directory / "is-full"
+    node = lab.node("standalone", "--appendonly", "yes")
+    node.launcher = ["env", f"LD_PRELOAD={preload(lab.directory, 'rename', RENAME_WITHOUT_SPACE)}", f"DISK_IS_FULL={is_full}"]
+    before = Strings(1000, "before").write(node.start().client)
+    is_full.touch()
+    node.client.config_set("appendonly", "no")
+    node.wait_logged("keeping its files")
+    after = Strings(1000, "after").write(node.client)
+
+    is_full.unlink()
+    node.wait_logged("deleted the append-only log")
+    assert not logs.segments(lab.directory)
+    assert_kept(node.client, before, after)

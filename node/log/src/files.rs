@@ -244,8 +244,8 @@ impl LogFiles {
     ///
     /// # Errors
     /// Fails if a file cannot be removed.
-    pub async fn delete(mut self) -> io::Result<()> {
-        // The rename makes the deletion atomic, even on a full disk.
+    pub async fn delete(&mut self) -> io::Result<()> {
+        // The rename makes the deletion atomic, and rarely needs space.
         match self.directory.rename(manifest::FILE, manifest::DELETED_FILE).await {
             // The directory has never been writable, so there is nothing to delete.
             Err(_) if self.manifest.last_number == 0 => return Ok(()),

@@ -5,7 +5,7 @@
 
 use super::{POLL_INTERVAL, RETRY_DELAY, Shared, registration, writer::Writer};
 use crate::saving::{self, SnapshotError};
-use predis_log::Manifest;
+use predis_log::{LogFiles, Manifest};
 use std::io;
 use tokio::time::{Instant, sleep};
 
@@ -49,9 +49,13 @@ pub(super) async fn remove(
     saved: io::Result<()>,
 ) -> io::Result<Option<Manifest>> {
     registration::unregister(&*shared.disk).await?;
-    let files = writer.into_files(&shared.log);
+    let mut files = writer.into_files(&shared.log);
     shared.deactivate().await;
-    if let Err(error) = saved {
+    let mut obstacle = match saved {
+        Ok(()) => try_delete(&mut files).await?,
+        Err(error) => Some(error),
+    };
+    while let Some(error) = obstacle {
         tracing::warn!(%error, directory = shared.directory.path_of(""), "stopped the append-only log, but keeping its files until a snapshot succeeds");
         let is_saved = retry_while_off(shared).await;
         // The operator may have deleted the files to make space.
@@ -63,10 +67,20 @@ pub(super) async fn remove(
             manifest.mark_outdated();
             return Ok(Some(manifest));
         }
+        obstacle = try_delete(&mut files).await?;
     }
-    files.delete().await?;
     tracing::info!("deleted the append-only log, because appendonly is no");
     Ok(None)
+}
+
+/// Returns the error as a value if the disk is too full even for the deletion, which is no reason to stop the node.
+async fn try_delete(files: &mut LogFiles) -> io::Result<Option<io::Error>> {
+    match files.delete().await {
+        Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            Ok(Some(error))
+        }
+        result => result.map(|()| None),
+    }
 }
 
 /// Returns true once a snapshot has succeeded, and false if the log is turned on first.

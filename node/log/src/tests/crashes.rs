@@ -66,7 +66,7 @@ async fn a_write_can_be_repeated_after_a_full_disk_but_not_after_a_failed_sync()
 
 #[tokio::test]
 async fn a_log_can_be_deleted_on_a_full_disk_and_leaves_other_files_alone() {
-    let (directory, files) = empty_log().await;
+    let (directory, mut files) = empty_log().await;
     directory.replace("20240101.log", b"not a segment".to_vec()).await.unwrap();
     directory.set_free_bytes(Some(0));
     files.delete().await.unwrap();
