@@ -278,7 +278,7 @@ impl Evictor {
         match &mut self.order {
             Order::Worth { partition: own, look } => {
                 *own = partition as u32;
-                look.as_mut()?.news(partition)
+                look.as_deref_mut().filter(|look| look.has_samples())
             }
             Order::Ranks(_) => None,
         }

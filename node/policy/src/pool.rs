@@ -111,7 +111,10 @@ impl Pool {
             is_of_copies: false,
             turn: AtomicUsize::new(0),
             evicted: AtomicBool::new(false),
-            tails: std::array::from_fn(|_| Tails::new(partitions)),
+            // The learned policy reads only the first table. The others would cost each tenant 9 KB.
+            tails: std::array::from_fn(|class| {
+                Tails::new(if kind == PolicyKind::Learned && class > 0 { 0 } else { partitions })
+            }),
             sample: Sample::default(),
             shadowed: AtomicU64::new(0),
             spare: Mutex::default(),
@@ -260,7 +263,7 @@ impl Pool {
             return;
         }
         if let (Some(look), Some(learning)) = (evictor.look(partition), &self.learning) {
-            learning.sweep().publish(look, &learning.places());
+            learning.sweep().publish(partition, look, &learning.places());
         }
         for class in 0..CLASSES {
             let stamp = evictor.floor(class).unwrap_or(EMPTY);

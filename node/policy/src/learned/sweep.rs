@@ -71,8 +71,6 @@ pub(crate) struct Look {
     seen: usize,
     /// Those that stand lowest, by the arm that they are in.
     lowest: [Vec<(u64, Candidate)>; ARMS],
-    /// Its number in the pool.
-    partition: usize,
     pub(crate) hints: Hints,
 }
 
@@ -99,11 +97,10 @@ impl Look {
         }
     }
 
-    /// What is to be published of the partition with this number, if anything is.
+    /// Returns true if entries have been sampled since the last publication.
     #[inline]
-    pub(crate) fn news(&mut self, partition: usize) -> Option<&mut Look> {
-        self.partition = partition;
-        (self.seen > 0).then_some(self)
+    pub(crate) fn has_samples(&self) -> bool {
+        self.seen > 0
     }
 }
 
@@ -120,8 +117,7 @@ pub(crate) struct Sweep {
 
 impl Sweep {
     /// Takes in what a partition has looked at.
-    pub(crate) fn publish(&mut self, look: &mut Look, places: &impl Places) {
-        let partition = look.partition;
+    pub(crate) fn publish(&mut self, partition: usize, look: &mut Look, places: &impl Places) {
         let seen = std::mem::take(&mut look.seen);
         // What was looked at in vain does not count for later.
         self.owed = (self.owed - seen as i64).max(-(seen as i64));

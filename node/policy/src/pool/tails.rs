@@ -29,15 +29,17 @@ impl Tails {
         self.stamps[partition].load(Relaxed)
     }
 
-    /// Whether it was another before. One thread at a time sets a partition's.
+    /// Returns true if the stamp has changed, and ignores a partition outside the table. Only one thread at a time may set a
+    /// partition's stamp.
     #[inline]
     pub(super) fn set(&self, partition: usize, stamp: u64) -> bool {
+        let Some(cell) = self.stamps.get(partition) else { return false };
         // Most changes leave the tail alone: reading first keeps the line shared between cores.
-        let before = self.get(partition);
+        let before = cell.load(Relaxed);
         if stamp == before {
             return false;
         }
-        self.stamps[partition].store(stamp, Relaxed);
+        cell.store(stamp, Relaxed);
         if stamp < before {
             self.floors[partition / self.group_len].fetch_min(stamp, SeqCst);
         }
