@@ -214,14 +214,14 @@ def boots():
 
 def build(acme):
     """The image under three tags, and one whose node does not start."""
-    context, env = acme.folder / "context", os.environ
+    context = acme.folder / "context"
     call(ROOT / "deploy/rootfs.sh", acme.predis, context / "target/rootfs")
     for name in ("Dockerfile", ".dockerignore"):
         shutil.copy(ROOT / name, context)
     tags = [f"--tag={IMAGE}:{tag}" for tag in (1, 2, 3)]
-    call("docker", "build", "--build-arg", "ROOTFS=prebuilt", *tags, context, env=env)
+    call("docker", "build", "--build-arg", "ROOTFS=prebuilt", *tags, context)
     (context / "Dockerfile").write_text(f'FROM {IMAGE}:1\nCMD ["server", "--broken"]\n')
-    call("docker", "build", f"--tag={IMAGE}:broken", context, env=env)
+    call("docker", "build", f"--tag={IMAGE}:broken", context)
     shutil.rmtree(context)
     image = json.loads(call("docker", "inspect", f"{IMAGE}:1").stdout)[0]
     print(f"    the image has {image['Size'] / 1e6:.1f} MB")

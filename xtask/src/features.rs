@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, bail};
 
@@ -66,24 +65,21 @@ pub(crate) fn run(flags: &[String]) -> anyhow::Result<bool> {
 
 /// Returns the units whose features in `cargo build` or in some `cargo test -p CRATE` are not those of the whole workspace.
 fn differing(root: &Path) -> anyhow::Result<Features> {
-    let workspace = resolve(root, &["--workspace", "--edges", "normal,build,dev"])?;
-    let mut builds = vec![resolve(root, &["--edges", "normal,build"])?];
+    // Cargo prints a crate's dependencies only once. With an explicit target, it does so once for the host and once for the target.
+    let target = format!("--target={}", metadata::ask_rustc(root, "--print=host-tuple")?);
+    let tree = ["tree", "--quiet", "--color=never", "--charset=ascii", "--format={p};{f}", &target];
+    let resolve = |selection: &[&str]| {
+        parse(&String::from_utf8_lossy(&metadata::cargo(root, &[&tree, selection].concat())?))
+    };
+    let workspace = resolve(&["--workspace", "--edges", "normal,build,dev"])?;
+    let mut builds = vec![resolve(&["--edges", "normal,build"])?];
     for package in metadata::workspace(root)?.packages {
-        builds.push(resolve(root, &["--package", &package.name, "--edges", "normal,build,dev"])?);
+        builds.push(resolve(&["--package", &package.name, "--edges", "normal,build,dev"])?);
     }
     let differs = |(unit, features): &(Unit, String)| {
         builds.iter().any(|build| build.get(unit).is_some_and(|own| own != features))
     };
     Ok(workspace.into_iter().filter(differs).collect())
-}
-
-fn resolve(root: &Path, selection: &[&str]) -> anyhow::Result<Features> {
-    // Cargo prints a crate's dependencies only once. With an explicit target, it does so once for the host and once for the target.
-    let host =
-        Command::new("rustc").args(["--print", "host-tuple"]).output().context("cannot run rustc")?.stdout;
-    let target = format!("--target={}", String::from_utf8_lossy(&host).trim());
-    let tree = ["tree", "--quiet", "--color=never", "--charset=ascii", "--format={p};{f}", &target];
-    parse(&String::from_utf8_lossy(&metadata::cargo(root, &[&tree, selection].concat())?))
 }
 
 /// Reads the output of `cargo tree`. A crate is compiled for the host if it is a macro, a build dependency, or below either.

@@ -64,11 +64,25 @@ fn call(root: &Path, flags: &[&str]) -> anyhow::Result<Metadata> {
 
 /// Runs cargo in the workspace, and returns its standard output.
 pub(crate) fn cargo(root: &Path, args: &[&str]) -> anyhow::Result<Vec<u8>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo).current_dir(root).args(args).output().context("running cargo")?;
+    run_toolchain("cargo", root, args)
+}
+
+/// Returns what rustc prints for a query such as `--print=host-tuple`.
+pub(crate) fn ask_rustc(root: &Path, query: &str) -> anyhow::Result<String> {
+    Ok(String::from_utf8_lossy(&run_toolchain("rustc", root, &[query])?).trim().to_owned())
+}
+
+/// Runs a program of the toolchain. A variable with its name in upper case overrides its path.
+fn run_toolchain(name: &str, root: &Path, args: &[&str]) -> anyhow::Result<Vec<u8>> {
+    let program = std::env::var_os(name.to_uppercase()).unwrap_or_else(|| name.into());
+    let output = Command::new(program)
+        .current_dir(root)
+        .args(args)
+        .output()
+        .with_context(|| format!("running {name}"))?;
     anyhow::ensure!(
         output.status.success(),
-        "cargo {} failed:\n{}",
+        "{name} {} failed:\n{}",
         args.join(" "),
         String::from_utf8_lossy(&output.stderr).trim_end()
     );

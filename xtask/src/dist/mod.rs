@@ -7,13 +7,13 @@
 mod nodes;
 mod training;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use anyhow::{Context, ensure};
 
+use crate::metadata::ask_rustc;
 use crate::tree;
 
 /// The variables that would replace the flags of `.cargo/config.toml`, and with them those of PGO.
@@ -106,9 +106,7 @@ fn output(command: &mut Command) -> anyhow::Result<String> {
 /// Returns an `llvm-profdata` of the same major version as rustc's LLVM, because the format of the counts changes between
 /// versions. If there is none, says how to get one and returns `None`. Fails if `LLVM_PROFDATA` names an unsuitable one.
 fn find_profdata(root: &Path) -> anyhow::Result<Option<PathBuf>> {
-    let rustc = env::var_os("RUSTC").unwrap_or_else(|| OsString::from("rustc"));
-    let ask_rustc = |argument: &str| output(Command::new(&rustc).current_dir(root).arg(argument));
-    let wanted = llvm_major(&ask_rustc("-vV")?).context("rustc does not report its LLVM version")?;
+    let wanted = llvm_major(&ask_rustc(root, "-vV")?).context("rustc does not report its LLVM version")?;
     let version_of = |path: &Path| llvm_major(&output(Command::new(path).args(["merge", "--version"])).ok()?);
 
     if let Some(path) = env::var_os("LLVM_PROFDATA").map(PathBuf::from) {
@@ -122,7 +120,7 @@ fn find_profdata(root: &Path) -> anyhow::Result<Option<PathBuf>> {
         return Ok(Some(path));
     }
     let rustup_tool =
-        Path::new(ask_rustc("--print=target-libdir")?.trim()).with_file_name("bin/llvm-profdata");
+        Path::new(&ask_rustc(root, "--print=target-libdir")?).with_file_name("bin/llvm-profdata");
     let candidates = [rustup_tool, format!("llvm-profdata-{wanted}").into(), "llvm-profdata".into()];
     let found = candidates.into_iter().find(|path| version_of(path) == Some(wanted));
     if found.is_none() {
