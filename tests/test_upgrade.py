@@ -10,6 +10,7 @@ import redis
 
 from harness import fill, missing_keys, wait_until
 from harness.keys import value_of
+from ops.clusters import add_model, models
 
 OLD_VERSION = 7
 NEW_VERSION = 8
@@ -74,3 +75,22 @@ def test_a_rolling_upgrade_keeps_every_write_and_can_be_undone_until_the_last_no
     last.binary = predis
     last.start()
     assert missing_keys(last.client, KEYS) == 0
+
+
+def test_a_rejected_model_keeps_its_source_once_all_nodes_are_upgraded(lab, predis, old_predis):
+    old = lab.node("server", binary=old_predis).start()
+    new = lab.node("server", join=old).start()
+    earlier = add_model(new, 1)
+    assert "trace-1.csv" in models(old)[earlier]["source"]
+    assert "trace-1.csv" in models(new)[earlier]["source"]
+
+    old.stop()
+    old.binary = predis
+    old.start()
+    wait_until(lambda: new.status()["metadata_version"] == NEW_VERSION, "the cluster is upgraded")
+    later = add_model(new, 2)
+    new.ctl("experiments", "start", later)
+    new.ctl("experiments", "stop", later)
+    assert models(new)[later]["status"] == "refused"
+    assert "trace-2.csv" in models(new)[later]["source"]
+    assert "trace-2.csv" in new.ctl("models", "list")

@@ -38,7 +38,7 @@ fn draw(state: &ClusterState, rng: &mut SplitMix64) -> Option<Action> {
         let id = Document::read(&whole).ok()?.id;
         let document =
             if rng.below(4) == 0 { whole.replace("\"intervals\":0", "\"intervals\":1") } else { whole };
-        return Some(Action::AddModel { id, tenant, document });
+        return Some(Action::AddModel { id, tenant, document, source: String::new() });
     };
     let id = of(ModelStatus::Production).filter(|_| rng.below(3) == 0).unwrap_or(newest);
     let reason = "chance".to_owned();

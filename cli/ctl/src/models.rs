@@ -182,18 +182,23 @@ fn listed(models: &[Model]) -> Answer {
             managed_keys(model),
             utc(model.changed_at_ms),
             reason.to_owned(),
-            source(model),
+            // The signer chose the text, so control characters are replaced.
+            source(model)
+                .filter(|text| !text.is_empty())
+                .map_or("-".to_owned(), |text| text.replace(char::is_control, " ")),
         ]
     };
     let text = table::render(&head, &models.iter().map(row).collect::<Vec<_>>());
     Answer::new(text, json!({ "models": models.iter().map(model_json).collect::<Vec<_>>() }))
 }
 
-/// Returns what a model was trained on, while its document is stored. Its signer chose the text, so control characters
-/// are replaced.
-fn source(model: &Model) -> String {
-    let source = Document::read(&model.document).map(|document| document.draft.source).unwrap_or_default();
-    if source.is_empty() { "-".to_owned() } else { source.replace(char::is_control, " ") }
+/// Returns what a model was trained on. For a model that an older cluster has added, only its document says so.
+fn source(model: &Model) -> Option<String> {
+    if model.source.is_empty() {
+        Document::read(&model.document).ok().map(|document| document.draft.source)
+    } else {
+        Some(model.source.clone())
+    }
 }
 
 /// Formats the share of the keys that a model manages.
@@ -228,7 +233,7 @@ pub(crate) fn model_json(model: &Model) -> Value {
     let (signer, draft) = (read.as_ref().map(|read| &read.signer), read.as_ref().map(|read| &read.draft));
     let settings = read.as_ref().map(|read| SettingsView::from(read.model.settings()));
     json!({
-        "signer": signer, "source": draft.map(|draft| &draft.source), "parent": draft.map(|draft| &draft.parent),
+        "signer": signer, "source": source(model), "parent": draft.map(|draft| &draft.parent),
         "settings": settings,
         "id": model.id, "tenant": model.tenant, "status": model.status, "reason": model.reason,
         "trial": trial, "added_at_ms": model.added_at_ms, "changed_at_ms": model.changed_at_ms,

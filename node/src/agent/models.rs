@@ -105,7 +105,10 @@ mod tests {
         let document = predis_model::document::sign(&Default::default(), &Model::lru(), &key).unwrap();
         let id = Document::read(&document).unwrap().id;
         let mut state = founded_state();
-        apply(&mut state, Action::AddModel { id: id.clone(), tenant: TenantId(0), document });
+        apply(
+            &mut state,
+            Action::AddModel { id: id.clone(), tenant: TenantId(0), document, source: String::new() },
+        );
         apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
         apply(&mut state, Action::PromoteModel { id, reason: "a test".into() });
         let library = Library::default();
@@ -122,7 +125,7 @@ mod tests {
             [(good.clone(), true), (good.replace("intervals\":0", "intervals\":1"), false)]
         {
             let (mut state, library, tenant) = (founded_state(), Library::default(), TenantId(0));
-            apply(&mut state, Action::AddModel { id: id.clone(), tenant, document });
+            apply(&mut state, Action::AddModel { id: id.clone(), tenant, document, source: String::new() });
             assert_eq!(library.of_tenant(&state, tenant).candidate.is_some(), is_used);
             apply(&mut state, Action::TryModel { id: id.clone(), share: 1000, salt: 3, ends_at_ms: 9 });
             let models = library.of_tenant(&state, tenant);

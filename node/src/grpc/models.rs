@@ -9,7 +9,10 @@ use crate::{
     agent::{MODEL_SIGNERS, is_trusted},
     node::Running,
 };
-use predis_meta::{Action, ClusterState, limits::MAX_SHARE};
+use predis_meta::{
+    Action, ClusterState, MODEL_SOURCE_VERSION,
+    limits::{MAX_SHARE, MAX_SOURCE_CHARS},
+};
 use predis_model::Document;
 use predis_policy::{Lesson, PolicyKind, Settings};
 use predis_proto::admin::{
@@ -114,6 +117,7 @@ fn model(state: &ClusterState, (id, model): (&String, &predis_meta::Model)) -> a
         added_at_ms: model.added_at_ms,
         changed_at_ms: model.changed_at_ms,
         document: model.document.clone().unwrap_or_default(),
+        source: model.source.clone(),
     }
 }
 
@@ -171,7 +175,12 @@ impl models_server::Models for Models {
             ensure_readable(state.level(), read.model.settings())?;
             let tenant =
                 if tenant.is_empty() { TenantId::default() } else { tenants::find(state, &tenant)?.id };
-            Ok(Action::AddModel { id: read.id.clone(), tenant, document: document.clone() })
+            let source = if state.level() >= MODEL_SOURCE_VERSION {
+                read.draft.source.chars().take(MAX_SOURCE_CHARS).collect()
+            } else {
+                String::new()
+            };
+            Ok(Action::AddModel { id: read.id.clone(), tenant, document: document.clone(), source })
         });
         added.await?;
         Ok(Response::new(AddModelReply { id: read.id }))

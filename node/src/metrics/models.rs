@@ -102,6 +102,7 @@ mod tests {
             trial: Some(trial).filter(|_| status == ModelStatus::Trial),
             reason: String::new(),
             document: None,
+            source: String::new(),
             added_at_ms,
             changed_at_ms,
         }

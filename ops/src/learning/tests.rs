@@ -109,6 +109,7 @@ fn model(digit: char, status: &str, changed_at_ms: u64, reason: &str) -> admin::
         added_at_ms: 1_000,
         changed_at_ms,
         document: String::new(),
+        source: String::new(),
     }
 }
 

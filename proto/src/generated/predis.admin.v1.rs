@@ -860,6 +860,9 @@ pub struct Model {
     /// The model itself, as `predis train` writes it. Empty once the model can no longer be used.
     #[prost(string, tag = "8")]
     pub document: ::prost::alloc::string::String,
+    /// What the model was trained on. Empty if it was added before the cluster reached metadata version 8.
+    #[prost(string, tag = "9")]
+    pub source: ::prost::alloc::string::String,
 }
 /// An experiment, in which a model evicts for a share of the keys (the treatment) and the other keys are the control.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -89,7 +89,9 @@ impl ClusterState {
                 roles::acquire(self, at_ms, role, *holder, *token, *until_ms)
             }
             Action::ReleaseRole { role, holder, token } => roles::release(self, role, *holder, *token),
-            Action::AddModel { id, tenant, document } => models::add(self, at_ms, (id, *tenant), document),
+            Action::AddModel { id, tenant, document, source } => {
+                models::add(self, at_ms, id, *tenant, document, source)
+            }
             Action::TryModel { id, share, salt, ends_at_ms } => {
                 models::begin_trial(self, at_ms, id, (*share, *salt), *ends_at_ms)
             }

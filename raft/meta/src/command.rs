@@ -248,6 +248,9 @@ pub enum Action {
         tenant: TenantId,
         /// The model, as nodes read it.
         document: String,
+        /// What it was trained on, according to the document.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        source: String,
     },
     /// Has a candidate decide for a share of the keys, or for another share than before.
     TryModel {

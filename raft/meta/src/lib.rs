@@ -43,5 +43,6 @@ pub use state::ClusterState;
 pub use tenant::{Ack, NewTenant, Tenant, TenantPlacement, TenantSettings};
 pub use user::{NewToken, NewUser, Token, User, UserRole};
 pub use version::{
-    DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION, HOLDERS_VERSION, OLDEST_WRITTEN, VERSION,
+    DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION, HOLDERS_VERSION, MODEL_SOURCE_VERSION,
+    OLDEST_WRITTEN, VERSION,
 };

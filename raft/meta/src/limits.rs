@@ -39,6 +39,9 @@ pub const MAX_MODELS: usize = 256;
 /// The longest model, in bytes, so that it fits into an entry of the log.
 pub const MAX_MODEL_BYTES: usize = 64 * 1024;
 
+/// The maximum length of a model's source.
+pub const MAX_SOURCE_CHARS: usize = 200;
+
 /// What the libraries of functions may take in a cluster, in bytes.
 pub const MAX_LIBRARY_BYTES: usize = 8 << 20;
 
@@ -172,6 +175,11 @@ pub fn model_id(id: &str) -> Result<(), Rejected> {
 pub fn model_document(document: &str) -> Result<(), Rejected> {
     let fits = (1..=MAX_MODEL_BYTES).contains(&document.len());
     ensure(fits, "document", format!("{} bytes", document.len()), "must be 1 to 65536 bytes")
+}
+
+/// Checks the description of what a model was trained on.
+pub(crate) fn model_source(source: &str) -> Result<(), Rejected> {
+    ensure(source.chars().count() <= MAX_SOURCE_CHARS, "source", source, "must be at most 200 characters")
 }
 
 /// For how many of 10,000 keys a model on trial decides.

@@ -57,6 +57,9 @@ pub struct Model {
     pub reason: String,
     /// The model itself; none when it will not be needed again.
     pub document: Option<String>,
+    /// What it was trained on, which outlives the document. Empty if it was added below [`crate::MODEL_SOURCE_VERSION`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub source: String,
     /// When it was added, in milliseconds since the Unix epoch.
     pub added_at_ms: u64,
     /// When its status last changed, in milliseconds since the Unix epoch.

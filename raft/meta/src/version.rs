@@ -45,6 +45,9 @@ pub const DISK_HEALTH_VERSION: u32 = 8;
 /// The first version that records [`Action::SetFullCache`].
 pub const FULL_CACHE_VERSION: u32 = 8;
 
+/// The first version that records [`crate::Model::source`].
+pub const MODEL_SOURCE_VERSION: u32 = 8;
+
 /// Bytes that a member which reads version `level` can read.
 pub(crate) fn write_at<T>(body: &T, level: u32) -> Result<Vec<u8>, NotYet>
 where
@@ -85,6 +88,9 @@ impl Backward for ClusterState {
         if self.tenants.values().any(|tenant| tenant.full_cache) {
             return Err(Unsayable("that a tenant is a full cache"));
         }
+        if self.models.values().any(|model| !model.source.is_empty()) {
+            return Err(Unsayable("the source of a model"));
+        }
         Ok(V7(self.clone()))
     }
 }
@@ -106,6 +112,7 @@ impl Backward for MetaCommand {
             Action::Depose { .. } => Err(Unsayable("that a primary is deposed")),
             Action::SetDiskFailing { .. } => Err(Unsayable("that a node's disk is failing")),
             Action::SetFullCache { .. } => Err(Unsayable("that a tenant is a full cache")),
+            Action::AddModel { source, .. } if !source.is_empty() => Err(Unsayable("the source of a model")),
             _ => Ok(V7(self.clone())),
         }
     }

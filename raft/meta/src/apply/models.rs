@@ -15,11 +15,14 @@ use predis_types::{
 pub(super) fn add(
     state: &mut ClusterState,
     at_ms: u64,
-    (id, tenant): (&str, TenantId),
+    id: &str,
+    tenant: TenantId,
     document: &str,
+    source: &str,
 ) -> Result<Outcome, Rejected> {
     limits::model_id(id)?;
     limits::model_document(document)?;
+    limits::model_source(source)?;
     if !state.tenants.contains_key(&tenant) {
         return Err(Rejected::UnknownTenant { tenant });
     }
@@ -33,6 +36,7 @@ pub(super) fn add(
         trial: None,
         reason: String::new(),
         document: Some(document.to_owned()),
+        source: source.to_owned(),
         added_at_ms: at_ms,
         changed_at_ms: at_ms,
     };

@@ -1,4 +1,4 @@
-//! Version 7 is version 8 without failing disks, deposed primaries and full caches, byte for byte:
+//! Version 7 is version 8 without failing disks, deposed primaries, full caches and the sources of models, byte for byte:
 //! `tests/versions.rs` holds it to that.
 
 use super::chain::{Backward, Unsayable, Versioned};

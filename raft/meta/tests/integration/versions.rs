@@ -95,6 +95,29 @@ fn failing_disks_and_full_caches_wait_for_version_8() {
 }
 
 #[test]
+fn the_source_of_a_model_waits_for_version_8_and_outlives_the_document() {
+    let id = "cd".repeat(32);
+    let command = |action| MetaCommand { at_ms: 1, actor: "cli".into(), action };
+    let add = command(Action::AddModel {
+        id: id.clone(),
+        tenant: Default::default(),
+        document: "{}".into(),
+        source: "a trace".into(),
+    });
+    let reject = command(Action::RefuseModel { id: id.clone(), reason: "it is worse".into() });
+    let mut state = decode_state(&read("v8/state.json")).unwrap();
+    state.apply(state.applied_index() + 1, &add).unwrap();
+    state.apply(state.applied_index() + 1, &reject).unwrap();
+    for level in 4..8 {
+        assert_eq!(add.encode_at(level).unwrap_err().what, "the source of a model");
+        assert_eq!(state.encode_at(level).unwrap_err().what, "the source of a model");
+    }
+    let stored = decode_state(&state.encode_at(8).unwrap()).unwrap();
+    assert_eq!(stored.models()[&id].document, None);
+    assert_eq!(stored.models()[&id].source, "a trace");
+}
+
+#[test]
 fn models_wait_until_all_members_know_of_them() {
     let action = Action::PromoteModel { id: "0a".repeat(32), reason: "it is better".into() };
     let command = MetaCommand { at_ms: 1, actor: "cli".into(), action };

@@ -253,9 +253,12 @@ fn who(words: &[&str]) -> Option<Action> {
 fn model(words: &[&str]) -> Option<Action> {
     let id = |byte: &str| byte.repeat(32);
     Some(match *words {
-        ["model", byte, tenant] => {
-            Action::AddModel { id: id(byte), tenant: TenantId(number(tenant)), document: "{}".to_owned() }
-        }
+        ["model", byte, tenant] => Action::AddModel {
+            id: id(byte),
+            tenant: TenantId(number(tenant)),
+            document: "{}".to_owned(),
+            source: String::new(),
+        },
         ["try", byte, share, ..] => Action::TryModel {
             id: id(byte),
             share: number(share),

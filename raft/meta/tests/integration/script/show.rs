@@ -32,7 +32,7 @@ pub fn state(state: &ClusterState) -> String {
             .unwrap();
     }
     for (id, model) in state.models() {
-        let Model { tenant, status, trial, reason, document, added_at_ms, changed_at_ms } = model;
+        let Model { tenant, status, trial, reason, document, source: _, added_at_ms, changed_at_ms } = model;
         let trial = trial.as_ref().map_or(String::new(), |trial| {
             let Trial { share, salt, began_at_ms, ends_at_ms } = trial;
             format!(" share {share} salt {salt} from {began_at_ms} to {ends_at_ms}")

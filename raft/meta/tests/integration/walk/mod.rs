@@ -175,7 +175,7 @@ fn models(draw: &mut Draw<'_>, at_ms: u64) -> Action {
     };
     let reason = if draw.rarely(20) { String::new() } else { "a walk".to_owned() };
     match what {
-        0..=2 => Action::AddModel { id, tenant: draw.tenant(), document: "{}".into() },
+        0..=2 => Action::AddModel { id, tenant: draw.tenant(), document: "{}".into(), source: String::new() },
         3..=4 => {
             let (share, salt) = (draw.below(5_100) as u16, draw.below(9));
             Action::TryModel { id, share, salt, ends_at_ms: at_ms + draw.below(50_000) }
