@@ -51,7 +51,8 @@ impl Story {
 
     /// Returns the next chapter if it is due. Each is returned once.
     pub(super) fn next(&mut self, progress: Progress) -> Option<Chapter> {
-        if progress.has_workload_changed && !self.has_told_change {
+        let is_shop_introduced = !self.remaining.contains(&Chapter::Tenant);
+        if progress.has_workload_changed && is_shop_introduced && !self.has_told_change {
             self.has_told_change = true;
             return Some(Chapter::WorkloadChange);
         }
@@ -73,6 +74,8 @@ impl Story {
         let since_previous_s = progress.elapsed_s - self.previous_at_s;
         match chapter {
             Chapter::Traffic | Chapter::WorkloadChange => true,
+            // The load starts before the narration, so it can also be ahead.
+            Chapter::Keys | Chapter::SlowScript | Chapter::Tenant if progress.has_workload_changed => true,
             Chapter::Keys => share >= 0.1,
             Chapter::SlowScript => share >= 0.2,
             Chapter::Tenant => share >= 0.3,
@@ -136,6 +139,20 @@ mod tests {
             slow.iter().map(|(chapter, _)| chapter).eq(tell(75.0, 60).iter().map(|(chapter, _)| chapter))
         );
         assert!(time_of(&slow, Chapter::Rollout) > 240);
+    }
+
+    #[test]
+    fn a_narration_that_starts_late_catches_up_in_order() {
+        use Chapter::*;
+        let mut story = Story::new(75.0);
+        let progress = Progress {
+            elapsed_s: 0.0,
+            workload_share: 0.4,
+            has_workload_changed: true,
+            awaits_verdict: true,
+        };
+        let told: Vec<_> = std::iter::from_fn(|| story.next(progress)).collect();
+        assert_eq!(told, [Traffic, Keys, SlowScript, Tenant, WorkloadChange]);
     }
 
     #[test]
