@@ -3,10 +3,12 @@
 import time
 
 import pytest
+import redis
 
 from harness import wait_until
 from lab import Resp, encode
 
+from .background import repeating
 from .datasets import Strings, assert_kept, read_list
 
 
@@ -19,6 +21,45 @@ def test_a_rolling_restart_only_has_to_wait_for_readyz(cluster):
         node.stop()
         wait_until(node.spawn().is_ready, f"{node.name} is ready", timeout=240)
     assert_kept(cluster[0].client, strings)
+    assert cluster.status()["partitions_lost"] == 0
+
+
+class Counter:
+    """Increments one key as a cluster client does, but repeats nothing after CLUSTERDOWN."""
+
+    def __init__(self, cluster, key):
+        self.clients = {node.cluster_port: node.connect(port=node.cluster_port) for node in cluster}
+        self.port = cluster[0].cluster_port
+        self.key = key
+        self.value = 0
+
+    def increment(self):
+        try:
+            assert self.clients[self.port].incr(self.key) == self.value + 1
+            self.value += 1
+        except redis.exceptions.MovedError as moved:
+            self.port = moved.port
+        except redis.exceptions.TryAgainError:
+            pass
+        except redis.ConnectionError:
+            self.port = next(port for port in self.clients if port != self.port)
+
+
+def test_a_rolling_restart_fails_loses_and_repeats_no_write(cluster):
+    counters = [Counter(cluster, f"key-{number}") for number in range(16)]
+
+    def wait_for_writes():
+        targets = {counter: counter.value + 125 for counter in counters}
+        wait_until(lambda: all(counter.value >= targets[counter] for counter in counters), "every client has written")
+
+    with repeating(*(counter.increment for counter in counters), interval=0.001):
+        for node in cluster:
+            wait_for_writes()
+            node.stop()
+            wait_for_writes()
+            node.start()
+            cluster.settle()
+        wait_for_writes()
     assert cluster.status()["partitions_lost"] == 0
 
 

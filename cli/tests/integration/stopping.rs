@@ -124,7 +124,9 @@ fn a_server_that_stops_is_not_missed() {
         let directory = root.path().join(&name);
         Server::start(&file, Path::new(&directory), &[&["--name", &name], more].concat())
     };
-    let mut servers = vec![start(0, &["--bootstrap"])];
+    // On a busy machine, a debug build cannot renew a lease of one second while it hands over its partitions.
+    // `tests/durability/test_restarts.py` tests the default timeouts on a release build.
+    let mut servers = vec![start(0, &["--bootstrap", "--round-trip-ms", "300"])];
     let first = servers[0].grpc.clone();
     servers.extend((1..3).map(|number| start(number, &["--join", &first])));
     settled(&servers);
