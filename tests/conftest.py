@@ -1,6 +1,5 @@
 """The suite's options and fixtures."""
 
-import fcntl
 import os
 import subprocess
 from pathlib import Path
@@ -10,7 +9,9 @@ import pytest
 from harness import Lab
 from harness.browser import open_page
 from harness.peers import Peer
-from harness.tools import CACHE, require_program
+from harness.tools import require_program
+
+pytest_plugins = ["harness.scheduling"]
 
 LOG_LINES = 60
 
@@ -55,15 +56,6 @@ def pytest_itemcollected(item):
 def pytest_runtest_setup(item):
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("needs root")
-
-
-@pytest.fixture
-def fixed_ports():
-    """Lets one test at a time use fixed ports and container names. Request it before `lab`, so that it is released last."""
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "fixed-ports.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
 
 
 @pytest.fixture

@@ -12,10 +12,7 @@ from compat import libraries
 from compat.running import IOREDIS
 from harness.tools import CACHE, REPOSITORY, find_program
 
-TIMEOUT_S = 3600
-
-# A script may have to wait for the others, so only its own process has a timeout.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
+pytestmark = [pytest.mark.slow, pytest.mark.fixed_ports, pytest.mark.timeout(3600)]
 
 SCRIPTS = [
     "across",
@@ -31,7 +28,7 @@ SCRIPTS = [
     "exporters",
     "fuzz",
     pytest.param("hostile", marks=pytest.mark.root),
-    "incidents",
+    pytest.param("incidents", marks=pytest.mark.exclusive),
     "kills",
     "learning",
     "majority",
@@ -41,7 +38,7 @@ SCRIPTS = [
     "proxy",
     "regions",
     "repeats",
-    "rollouts",
+    pytest.param("rollouts", marks=pytest.mark.exclusive),
     "security",
     "stop",
     "suites",
@@ -104,13 +101,13 @@ def public_binary(predis):
 
 
 @pytest.mark.parametrize("script", SCRIPTS)
-def test_script(request, public_binary, fixed_ports, lab, script):
+def test_script(request, public_binary, lab, script):
     options = [word for option in options_of(script, request) if option[1] for word in option]
     env = os.environ | {"PYTHONUNBUFFERED": "1"}
     if script in ("applications", "transactions") and find_program("npm"):
         env["NODE_PATH"] = str(libraries.install_once(libraries.install_from_npm, NPM_PACKAGES) / "node_modules")
     path = REPOSITORY / f".ci/acceptance/{script}.py"
-    status = lab.spawn(script, sys.executable, path, public_binary, *options, env=env).wait(TIMEOUT_S)
+    status = lab.spawn(script, sys.executable, path, public_binary, *options, env=env).wait()
     output = (lab.directory / f"{script}.log").read_text(errors="replace")
     print(output)
     assert status == 0, "\n".join(line for line in output.splitlines() if "FAILED" in line)

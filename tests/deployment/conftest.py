@@ -9,7 +9,7 @@ from .images import build_from_source, provide_monitoring_images
 
 
 @pytest.fixture
-def customer(fixed_ports, lab):
+def customer(lab):
     """A customer who has the images, and has not deployed yet."""
     if call(require_program("docker"), "ps", codes=()).returncode:
         pytest.skip("needs a running Docker engine")

@@ -111,7 +111,7 @@ def test_every_command_has_a_case(predis):
 
 @pytest.mark.docker
 @pytest.mark.slow
-@pytest.mark.timeout(1200, func_only=True)
+@pytest.mark.timeout(1200)
 def test_every_command_works_from_the_host(customer, full_cache, tmp_path, subtests):
     work = tmp_path / "work"
     work.mkdir()

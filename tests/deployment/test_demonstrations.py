@@ -15,7 +15,7 @@ from harness.browser import DESKTOP_WIDTH, figure, visit
 
 from .customer import ALL_TARGETS_UP, CONSOLE, CONSOLE_PORT, NODES, Webhook, assert_verified, call
 
-pytestmark = [pytest.mark.docker, pytest.mark.timeout(2400, func_only=True)]
+pytestmark = [pytest.mark.docker, pytest.mark.timeout(2400)]
 
 PRICES = {
     "origin_million": "$0.25",

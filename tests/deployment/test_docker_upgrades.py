@@ -10,7 +10,7 @@ import pytest
 from .customer import ALL_TARGETS_UP, EVERY_NODE, FIRST_IMAGE, NODES, assert_verified
 from .images import build_prebuilt
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.timeout(1800, func_only=True)]
+pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 SECOND_IMAGE = "predis-demonstration:2"
 OLD_IMAGE = "predis-demonstration:old"

@@ -14,7 +14,7 @@ from harness.nodes import address
 from harness.peers import Peer
 from harness.streams import OLD_MAX_ELEMENTS, assert_stream_can_be_consumed, fill_stream
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 ELEMENTS = 2_200_000
 FILL_BATCH = 50_000

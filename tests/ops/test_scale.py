@@ -90,6 +90,7 @@ def query_ms(ops, names, last_s):
 
 
 @pytest.mark.slow
+@pytest.mark.exclusive
 @pytest.mark.timeout(1800)
 def test_ops_serves_a_large_history_within_100_mb(lab, browser):
     up = Up(lab, size=len(NODES))
