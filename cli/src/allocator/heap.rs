@@ -43,8 +43,11 @@ const REGION_BYTES: usize = 64 << 20;
 /// The number of regions in an address space of 48 bits.
 const REGIONS: usize = (1 << 48) / REGION_BYTES;
 
-/// A stripe gets no huge pages for its first bytes, because most stripes never need more.
+/// The first stripe gets no huge pages for this many bytes, because a small node never needs more.
 const SMALL_PAGES_BYTES: usize = 2 << 20;
+
+/// The same for the other stripes. They grow only under contention, so the rest of a huge page would stay unused for long.
+const OVERFLOW_SMALL_PAGES_BYTES: usize = 16 << 20;
 
 /// One step of [`Heap::release`] returns at most about this much, so that it holds the lock only briefly.
 const RELEASE_STEP_BYTES: usize = 2 << 20;
@@ -249,7 +252,11 @@ impl Heap {
         };
         // A thread that frees an allocation has synchronised with the thread that made it, so it sees this store.
         owner.store(index as u8 + 1, Relaxed);
-        let skipped_bytes = if is_first { SMALL_PAGES_BYTES } else { 0 };
+        let skipped_bytes = match index {
+            _ if !is_first => 0,
+            0 => SMALL_PAGES_BYTES,
+            _ => OVERFLOW_SMALL_PAGES_BYTES,
+        };
         // SAFETY: the range is within the region, and this advice changes no contents.
         unsafe { madvise(region.add(skipped_bytes).cast(), REGION_BYTES - skipped_bytes, MADV_HUGEPAGE) };
         annotate(start, 0, REGION_BYTES);
