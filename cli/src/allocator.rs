@@ -60,6 +60,9 @@ const HUGE_FROM_BUDGET_BYTES: u64 = 128 << 20;
 /// 16 MiB is received into fresh pages, and clearing those costs as much as receiving the value.
 const PURGE_DELAY_MS: c_long = 1000;
 
+/// The same delay for a process that handles no large values.
+const SHORT_PURGE_DELAY_MS: c_long = 10;
+
 /// The numbers of two options in `mimalloc.h`, for which its Rust bindings have no names.
 const OPTION_PURGE_DELAY: mi_option_t = 15;
 const OPTION_ARENA_PURGE_MULTIPLIER: mi_option_t = 24;
@@ -73,6 +76,13 @@ pub(crate) fn configure() {
         mi_option_set_default(OPTION_PURGE_DELAY, PURGE_DELAY_MS);
         mi_option_set_default(OPTION_ARENA_PURGE_MULTIPLIER, 1);
     }
+}
+
+/// Makes mimalloc return free pages promptly, for a process that does not run [`tend`]. Call it before other threads start.
+#[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+pub(crate) fn purge_promptly() {
+    // SAFETY: no other thread reads the option yet, and the allocator works with any value of it.
+    unsafe { mi_option_set_default(OPTION_PURGE_DELAY, SHORT_PURGE_DELAY_MS) }
 }
 
 /// Has the system give no huge pages, unless another node of the process has done so; whether it would have given some.

@@ -148,6 +148,7 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
     }
     // Huge pages that are only partly used would add about 30 MB.
     crate::allocator::begin_small();
+    crate::allocator::purge_promptly();
     let options = args.console.options()?;
     let poll_interval = args.every.max(MIN_POLL_INTERVAL);
     let ops = Ops::open(args.cluster.watched()?, config(args.config.as_deref())?, &args.state, poll_interval)

@@ -196,22 +196,22 @@ impl History {
         (mean.weight > 0.0).then_some(mean)
     }
 
-    /// Returns the body of `/api/series`: the latest polls and the hours of each exported series.
-    pub(crate) async fn legacy_json(&self) -> BTreeMap<SeriesId, LegacySeries> {
-        let mut body = BTreeMap::new();
-        for id in self.ids().into_iter().filter(|id| id.metric.is_exported()) {
-            let fetched = self.fetch_hours(std::slice::from_ref(&id), ALL_TIME).await;
-            let hours = fetched.buckets(fetched.numbers[0]).into_iter().map(|hour| {
-                let seconds =
-                    if Weight::of(id.metric) == Weight::Seconds { hour.mean.weight } else { hour.seconds };
-                // Readers divide by the seconds.
-                let seconds = seconds.max(0.001);
-                [hour.start, hour.mean.value * seconds, seconds]
-            });
-            let series = LegacySeries { latest: self.recent(&id), hours: hours.collect() };
-            body.insert(id, series);
-        }
-        body
+    /// Returns the series that `/api/series` lists.
+    pub(crate) fn exported_ids(&self) -> BTreeSet<SeriesId> {
+        self.ids().into_iter().filter(|id| id.metric.is_exported()).collect()
+    }
+
+    /// Returns one series of `/api/series`: its latest polls and its hours.
+    pub(crate) async fn legacy_series(&self, id: &SeriesId) -> LegacySeries {
+        let fetched = self.fetch_hours(std::slice::from_ref(id), ALL_TIME).await;
+        let hours = fetched.buckets(fetched.numbers[0]).into_iter().map(|hour| {
+            let seconds =
+                if Weight::of(id.metric) == Weight::Seconds { hour.mean.weight } else { hour.seconds };
+            // Readers divide by the seconds.
+            let seconds = seconds.max(0.001);
+            [hour.start, hour.mean.value * seconds, seconds]
+        });
+        LegacySeries { latest: self.recent(id), hours: hours.collect() }
     }
 
     async fn fetch_hours(&self, ids: &[SeriesId], range: TimeRange) -> Fetched {

@@ -29,7 +29,10 @@ async fn a_real_state_file_is_imported_whole_and_once() {
     let store = place.reopen(store).await;
     assert_eq!(store.take_legacy(), None);
     assert_eq!(fs::read_to_string(place.path("ops.json")).unwrap(), STATE_FILE);
-    let served = serde_json::to_value(store.history().legacy_json().await).unwrap();
+    let mut served = serde_json::json!({});
+    for id in store.history().exported_ids() {
+        served[id.to_string()] = serde_json::json!(store.history().legacy_series(&id).await);
+    }
     assert!(served.as_object().unwrap().keys().eq(history.as_object().unwrap().keys()));
     for (name, old) in history.as_object().unwrap() {
         assert_eq!(served[name]["latest"], old["latest"], "{name}");

@@ -8,9 +8,12 @@ use crate::{
 };
 use axum::{
     Json,
+    body::Body,
     extract::{RawQuery, State},
+    http::header::CONTENT_TYPE,
     response::IntoResponse,
 };
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 /// The most points that one series has in a reply. A chart is hardly wider than this.
@@ -158,9 +161,19 @@ pub(super) async fn events(
     Json(EventsView { events })
 }
 
-/// `GET /api/series`
+/// `GET /api/series`. The reply has many megabytes in a large cluster, so it is sent one series at a time.
 pub(super) async fn all_series(State(console): State<Console>, _: Viewer) -> impl IntoResponse {
-    Json(console.ops.store.history().legacy_json().await)
+    let ids = console.ops.store.history().exported_ids();
+    let members = stream::iter(ids).enumerate().then(move |(index, id)| {
+        let ops = console.ops.clone();
+        async move {
+            let series = serde_json::to_string(&ops.store.history().legacy_series(&id).await)?;
+            let separator = if index == 0 { "" } else { "," };
+            serde_json::to_string(&id).map(|name| format!("{separator}{name}:{series}"))
+        }
+    });
+    let text = |text: &str| stream::iter([Ok(text.to_owned())]);
+    ([(CONTENT_TYPE, "application/json")], Body::from_stream(text("{").chain(members).chain(text("}"))))
 }
 
 #[cfg(test)]
