@@ -37,6 +37,11 @@ def broadcast(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks
             checks.that(listener.reply()[2] is None, "a node's death drops no copies")
 
 
+def unsaved_changes(node: lab.Server) -> int:
+    """Returns how many changes the node has applied since its last snapshot."""
+    return int(ask(node.resp, "INFO").split(b"since_last_save:")[1].split()[0])
+
+
 def save(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) -> None:
     """Through each node."""
     with types_lab.cluster(args, folder, 3, ["--partitions", "1"]) as nodes:
@@ -46,6 +51,8 @@ def save(args: argparse.Namespace, folder: pathlib.Path, checks: lab.Checks) -> 
                 client.must("SWAPDB", 0, 1)
                 client.must("WAIT", 1, 0)
             checks.that(ask(node.proxy, "DBSIZE") == size, "SWAPDB swaps nothing")
+            # WAIT returns once the replica has received a change. It applies the change a moment later.
+            lab.until("the replica has applied the changes", 30, lambda: len(set(sorted(map(unsaved_changes, nodes))[1:])) == 1)
             ask(node.proxy, "SAVE")
             checks.that(all(b"since_last_save:0" in ask(one.resp, "INFO") for one in nodes), "a node has not saved")
 
