@@ -22,7 +22,7 @@ SCRIPTS = [
     pytest.param("clouds", marks=pytest.mark.root),
     pytest.param("console", marks=pytest.mark.browser),
     "ctl",
-    pytest.param("deploy", marks=pytest.mark.docker),
+    pytest.param("deploy", marks=[pytest.mark.docker, pytest.mark.exclusive]),
     "device",
     "differential",
     "exporters",
