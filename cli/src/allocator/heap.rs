@@ -14,8 +14,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_void};
 use std::ops::Range;
 use std::ptr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard};
 
 #[cfg(not(feature = "asan"))]
 use mimalloc::MiMalloc as Fallback;
@@ -214,14 +214,25 @@ impl Heap {
         Some(ptr::with_exposed_provenance_mut(address))
     }
 
+    /// Locks the stripe that should provide `size_bytes`, and returns it with its index.
+    ///
+    /// If only locked stripes have a free range that fits, this waits for one. Otherwise the heap would grow whenever a thread
+    /// is preempted while it holds a lock.
+    fn lock_stripe_for(&self, size_bytes: usize) -> (usize, MutexGuard<'_, Ranges>) {
+        let fits = |index: &usize| self.stripes[*index].largest_bytes.load(Relaxed) >= size_bytes;
+        let try_lock = |index: usize| Some((index, self.stripes[index].ranges.try_lock().ok()?));
+        let wait_for = |index: usize| (index, lock(&self.stripes[index].ranges));
+        match (0..STRIPES).find(fits) {
+            Some(first) => {
+                (first..STRIPES).filter(fits).find_map(try_lock).unwrap_or_else(|| wait_for(first))
+            }
+            None => (0..STRIPES).find_map(try_lock).unwrap_or_else(|| wait_for(0)),
+        }
+    }
+
     #[inline(never)]
     fn take(&self, size_bytes: usize) -> Option<usize> {
-        let stripes = || self.stripes.iter().enumerate();
-        let fitting = stripes().filter(|(_, stripe)| stripe.largest_bytes.load(Relaxed) >= size_bytes);
-        let (index, mut ranges) = fitting
-            .chain(stripes())
-            .find_map(|(index, stripe)| Some((index, stripe.ranges.try_lock().ok()?)))
-            .unwrap_or_else(|| (0, lock(&self.stripes[0].ranges)));
+        let (index, mut ranges) = self.lock_stripe_for(size_bytes);
         let address = match ranges.free.take(size_bytes) {
             Some(address) => address,
             None => {

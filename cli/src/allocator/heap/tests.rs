@@ -1,6 +1,7 @@
 //! Tests of heaps that are separate from the global one.
 
 use std::thread;
+use std::time::Duration;
 
 use predis_types::{Rng, SplitMix64};
 
@@ -123,6 +124,20 @@ fn values_that_other_threads_replace_take_little_more_than_their_size() {
         heap.release().for_each(drop);
         assert!(!heap.has_surplus());
     }
+}
+
+#[test]
+fn a_locked_stripe_makes_the_heap_grow_only_if_nothing_is_free() {
+    let heap = enabled_heap!();
+    let address = Filled::new(heap, 8_192, 1, 7).address;
+    let first_stripe = lock(&heap.stripes[0].ranges);
+    let _larger = Filled::new(heap, 16_384, 1, 7);
+    let waiter = thread::spawn(move || Filled::new(heap, 8_192, 1, 7));
+    // The pause lets the thread meet the lock. The result is the same if it comes later.
+    thread::sleep(Duration::from_millis(50));
+    drop(first_stripe);
+    assert_eq!(waiter.join().unwrap().address, address);
+    assert_eq!(touched_bytes(heap), 8_192 + 16_384);
 }
 
 #[test]
