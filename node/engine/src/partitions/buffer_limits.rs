@@ -37,7 +37,7 @@ impl BufferLimits {
 
     /// Returns how far the in-sync replicas of all partitions together may be behind before writers wait.
     pub(crate) fn window_bytes(&self) -> usize {
-        self.share(64).max(2 * MIB)
+        self.share(128).max(2 * MIB)
     }
 
     /// Returns the limit for the replication logs of all primaries together.
@@ -52,12 +52,12 @@ impl BufferLimits {
 
     /// Returns how far a backup, a snapshot or the append-only log may be behind before writers are delayed.
     pub(crate) fn queue_bytes(&self) -> usize {
-        self.window_bytes().min(16 * MIB)
+        self.share(64).clamp(2 * MIB, 16 * MIB)
     }
 
     /// Returns the size to which messages to a nearby replica may grow. Both ends of a stream keep buffers of that size.
     pub(crate) fn message_bytes(&self) -> usize {
-        self.queue_bytes() / 4
+        (self.window_bytes() / 4).min(4 * MIB)
     }
 
     /// Returns how far a backup or a snapshot may be behind before it fails. Only a stalled reader gets that far.
